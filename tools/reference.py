@@ -39,6 +39,7 @@ SERVICES = (
     ("Compute", "/compute/v2.1", "kilonova.api.compute.rows"),
     ("Placement", "/placement", "kilonova.placement.app"),
     ("Scheduler", "/scheduler", "kilonova.api.scheduler.app"),
+    ("Laboratory", "/lab", "kilonova.lab.app"),
     ("Identity (embedded)", "/identity", "kilonova.embedded.identity.app"),
     ("Images (embedded)", "/image", "kilonova.embedded.images.app"),
     ("Network (embedded)", "/networking", "kilonova.embedded.network.app"),

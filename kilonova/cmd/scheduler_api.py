@@ -120,6 +120,15 @@ def compute(arguments: argparse.Namespace, environ: Mapping[str, str] = os.envir
     return _client(arguments, environ, "compute", _compute_endpoint)
 
 
+def beside_compute(arguments: argparse.Namespace, name: str, environ: Mapping[str, str] = os.environ) -> RestClient:
+    """A client of an API that the catalogue does not list, and that has `/<name>` where Compute has `/compute`."""
+
+    def endpoint(tokens: Any, region: str | None) -> Callable[[], str]:
+        return lambda: urljoin(_compute_endpoint(tokens, region)(), f"../{name}")
+
+    return _client(arguments, environ, name, endpoint)
+
+
 def call(api: RestClient, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
     """Call one of the two APIs; returns the body. Raises NotAdministrator and the errors of `clients.rest`."""
     from kilonova.clients.rest import RemoteForbidden

@@ -66,6 +66,7 @@ from kilonova.virt.driver import Driver
 from kilonova.wiring.consoleproxy import console_proxy, use_own_proxy
 from kilonova.wiring.drivers import open_driver
 from kilonova.wiring.embedded import Embedded, EmbeddedSettings
+from kilonova.wiring.lab import lab_apps
 from kilonova.wiring.metrics import meters
 from kilonova.wiring.own_databases import Databases
 from kilonova.wiring.parts import Clients, Cloud, LateApp, Part, WsgiApp, clients_over, mounted
@@ -120,6 +121,7 @@ def all_in_one(settings: AllInOne) -> Cloud:
     )
     apps["scheduler"] = _scheduler_api(conf, api, embedded)
     apps["metadata"] = _metadata(conf, api, settings.secrets.metadata_secret, process_meters)
+    apps |= lab_apps(settings, api, embedded)
     hypervisors = _hypervisors(conf, settings.state_dir, api)
     consoles = console_proxy(conf, api)
     parts = [

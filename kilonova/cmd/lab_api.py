@@ -1,0 +1,39 @@
+"""Access to the laboratory's API of a running cloud, with the credentials that `scheduler_api` finds."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+from kilonova.cmd import scheduler_api
+from kilonova.core.errors import NotFound
+
+if TYPE_CHECKING:
+    from kilonova.clients.rest import RestClient
+
+
+class NoLaboratory(NotFound):
+    code = "no_laboratory"
+    message = "This cloud has no laboratory. Only `kilonova up` has one, and only on a loopback address."
+
+
+def client(arguments: argparse.Namespace) -> RestClient:
+    """A client of the laboratory in the cloud that `scheduler_api.cloud_options` select."""
+    return scheduler_api.beside_compute(arguments, "lab")
+
+
+def call(api: RestClient, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
+    """Call the API; returns the body. Raises NoLaboratory, NotAdministrator and the errors of `clients.rest`."""
+    try:
+        return scheduler_api.call(api, method, path, body)
+    except NotFound:
+        _require_laboratory(api)
+        raise
+
+
+def _require_laboratory(api: RestClient) -> None:
+    try:
+        api.call("GET", "/")
+    except NotFound:
+        raise NoLaboratory from None

@@ -1,0 +1,49 @@
+"""The laboratory's API as one WSGI callable. All its operations are for administrators, so rows name no policy."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import cache
+from typing import Any, Final
+
+from kilonova.core import json
+from kilonova.core.errors import Forbidden
+from kilonova.http import openapi
+from kilonova.http.app import App, HttpService
+from kilonova.http.checks import BODY_FIRST
+from kilonova.http.error_format import COMPUTE_FAULT
+from kilonova.http.middleware import WsgiApp
+from kilonova.http.op import AnyRequest, Op
+from kilonova.http.own_api import OwnErrorFormat, with_documents
+from kilonova.http.versions import Versions
+from kilonova.lab.lab_context import LabContext
+
+VERSIONS: Final = Versions(
+    "lab", {"1.0": "Reset, snapshots, clouds, faults and recordings."}, vary=("openstack-api-version",)
+)
+
+OPS: tuple[Op[LabContext, Any], ...] = ()
+
+
+class LabForbidden(Forbidden):
+    code, message = "lab_forbidden", "Only administrators may use the laboratory."
+
+
+def make_app(lab: LabContext, *, auth_uri: str, behind: Callable[[WsgiApp], WsgiApp]) -> WsgiApp:
+    """Make the application. behind: wraps it in the middleware; its version and OpenAPI documents need no token."""
+    checks = (_require_administrator, *BODY_FIRST)
+    service = HttpService("lab", OPS, lab, OwnErrorFormat(), VERSIONS, auth_uri=auth_uri, checks=checks)
+    return with_documents(behind(App(service)), VERSIONS, openapi_document)
+
+
+@cache
+def openapi_document() -> bytes:
+    """The OpenAPI 3.1 document of the newest version."""
+    return json.dumps(
+        openapi.document("Kilonova Laboratory", ".", OPS, VERSIONS, VERSIONS.maximum, fault=COMPUTE_FAULT)
+    )
+
+
+def _require_administrator(request: AnyRequest) -> None:
+    if not request.ctx.is_admin:
+        raise LabForbidden
