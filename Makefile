@@ -8,6 +8,8 @@ SUITES := .venv-suites
 INTEROP := .venv-interop
 ARGS ?=
 SEEDS ?= 1000
+# One more than two cores, because a third of the time of tests is spent waiting.
+WORKERS ?= 3
 PYTEST := $(VENV)/bin/python -m pytest
 UV_COMPILE = uv pip compile -q --universal --python-version 3.11 --generate-hashes $(if $(UPGRADE),--upgrade)
 export UV_CUSTOM_COMPILE_COMMAND := make lock
@@ -29,7 +31,7 @@ client: $(CLIENT)/.done  ## Make .venv-client with the openstack command
 peers: $(PEERS)/.done  ## Make .venv-peers with the Keystone and the Placement of OpenStack, which some tests run against
 
 test: $(VENV)/.dev  ## Run the tests (choose some with ARGS)
-	$(PYTEST) -n 2 --durations=10 --ignore=tests/suites $(ARGS)
+	$(PYTEST) -n $(WORKERS) --durations=10 --ignore=tests/suites $(ARGS)
 
 suites: $(VENV)/.dev $(PEERS)/.done $(SUITES)/.done  ## Run OpenStack's tests of Placement, tests with the openstack command and a browser, and schemathesis
 	$(PYTEST) -n 2 tests/suites --ignore=tests/suites/interop $(ARGS)
