@@ -25,6 +25,7 @@ from kilonova.bus import calls
 from kilonova.bus.bus import Bus
 from kilonova.bus.calls import CommandReport
 from kilonova.bus.guest_commands import Ticket
+from kilonova.core import phases
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, KilonovaError, TryAgain, Unavailable
 from kilonova.core.pool import Pool
@@ -239,8 +240,10 @@ class Dispatch:
 
     def _do(self, job: _Job) -> CommandReport:
         ticket: Ticket = job.asked.ticket
+        spent: phases.Phases = {}
         try:
-            report = CommandReport(ticket, True, job.command.run(self._driver, self._claims, job.asked))
+            with phases.collected(spent):
+                report = CommandReport(ticket, True, job.command.run(self._driver, self._claims, job.asked))
             LOG.info("%s of server %s on %s done", job.command.row.name, ticket.server, ticket.host)
         except TryAgain:
             raise
@@ -252,6 +255,7 @@ class Dispatch:
         except Exception as error:
             LOG.exception("Command %s for server %s failed", ticket.id, ticket.server)
             report = CommandReport(ticket, False, error_code="internal", error=f"{type(error).__name__}: {error}")
+        report = msgspec.structs.replace(report, phases=spent)
         self._state.keep_result(report)
         if job.command.moves_usage:
             self._moved(ticket.host)

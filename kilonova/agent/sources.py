@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from kilonova.bus import calls
 from kilonova.bus.bus import Bus
 from kilonova.bus.calls import ConfigDriveOf
 from kilonova.bus.guest import GuestSpec
 from kilonova.clients.images import Images
+from kilonova.core import phases
 from kilonova.virt.driver import ImageData
 
 
@@ -26,7 +27,8 @@ class AgentSources:
             checksum = (str(record["os_hash_algo"]), str(record["os_hash_value"]))
         elif record.get("checksum"):
             checksum = ("md5", str(record["checksum"]))
-        pieces = self._images.download(image)
+        with phases.timed(phases.IMAGE_DOWNLOAD):
+            pieces = _timed(self._images.download(image))
         return ImageData(
             str(record.get("disk_format")), str(record.get("container_format")), record.get("size"), checksum, pieces
         )
@@ -35,8 +37,14 @@ class AgentSources:
         """The formats are set first: the image service takes no bytes without them."""
         if self._images.show(image)["status"] != "active":
             self._images.update(image, {"disk_format": data.disk_format, "container_format": data.container_format})
-            self._images.upload(image, data.pieces)
+            with phases.timed(phases.IMAGE_UPLOAD):
+                self._images.upload(image, data.pieces)
 
     def config_drive(self, guest: GuestSpec) -> Mapping[str, bytes]:
         """Rendered by a conductor, which has the server's data."""
         return self._bus.call(calls.config_drive, ConfigDriveOf(guest.uuid, guest.admin_password)).files
+
+
+def _timed(pieces: Iterator[bytes]) -> Iterator[bytes]:
+    with phases.timed(phases.IMAGE_DOWNLOAD):
+        yield from pieces

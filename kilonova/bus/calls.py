@@ -57,7 +57,10 @@ SHARE_FAILED = "share_failed"
 
 
 class CommandReport(msgspec.Struct, frozen=True, omit_defaults=True):
-    """How a command ended. retriable: the failure says nothing against trying another host."""
+    """How a command ended. retriable: the failure says nothing against trying another host.
+
+    phases: milliseconds of parts of the work, such as an image download (`core.phases`).
+    """
 
     ticket: Ticket
     ok: bool
@@ -65,6 +68,7 @@ class CommandReport(msgspec.Struct, frozen=True, omit_defaults=True):
     error_code: str = ""
     error: str = ""
     retriable: bool = True
+    phases: dict[str, int] = {}
 
 
 class GuestChanged(msgspec.Struct, frozen=True):

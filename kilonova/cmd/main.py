@@ -34,6 +34,7 @@ COMMANDS: dict[str, str] = {
     "cell": "register cells and take hosts into service",
     "host": "move all servers off a host for its maintenance, and bring them back",
     "explain": "say why the scheduler chose a server's host, or found none",
+    "story": "show what happened to a server, and how long each step took",
     "simulate": "say which host the scheduler would choose, without claiming it",
     "capacity": "say how many more servers of a flavor fit, and what runs out first",
     "aggregates": "say what is wrong with the aggregates of a cloud",

@@ -95,6 +95,7 @@ def start_failed(run: ActiveRun, error: Exception) -> Checkpoint:
 def _handle_outcome(services: Services, run: ActiveRun, step: Step[Any, Any], outcome: Outcome[Any]) -> bool:
     if isinstance(outcome, Parked):
         return _park(services, run, outcome)
+    run.observe_reports()
     result: Done[Any] = outcome if isinstance(outcome, Done) else Done()
     if run.undoing:
         return _commit_undone(services, run, result.write)
@@ -130,7 +131,7 @@ def _park(services: Services, run: ActiveRun, parked: Parked) -> bool:
     waits = tuple((name, key) for name, key in parked.waits)
     if run.has_new_event(waits):
         return True  # the event arrived during the call: call the step again
-    checkpoint = machine.parked(run.checkpoint, waits)
+    checkpoint = machine.parked(run.checkpoint, waits, now_ms())
     if parked.write is None and run.elapsed < services.unjournaled_s:
         # A conductor that adopts the workflow calls the step again, whether the journal says "running" or "parked".
         run.checkpoint = checkpoint
@@ -195,16 +196,17 @@ def _commit_done(
 
 
 def _handle_failure(services: Services, run: ActiveRun, step: Step[Any, Any], error: Exception) -> bool:
+    run.observe_reports()
     tries = run.checkpoint.log.tries + 1
     if run.undoing:
         if tries < step.undo_tries:
             LOG.warning("undo of %s in %s %s failed, trying again: %s", step.name, run.name, run.id, error)
-            return _park_for_retry(services, run, tries, 60.0)
+            return _park_for_retry(services, run, error, 60.0)
         LOG.error("undo of %s in %s %s is given up", step.name, run.name, run.id, exc_info=error)
         return _commit_undone(services, run, None, abandoned=True)
     if tries < _allowed_tries(services.api, step, error):
         LOG.info("step %s of %s %s failed, trying again: %s", step.name, run.name, run.id, error)
-        return _park_for_retry(services, run, tries, 30.0)
+        return _park_for_retry(services, run, error, 30.0)
     failure = _to_failure(error, step)
     LOG.log(
         logging.INFO if isinstance(error, KilonovaError) else logging.ERROR,
@@ -237,10 +239,11 @@ def _commit_failure(services: Services, run: ActiveRun, checkpoint: Checkpoint, 
         return _commit_transition(services, run, checkpoint, ())
 
 
-def _park_for_retry(services: Services, run: ActiveRun, tries: int, longest: float) -> bool:
+def _park_for_retry(services: Services, run: ActiveRun, error: Exception, longest: float) -> bool:
     services.close_commands(run)  # the next try sends a new command
-    seconds = min(longest, 2.0 ** min(tries - 1, 10))
-    checkpoint = machine.awaiting_retry(run.checkpoint, tries, now_ms() + int(seconds * 1000))
+    seconds = min(longest, 2.0 ** min(run.tries, 10))
+    failure, now = machine.to_failure(error, run.step), now_ms()
+    checkpoint = machine.awaiting_retry(run.checkpoint, failure, now, now + int(seconds * 1000))
     _commit_parked(services, run, checkpoint, (), seconds)
     return False
 
@@ -291,7 +294,7 @@ def _run_closing_hook(services: Services, run: ActiveRun) -> bool:
         tries = log.tries + 1
         if tries < HOOK_TRIES:
             LOG.warning("closing %s %s failed, trying again", run.name, run.id, exc_info=cause)
-            return _park_for_retry(services, run, tries, 60.0)
+            return _park_for_retry(services, run, cause, 60.0)
         LOG.critical("closing %s %s is given up", run.name, run.id, exc_info=cause)
         return _commit_transition(services, run, checkpoint, ())
 

@@ -71,6 +71,7 @@ def payload_of(report: CommandReport) -> dict[str, Any]:
         "error_code": report.error_code,
         "error": report.error,
         "retriable": report.retriable,
+        "phases": report.phases,
     }
 
 

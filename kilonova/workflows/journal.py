@@ -71,7 +71,7 @@ def claim(
             return None
         first = run.checkpoint.fresh
         run.checkpoint = (
-            machine.started(run.checkpoint, now_ms()) if first else machine.adopted(run.checkpoint, now_ms())
+            machine.started(run.checkpoint, now_ms()) if first else machine.adopted(run.plan, run.checkpoint, now_ms())
         )
         checkpoint = run.checkpoint
         epoch = journal.take(

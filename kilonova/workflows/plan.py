@@ -14,13 +14,12 @@ import msgspec
 
 from kilonova.core.errors import KilonovaError
 from kilonova.workflows.step import NOTHING, Alternates, Failure, Step, Workflow
+from kilonova.workflows.timeline import MAX_PERIODS, POLLING, Activity, Period, brief, waiting
 
-TRACE_LENGTH = 200
 CANCELLED = "cancelled"
 """Failure code of a cancelled workflow. No other candidate is tried after it."""
 
-Trace = tuple[str, int, str, int]
-"""(step, attempt, result, milliseconds). The result is "done", "failed", "undone" or "abandoned"."""
+_IDLE = Activity()
 
 
 class Rollback(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -35,7 +34,7 @@ class Log(msgspec.Struct, frozen=True, omit_defaults=True):
 
     since: start of the current step or undo, in milliseconds since 1970; 0 before the first step. outputs: for each
     finished step, the fields of the workflow's state that it has set. back: set while steps are undone. end: set when
-    only the closing hook is left.
+    only the closing hook is left. timeline: the tries of steps that have ended. activity: that of the current try.
     """
 
     attempt: int = 1
@@ -47,7 +46,8 @@ class Log(msgspec.Struct, frozen=True, omit_defaults=True):
     back: Rollback | None = None
     failure: Failure | None = None
     end: Literal["", "undone", "failed"] = ""
-    trace: tuple[Trace, ...] = ()
+    timeline: tuple[Period, ...] = ()
+    activity: Activity = _IDLE
 
 
 class Checkpoint(msgspec.Struct, frozen=True):
@@ -120,9 +120,12 @@ def started(checkpoint: Checkpoint, now: int) -> Checkpoint:
     return Checkpoint("running", 0, msgspec.structs.replace(checkpoint.log, since=now))
 
 
-def adopted(checkpoint: Checkpoint, now: int) -> Checkpoint:
+def adopted(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoint:
     """A conductor has adopted the workflow. The step's time starts anew, as nobody worked on it before."""
-    return Checkpoint(checkpoint.state, checkpoint.step, msgspec.structs.replace(checkpoint.log, since=now))
+    log = checkpoint.log
+    if 0 <= checkpoint.step < len(plan.steps) and log.since <= now:
+        log = _with_period(log, period(log, plan.steps[checkpoint.step].name, "interrupted", now))
+    return Checkpoint(checkpoint.state, checkpoint.step, msgspec.structs.replace(log, since=now))
 
 
 def step_done(plan: Plan, checkpoint: Checkpoint, state: Any, now: int) -> Checkpoint:
@@ -159,7 +162,7 @@ def step_failed(plan: Plan, checkpoint: Checkpoint, failure: Failure, now: int) 
 def step_undone(plan: Plan, checkpoint: Checkpoint, now: int, *, abandoned: bool = False) -> Checkpoint:
     """The undo of the current step is done, or was given up."""
     name = plan.steps[checkpoint.step].name
-    log = _next_log(checkpoint, name, "abandoned" if abandoned else "undone", now)
+    log = _next_log(checkpoint, name, "abandoned" if abandoned else "done", now)
     return _skip_empty_undos(plan, Checkpoint("undoing", checkpoint.step - 1, log))
 
 
@@ -193,15 +196,25 @@ def no_candidate(plan: Plan, checkpoint: Checkpoint) -> Checkpoint:
     )
 
 
-def parked(checkpoint: Checkpoint, waits: tuple[tuple[str, str], ...]) -> Checkpoint:
+def parked(checkpoint: Checkpoint, waits: tuple[tuple[str, str], ...], now: int) -> Checkpoint:
     """The current step waits for these events."""
-    return Checkpoint("parked", checkpoint.step, msgspec.structs.replace(checkpoint.log, waits=waits))
-
-
-def awaiting_retry(checkpoint: Checkpoint, tries: int, since: int) -> Checkpoint:
-    """The current step, undo or closing hook has failed `tries` times. Its next try starts at `since`."""
+    activity = waiting(checkpoint.log.activity, waits[0][0] if waits else POLLING, now)
     return Checkpoint(
-        "parked", checkpoint.step, msgspec.structs.replace(checkpoint.log, waits=(), tries=tries, since=since)
+        "parked", checkpoint.step, msgspec.structs.replace(checkpoint.log, waits=waits, activity=activity)
+    )
+
+
+def observed(checkpoint: Checkpoint, **fields: Any) -> Checkpoint:
+    """Set fields of the current step's `Activity`."""
+    activity = msgspec.structs.replace(checkpoint.log.activity, **fields)
+    return Checkpoint(checkpoint.state, checkpoint.step, msgspec.structs.replace(checkpoint.log, activity=activity))
+
+
+def awaiting_retry(checkpoint: Checkpoint, failure: Failure, now: int, since: int) -> Checkpoint:
+    """The current step, undo or closing hook has failed once more. Its next try starts at `since`."""
+    log = _with_period(checkpoint.log, period(checkpoint.log, failure.step, "retried", now, failure))
+    return Checkpoint(
+        "parked", checkpoint.step, msgspec.structs.replace(log, waits=(), tries=log.tries + 1, since=since)
     )
 
 
@@ -229,11 +242,20 @@ def to_failure(error: BaseException, step: str, details: str = "") -> Failure:
     return Failure(step, "internal", f"{type(error).__name__}: {error}"[:1000], retriable=retriable, details=details)
 
 
+def period(log: Log, step: str, result: str, now: int, failure: Failure | None = None) -> Period:
+    """The current try of a step until now."""
+    activity = None if log.activity == _IDLE else log.activity
+    spent, undo = max(0, now - log.since), log.back is not None
+    return Period(step, result, log.since, spent, log.attempt, undo, activity, brief(failure))
+
+
+def _with_period(log: Log, ended: Period, **changes: Any) -> Log:
+    return msgspec.structs.replace(log, timeline=(*log.timeline, ended)[-MAX_PERIODS:], activity=_IDLE, **changes)
+
+
 def _next_log(checkpoint: Checkpoint, name: str, result: str, now: int, **changes: Any) -> Log:
-    trace = (*checkpoint.log.trace, (name, checkpoint.log.attempt, result, max(0, now - checkpoint.log.since)))[
-        -TRACE_LENGTH:
-    ]
-    return msgspec.structs.replace(checkpoint.log, since=now, tries=0, waits=(), trace=trace, **changes)
+    ended = period(checkpoint.log, name, result, now, changes.get("failure"))
+    return _with_period(checkpoint.log, ended, since=now, tries=0, waits=(), **changes)
 
 
 def _skip_empty_undos(plan: Plan, checkpoint: Checkpoint) -> Checkpoint:

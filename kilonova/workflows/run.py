@@ -208,9 +208,16 @@ class ActiveRun:
         return Ticket(self.database, self.id, step, self.attempt, self.epoch, self.subject, host, overrides)
 
     def open_command(self, row: Call[Any, Any], request: Any, ticket: Ticket) -> None:
+        self.checkpoint = machine.observed(self.checkpoint, host=ticket.host)
         self._callbacks.open_command(self, row, request, ticket)
 
     # -- for the engine ----------------------------------------------------------------------------------------------
+
+    def observe_reports(self) -> None:
+        """Add the phases in the agents' reports that the current step has read to its timeline."""
+        for event in (*(event for _, event in self._stored), *self.entry.inbox):
+            if (event.name, event.key) in self.looked_up and event.payload.get("phases"):
+                self.checkpoint = machine.observed(self.checkpoint, phases=event.payload["phases"])
 
     def reload_events(self) -> bool:
         """Read the subject's events from the database if there may be new ones. Returns whether there were."""

@@ -18,15 +18,25 @@ CAPACITY: Final = "scheduler:capacity"
 RECORD: Final = "scheduler:recording"
 RECONCILERS: Final = "scheduler:reconcilers:index"
 RECONCILE: Final = "scheduler:reconcilers:run"
+STORY: Final = "scheduler:servers:story"
+STORY_INTERNALS: Final = "scheduler:servers:story:internals"
+SERVER_ACTIONS: Final = "scheduler:servers:actions"
+
+FOR_READERS: Final = frozenset({STORY, SERVER_ACTIONS})
+"""The rules that also admit the readers of a project."""
 
 _ADMIN: Final = "rule:context_is_admin"
+_READER: Final = f"{_ADMIN} or (role:reader and project_id:%(project_id)s)"
 _SHARED: Final = (Rule("context_is_admin", "role:admin"),)
 
 
 def rules(ops: Iterable[AnyOp]) -> tuple[Rule, ...]:
     """The rules of these operations, and the rule that defines administrators."""
     return _SHARED + tuple(
-        Rule(op.policy, _ADMIN, ("project",), (f"{op.method} {op.path}",)) for op in ops if op.policy
+        Rule(name, _READER if name in FOR_READERS else _ADMIN, ("project",), (f"{op.method} {op.path}",))
+        for op in ops
+        for name in (op.policy, *op.also)
+        if name
     )
 
 

@@ -15,7 +15,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.features import ACCELERATOR_PORTS, ACCELERATORS, ENCRYPTED_MEMORY, SHARES, VTPM, Feature
 from kilonova.core import states as s
 from kilonova.core.context import Context
-from kilonova.core.errors import Conflict
+from kilonova.core.errors import Conflict, Invalid, KilonovaError
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
@@ -251,6 +251,15 @@ def check(api: ApiContext, row: Action, server: Server, ctx: Context) -> None:
         raise WrongState(action=row.action, server=server.uuid, what="task_state", value=server.task_state)
     if row.launched and server.launched_at is None:
         raise NeverActive(action=row.action, server=server.uuid)
+
+
+def refusal(api: ApiContext, row: Action, server: Server, ctx: Context) -> KilonovaError | None:
+    """The error that `check` raises; None if the action is allowed now."""
+    try:
+        check(api, row, server, ctx)
+    except (Conflict, Invalid) as error:
+        return error
+    return None
 
 
 def _is_up(api: ApiContext, host: str) -> bool:

@@ -187,7 +187,7 @@ def test_an_undo_that_raises_is_repeated_and_then_given_up_and_the_others_still_
     lab.begin()
     lab.driver.run()
     assert seen == ["a", "b", "c", "-b", "-b", "-b", "-a"]
-    assert '["b",1,"abandoned"' in lab.row().log
+    assert '"step":"b","result":"abandoned"' in lab.row().log
 
 
 def test_a_closing_hook_that_raises_is_repeated_until_it_succeeds(lab: Lab) -> None:

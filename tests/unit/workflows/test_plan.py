@@ -11,6 +11,7 @@ from kilonova.core.errors import Conflict, Unavailable
 from kilonova.workflows import plan as machine
 from kilonova.workflows.plan import Checkpoint
 from kilonova.workflows.step import NOTHING, Alternates, CommandFailed, Failure, Step, StepFailed
+from kilonova.workflows.timeline import MAX_PERIODS, Period
 from tests.workflows.toy import untyped
 
 
@@ -74,7 +75,7 @@ def test_each_step_done_starts_the_next_and_the_last_ends_the_workflow() -> None
     assert (checkpoint.state, checkpoint.step, checkpoint.log.outputs) == ("running", 1, {"a": {"x": 1}})
     checkpoint = machine.step_done(p, checkpoint, {}, 12)
     assert checkpoint.state == "done"
-    assert checkpoint.log.trace == (("a", 1, "done", 4), ("b", 1, "done", 3))
+    assert checkpoint.log.timeline == (Period("a", "done", 5, 4), Period("b", "done", 9, 3))
 
 
 @pytest.mark.parametrize(("failing", "expected"), [("a", ["a"]), ("b", ["b", "a"]), ("c", ["c", "b", "a"])])
@@ -153,18 +154,20 @@ def test_notes_outlive_undo_and_attempts_and_none_removes_them() -> None:
 
 def test_a_log_is_stored_and_read_equal() -> None:
     p = plan("a", "b", "c", group=("b",))
-    checkpoint = machine.parked(machine.awaiting_retry(machine.with_note(at(p, "b"), "k", [1]), 2, 8), (("e", "k"),))
+    checkpoint = machine.parked(
+        machine.awaiting_retry(machine.with_note(at(p, "b"), "k", [1]), failure(), 2, 8), (("e", "k"),), 9
+    )
     checkpoint = Checkpoint(checkpoint.state, checkpoint.step, machine.step_failed(p, checkpoint, failure(), 3).log)
     assert machine.decode(machine.encode(checkpoint.log)) == checkpoint.log
     assert machine.decode("{}") == machine.Log()
 
 
-def test_the_trace_is_bounded() -> None:
+def test_the_timeline_is_bounded() -> None:
     p = plan("a")
     checkpoint = machine.started(Checkpoint(), 1)
-    for _ in range(machine.TRACE_LENGTH + 50):
+    for _ in range(MAX_PERIODS + 50):
         checkpoint = machine.next_attempt(p, machine.step_failed(p, checkpoint, failure(), 1), 1)
-    assert len(checkpoint.log.trace) == machine.TRACE_LENGTH
+    assert len(checkpoint.log.timeline) == MAX_PERIODS
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,41 @@
+"""Reads the workflows of a server from the journal, including those that have ended, for the server's story."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from functools import cache
+from typing import Any, NamedTuple
+
+import sqlalchemy as sa
+
+from kilonova.db.queries.journal import JournalTables
+from kilonova.sql.engine import Database
+
+
+class Stored(NamedTuple):
+    """Columns of a workflow. Its parameters are left out: they may contain a password."""
+
+    name: str
+    context: str
+    state: str
+    step: int
+    log: str
+    created_at: datetime
+    updated_at: datetime
+
+
+def latest(database: Database, tables: JournalTables, subject: str, limit: int) -> list[Stored]:
+    """The latest workflows of a subject, newest first."""
+    with database.read() as connection:
+        rows = connection.execute(_latest(tables.workflows), {"b_subject": subject, "most": limit})
+        return [Stored(*row) for row in rows]
+
+
+@cache
+def _latest(workflows: sa.Table) -> Any:
+    return (
+        sa.select(*(workflows.c[name] for name in Stored._fields))
+        .where(workflows.c.subject == sa.bindparam("b_subject"))
+        .order_by(workflows.c.created_at.desc())
+        .limit(sa.bindparam("most", type_=sa.Integer))
+    )
