@@ -15,7 +15,7 @@ UV_COMPILE = uv pip compile -q --universal --python-version 3.11 --generate-hash
 export UV_CUSTOM_COMPILE_COMMAND := make lock
 
 .DEFAULT_GOAL := help
-.PHONY: help up venv client peers test proofs attacks chaos growth simulate suites tempest interop schemas openapi lint find docs lock clean
+.PHONY: help up venv client peers test browser screenshots proofs attacks chaos growth simulate suites tempest interop schemas openapi lint find docs lock clean
 
 help:  ## Say what each target does
 	@awk -F ':.*## ' '/^[a-z]+:.*## / {printf "  make %-8s %s\n", $$1, $$2}' Makefile
@@ -31,7 +31,13 @@ client: $(CLIENT)/.done  ## Make .venv-client with the openstack command
 peers: $(PEERS)/.done  ## Make .venv-peers with the Keystone and the Placement of OpenStack, which some tests run against
 
 test: $(VENV)/.dev  ## Run the tests (choose some with ARGS)
-	$(PYTEST) -n $(WORKERS) --durations=10 --ignore=tests/suites $(ARGS)
+	$(PYTEST) -n $(WORKERS) --durations=10 --ignore=tests/suites --ignore=tests/browser $(ARGS)
+
+browser: $(VENV)/.dev  ## Test the web page in Chromium
+	$(PYTEST) tests/browser $(ARGS)
+
+screenshots: $(VENV)/.dev  ## Write the pictures in docs/images anew from the tests of the web page
+	KILONOVA_TEST_NEED_BROWSER=1 KILONOVA_TEST_SCREENSHOTS=docs/images $(PYTEST) tests/browser $(ARGS)
 
 suites: $(VENV)/.dev $(PEERS)/.done $(SUITES)/.done  ## Run OpenStack's tests of Placement, tests with the openstack command and a browser, and schemathesis
 	$(PYTEST) -n 2 tests/suites --ignore=tests/suites/interop $(ARGS)

@@ -103,6 +103,10 @@ class HttpIdentity:
         rows = self._rest.call("GET", self._path("/registered_limits"))["registered_limits"]
         return _by_resource(rows, "default_limit", region)
 
+    def tokens_url(self) -> str:
+        """The URL at which users get tokens."""
+        return self._rest.url(self._path("/auth/tokens"))
+
     def _path(self, path: str) -> str:
         return path if self._rest.url("").rstrip("/").endswith("/v3") else "/v3" + path
 

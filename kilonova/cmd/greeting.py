@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from contextlib import suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 from urllib.request import getproxies, proxy_bypass
@@ -11,6 +12,7 @@ from kilonova import __version__
 from kilonova.cmd.client_files import FIRST_SERVER
 from kilonova.cmd.state_dir import CLIENT, down_command
 from kilonova.conf.all_in_one import AllInOne
+from kilonova.page import keys
 
 
 def greeting(settings: AllInOne, base_url: str, seconds: float, *, detached: bool) -> list[str]:
@@ -24,11 +26,21 @@ def greeting(settings: AllInOne, base_url: str, seconds: float, *, detached: boo
         *_reach(settings.host, base_url),
         *_trust(settings),
         "",
+        _page(settings, base_url),
+        "",
         "For a first server, paste into another terminal:" if not detached else "For a first server, paste:",
         *(f"  {line}" for line in first_server_lines(settings.state_dir, base_url)),
         "",
         f"ready after {seconds:.1f} s; {stop} stops it, and the next start finds everything as it was",
     ]
+
+
+def _page(settings: AllInOne, base_url: str) -> str:
+    """The address of the web page. On loopback it has a one-time key."""
+    if keys.is_loopback(settings.host):
+        with suppress(OSError):  # a full disk must not stop a cloud that runs
+            return f"Open in a browser: {keys.page_url(settings.state_dir, base_url)}"
+    return f"Open {base_url}/ in a browser, and sign in with a password from clouds.yaml."
 
 
 def _reach(host: str, base_url: str) -> list[str]:

@@ -18,6 +18,7 @@ from kilonova.core.errors import KilonovaError
 COMMANDS: dict[str, str] = {
     "up": "start a whole cloud in this process, or go on with the one that is there",
     "status": "say whether the cloud runs, and where",
+    "page": "open the cloud's web page, signed in as its administrator",
     "down": "stop the cloud",
     "backup": "copy the cloud as it is at this moment, running or not",
     "restore": "make a cloud from a backup",

@@ -131,7 +131,8 @@ def _serve(settings: AllInOne, directory: StateDir, become_ready: Callable[[], N
             _tune_garbage_collection()
             authority = settings.certificate.authority if settings.certificate else None
             write_client_files(directory.path, cloud.base_url, settings.secrets, authority)
-            directory.write("process.json", {"pid": os.getpid(), "url": cloud.base_url, "hosts": settings.hosts})
+            process = {"pid": os.getpid(), "url": cloud.base_url, "host": settings.host, "hosts": settings.hosts}
+            directory.write("process.json", process)
         lines = greeting(settings, cloud.base_url, clock.monotonic() - _started, detached=detached)
         print(*lines, sep="\n", flush=True)
         become_ready()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from oslo_config import cfg
 
 OPTS = (
+    cfg.BoolOpt("page", default=True, help="Whether `kilonova api` serves the web page and its sign-in. Not in Nova."),
     cfg.IntOpt("max_limit", default=1000, min=0, help="Maximum number of items in one page of a list."),
     cfg.BoolOpt(
         "list_records_by_skipping_down_cells",

@@ -15,6 +15,7 @@ from kilonova.http.auth import Auth
 from kilonova.http.policy import Policy, compute_rules
 from kilonova.http.server import HttpServer
 from kilonova.http.server_settings import server_settings
+from kilonova.wiring.page import with_page_beside_keystone
 from kilonova.wiring.parts import Cloud, Part, WsgiApp, mounted
 from kilonova.wiring.region import Region, region
 from kilonova.wiring.www_authenticate import auth_uri
@@ -61,4 +62,6 @@ def api_app(conf: Any, shared: Region | None = None) -> WsgiApp:
     scheduler = scheduler_api.make_app(
         api, scheduler_policy, auth_uri=auth_uri(conf), behind=behind("scheduler", scheduler_policy)
     )
-    return mounted({"compute": compute, "scheduler": scheduler}, lambda: True, otherwise=compute)
+    apps = {"compute": compute, "scheduler": scheduler}
+    apis = mounted(apps, lambda: True, otherwise=compute)
+    return with_page_beside_keystone(apis, apps, conf, shared.clients.identity)

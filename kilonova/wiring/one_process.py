@@ -69,6 +69,7 @@ from kilonova.wiring.embedded import Embedded, EmbeddedSettings
 from kilonova.wiring.lab import lab_apps
 from kilonova.wiring.metrics import meters
 from kilonova.wiring.own_databases import Databases
+from kilonova.wiring.page import with_page
 from kilonova.wiring.parts import Clients, Cloud, LateApp, Part, WsgiApp, clients_over, mounted
 from kilonova.wiring.scheduler_core import make_scheduler
 from kilonova.workflows.action_notifications import ActionNotifications
@@ -142,6 +143,7 @@ def all_in_one(settings: AllInOne) -> Cloud:
     )
     cloud = Cloud(settings.base_url, parts, dbs.opened, server)
     root.app = mounted(apps, lambda: cloud.ready, meters=process_meters, base_url=settings.base_url)
+    root.app = with_page(root.app, apps, conf, settings)
     return cloud
 
 

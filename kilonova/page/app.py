@@ -1,0 +1,108 @@
+"""The page in front of a process's APIs: its documents for browsers, and its files and operations below `/page`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable
+from typing import Any, Final
+from urllib.parse import quote
+
+from kilonova.http import middleware
+from kilonova.http.app import App, HttpService, StartResponse, mount
+from kilonova.http.client_address import client_address
+from kilonova.http.error_format import ComputeErrorFormat
+from kilonova.http.fields import Field, Obj, Str
+from kilonova.http.op import Answer, Op, Request
+from kilonova.page import files, sign_in
+from kilonova.page.sign_in import PageContext
+
+WsgiApp = Callable[[dict[str, Any], StartResponse], Iterable[bytes]]
+PageRequest = Request[PageContext, None]
+
+_JAVA: Final = "text/html, image/gif, image/jpeg"
+"""The beginning of the Accept header that Java's HTTP client sends by default."""
+
+
+def describe(req: PageRequest) -> dict[str, Any]:
+    """List the APIs at this address, and say whether one-time keys are accepted."""
+    return {"services": req.api.services, "keys": req.api.owner is not None}
+
+
+def with_password(req: PageRequest) -> Answer:
+    """Sign in with a password."""
+    return _secret(sign_in.by_password(req.api, _client(req), **req.body))
+
+
+def with_credential(req: PageRequest) -> Answer:
+    """Sign in with an application credential."""
+    return _secret(sign_in.by_credential(req.api, _client(req), req.body))
+
+
+def with_key(req: PageRequest) -> Answer:
+    """Sign in with a one-time key."""
+    host = re.sub(r":\d+$", "", req.header("Host") or "").strip("[]")
+    return _secret(sign_in.by_key(req.api, _client(req), host, req.body["key"]))
+
+
+def sign_out(req: PageRequest) -> None:
+    """Revoke the token of the request."""
+    sign_in.revoke(req.api, _client(req), req.header("X-Auth-Token") or "")
+
+
+def _client(req: PageRequest) -> str:
+    return (client_address(req.environ) or "127.0.0.1").partition("/")[0]
+
+
+def _secret(session: dict[str, Any]) -> Answer:
+    return Answer({"session": session}, headers=(("Cache-Control", "no-store"),))
+
+
+def _required(*names: str) -> list[Field]:
+    return [Field(name, Str(1, 4096), required=True) for name in names]
+
+
+_PASSWORD = Obj(*_required("user", "password", "project"), Field("domain", Str(1, 255)))
+_CREDENTIAL = Obj(*_required("id", "secret"))
+
+OPS: Final = (
+    Op("GET", "/cloud", describe, auth=False),
+    Op("POST", "/sign-in/password", with_password, body=_PASSWORD, auth=False, errors=(503,)),
+    Op("POST", "/sign-in/credential", with_credential, body=_CREDENTIAL, auth=False, errors=(503,)),
+    Op("POST", "/sign-in/key", with_key, body=Obj(*_required("key")), auth=False, errors=(503,)),
+    Op("POST", "/sign-out", sign_out, auth=False, ok=204, errors=(503,)),
+)
+
+
+def make_app(page: PageContext, apis: WsgiApp, settings: middleware.MiddlewareSettings) -> WsgiApp:
+    """The application that serves the page, and passes all other requests to `apis`."""
+    service = HttpService("page", OPS, page, ComputeErrorFormat(media_types=("application/json",)))
+    others: WsgiApp = mount({"page": middleware.pipeline(App(service), service="page", settings=settings)}, apis)
+
+    def dispatch(environ: dict[str, Any], start: StartResponse) -> Iterable[bytes]:
+        path = environ.get("PATH_INFO") or "/"
+        if environ["REQUEST_METHOD"] not in ("GET", "HEAD"):
+            return others(environ, start)
+        if path.startswith("/page/") and (name := path.removeprefix("/page/")) in files.names():
+            return files.send(name, page.consoles, environ, start)
+        if path == "/" and not _is_browser(environ.get("HTTP_ACCEPT", "")):
+            return apis(environ, lambda status, headers, *more: start(status, [*headers, ("Vary", "Accept")], *more))
+        if (path.removesuffix("/") or "/") in files.DOCUMENTS:
+            return _document(page, environ, start)
+        return others(environ, start)
+
+    return dispatch
+
+
+def _is_browser(accept: str) -> bool:
+    types = files.accepted(accept)
+    return "text/html" in types and "application/json" not in types and not accept.startswith(_JAVA)
+
+
+def _document(page: PageContext, environ: dict[str, Any], start: StartResponse) -> Iterable[bytes]:
+    """Send a document. Its links are relative, so a path with a slash too few or too many is corrected first."""
+    path = environ.get("PATH_INFO", "")
+    if path in files.DOCUMENTS:
+        return files.send(files.DOCUMENTS[path], page.consoles, environ, start)
+    prefix = quote(environ.get("SCRIPT_NAME", "").rpartition("/")[2])
+    start("302 Found", [("Location", f"..{path[:-1]}" if path else f"./{prefix}/"), ("Content-Length", "0")])
+    return ()

@@ -1,0 +1,18 @@
+/** Numbers and times as text. */
+
+/** 1234.56 as "1,234.6". */
+export const number = new Intl.NumberFormat("en", { maximumFractionDigits: 1 }).format;
+
+/** "1 host", "1,000 hosts". */
+export const count = (amount, noun) => `${number(amount)} ${noun}${amount === 1 ? "" : "s"}`;
+
+/** An amount of memory in the unit that suits it. */
+export function memory(megabytes) {
+  if (megabytes < 1024) return `${number(megabytes)} MB`;
+  return megabytes < 1024 ** 2 ? `${number(megabytes / 1024)} GB` : `${number(megabytes / 1024 ** 2)} TB`;
+}
+
+/** The local time of day of an API's timestamp, which is UTC if it names no zone. */
+export function timeOfDay(timestamp) {
+  return new Date(/(Z|[+-]\d\d:\d\d)$/.test(timestamp) ? timestamp : `${timestamp}Z`).toLocaleTimeString("en-GB");
+}

@@ -1,0 +1,9 @@
+/**
+ * The views of the page, in the order of the navigation.
+ *
+ * path: the view is at `#/<path>`. load: imports its module, whose default export is a component that gets the rest of
+ * the address as the array `path`. shown: whether a session has the view; by default all do. open: needs no sign-in.
+ */
+export const VIEWS = [
+  { path: "scheduler", title: "Scheduler", load: () => import("./scheduler/view.js") },
+];

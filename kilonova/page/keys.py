@@ -1,0 +1,68 @@
+"""One-time keys, with which a browser signs in as the administrator of a cloud of `kilonova up` on loopback.
+
+A key is an empty file in the state directory, named by the key's hash. So only the owner of the cloud can issue one,
+and of two requests with the same key only one can remove the file.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import ipaddress
+from contextlib import suppress
+from datetime import UTC
+from pathlib import Path
+from typing import Final
+
+from kilonova.core import clock, ids
+
+FOLDER: Final = "page-keys"
+_LIFETIME: Final = 24 * 3600  # seconds
+
+
+def is_loopback(host: str | None) -> bool:
+    """Whether a name or an address can only mean this machine. No DNS server is asked, because it may lie."""
+    try:
+        return host == "localhost" or ipaddress.ip_address(host or "").is_loopback
+    except ValueError:
+        return False
+
+
+def issue(state_dir: Path) -> str:
+    """Make a new key."""
+    (state_dir / FOLDER).mkdir(mode=0o700, exist_ok=True)
+    _remove_expired(state_dir)
+    key = ids.secret_bytes(16).hex()
+    _file(state_dir, key).touch(mode=0o600)
+    return key
+
+
+def page_url(state_dir: Path, base_url: str) -> str:
+    """The address of the page with a new key. Browsers do not send the fragment, so the key is in no access log."""
+    return f"{base_url}/#key={issue(state_dir)}"
+
+
+def is_valid(state_dir: Path, key: str) -> bool:
+    """Whether a key was issued, and is neither used nor expired."""
+    _remove_expired(state_dir)
+    return _file(state_dir, key).exists()
+
+
+def use_up(state_dir: Path, key: str) -> bool:
+    """Make a key invalid. Returns False if another request was faster."""
+    try:
+        _file(state_dir, key).unlink()
+    except FileNotFoundError:
+        return False
+    return True
+
+
+def _file(state_dir: Path, key: str) -> Path:
+    return state_dir / FOLDER / hashlib.sha256(key.encode()).hexdigest()
+
+
+def _remove_expired(state_dir: Path) -> None:
+    oldest = clock.utcnow().replace(tzinfo=UTC).timestamp() - _LIFETIME
+    for file in (state_dir / FOLDER).glob("*"):
+        with suppress(FileNotFoundError):
+            if file.stat().st_mtime < oldest:
+                file.unlink()

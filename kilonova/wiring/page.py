@@ -1,0 +1,55 @@
+"""The web page, in front of the APIs of `kilonova up` or of `kilonova api`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import partial
+from typing import Any
+from urllib.parse import urljoin
+
+from kilonova.clients.identity import HttpIdentity
+from kilonova.conf.all_in_one import AllInOne
+from kilonova.http import middleware
+from kilonova.http.client_address import IN_PROCESS
+from kilonova.http.transport import WsgiTransport, socket_transport
+from kilonova.page import keys
+from kilonova.page.app import make_app
+from kilonova.page.sign_in import Owner, PageContext
+from kilonova.wiring.broker import CREDENTIALS
+from kilonova.wiring.parts import WsgiApp
+
+
+def with_page(apis: WsgiApp, services: Iterable[str], conf: Any, settings: AllInOne) -> WsgiApp:
+    """Add the page to a cloud in one process. On loopback it accepts one-time keys."""
+    page = PageContext(
+        services=tuple(sorted(services)),
+        consoles=_consoles(conf),
+        tokens_url=lambda: urljoin(settings.base_url, "/identity/v3/auth/tokens"),  # `apis` knows no URL prefix
+        transport=partial(_as_client, apis),
+        owner=Owner(settings.state_dir, settings.secrets.admin_password) if keys.is_loopback(settings.host) else None,
+    )
+    return make_app(page, apis, middleware.settings(conf))
+
+
+def with_page_beside_keystone(apis: WsgiApp, services: Iterable[str], conf: Any, identity: HttpIdentity) -> WsgiApp:
+    """Add the page to a process whose identity service runs elsewhere, unless `[api] page` is off."""
+    if not conf.api.page:
+        return apis
+    transport = socket_transport(conf.keystone)
+    page = PageContext(
+        services=tuple(sorted(services)),
+        consoles=_consoles(conf),
+        tokens_url=identity.tokens_url,
+        transport=lambda _client: transport,
+        service_user=next(filter(None, (getattr(conf[group], "username", "") for group in CREDENTIALS)), ""),
+    )
+    return make_app(page, apis, middleware.settings(conf))
+
+
+def _as_client(apis: WsgiApp, address: str) -> WsgiTransport:
+    """A transport whose requests count as the client's. The process's own have no limit on wrong passwords."""
+    return WsgiTransport(lambda environ, start: apis(environ | {IN_PROCESS: False, "REMOTE_ADDR": address}, start))
+
+
+def _consoles(conf: Any) -> tuple[str, ...]:
+    return conf.vnc.novncproxy_base_url, conf.spice.html5proxy_base_url, conf.serial_console.base_url

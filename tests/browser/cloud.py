@@ -1,0 +1,94 @@
+"""A cloud of `kilonova up` in a process of its own, for a browser to look at."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import requests
+
+from kilonova.page import keys
+
+SECONDS = 60  # a busy machine is slow
+
+
+class Cloud:
+    """Runs commands for a state directory, and calls the APIs of its cloud."""
+
+    def __init__(self, state_dir: Path) -> None:
+        self.state_dir = state_dir
+        self.http = requests.Session()
+        self.http.trust_env = False
+        self._tokens: dict[str, str] = {}
+
+    @property
+    def url(self) -> str:
+        return str(json.loads((self.state_dir / "process.json").read_text())["url"])
+
+    def run(self, *words: str) -> str:
+        """The output of a `kilonova` command."""
+        command = [sys.executable, "-m", "kilonova.cmd.main", *words, "--state-dir", str(self.state_dir)]
+        return subprocess.check_output(command, text=True, timeout=3 * SECONDS)
+
+    def page_url(self) -> str:
+        return keys.page_url(self.state_dir, self.url)
+
+    def password(self, user: str) -> str:
+        return str(json.loads((self.state_dir / "secrets.json").read_text())[f"{user}_password"])
+
+    def session(self, user: str) -> Any:
+        body = {"user": user, "password": self.password(user), "project": user}
+        return self.http.post(f"{self.url}/page/sign-in/password", json=body).json()["session"]
+
+    def call(self, method: str, path: str, body: Any = None, user: str = "admin") -> Any:
+        """The body of a successful request for a path such as `compute/v2.1/servers`."""
+        for _ in range(2):
+            headers = {"X-Auth-Token": self._tokens.get(user, ""), "X-OpenStack-Nova-API-Version": "latest"}
+            if user in self._tokens:
+                response = self.http.request(method, f"{self.url}/{path.lstrip('/')}", json=body, headers=headers)
+                if response.status_code != 401:
+                    break
+            self._tokens[user] = self.session(user)["token"]
+        assert response.ok, response.text
+        return response.json() if response.content else None
+
+    def start_server(self, name: str, flavor: str = "m1.small", user: str = "demo", **fields: Any) -> str:
+        """Ask for a server, and return its id at once. The field `hints` has scheduler hints."""
+        flavors = {row["name"]: row["id"] for row in self.call("GET", "compute/v2.1/flavors")["flavors"]}
+        image = self.call("GET", "image/v2/images?name=cirros-0.6.3-x86_64-disk")["images"][0]["id"]
+        hints, networks = fields.pop("hints", {}), "auto" if user == "demo" else "none"
+        server = {"name": name, "flavorRef": flavors[flavor], "imageRef": image, "networks": networks, **fields}
+        body = {"server": server, "os:scheduler_hints": hints}
+        return str(self.call("POST", "compute/v2.1/servers", body, user)["server"]["id"])
+
+    def create_server(self, name: str, flavor: str = "m1.small", user: str = "demo", **fields: Any) -> str:
+        """Create a server, and return its id when it is built or has failed."""
+        return str(self.settled(self.start_server(name, flavor, user, **fields))["id"])
+
+    def settled(self, server_id: str) -> Any:
+        """A server, once no task is in progress on it."""
+        deadline = time.monotonic() + SECONDS
+        while True:
+            server = self.call("GET", f"compute/v2.1/servers/{server_id}")["server"]
+            if server["status"] != "BUILD" and not server["OS-EXT-STS:task_state"]:
+                return server
+            assert time.monotonic() < deadline, server
+            time.sleep(0.05)
+
+
+@contextmanager
+def running(directory: Path, hosts: int, configuration: str = "") -> Iterator[Cloud]:
+    """Start a cloud, and stop it afterwards."""
+    cloud, file = Cloud(directory / "state"), directory / "kilonova.conf"
+    file.write_text(f"[quota]\ninstances = -1\ncores = -1\nram = -1\n{configuration}")
+    cloud.run("up", "--detach", "--port", "0", "--hosts", str(hosts), "--config-file", str(file))
+    try:
+        yield cloud
+    finally:
+        cloud.run("down")
