@@ -16,6 +16,7 @@ from kilonova.bus.call import Call
 from kilonova.bus.consoles import ConsoleAccess, ConsoleOf
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest_commands import Ticket
+from kilonova.core.board import Board, FilterSwitch, Subject
 from kilonova.core.capacity import Capacity
 from kilonova.core.decision import Decision
 from kilonova.core.request_spec import RequestSpec, Selection
@@ -199,10 +200,11 @@ class Destinations(msgspec.Struct, frozen=True):
 
 
 class Simulate(msgspec.Struct, frozen=True):
-    """Decide as for so many equal servers, and claim nothing."""
+    """Decide as for so many equal servers, and claim nothing. filters: switched on or off for this request."""
 
     spec: RequestSpec
     count: int = 1
+    filters: dict[str, bool] = {}
 
 
 class Simulated(msgspec.Struct, frozen=True):
@@ -225,9 +227,28 @@ class PlannedMoves(msgspec.Struct, frozen=True):
 
 
 class MeasureCapacity(msgspec.Struct, frozen=True):
-    """How many servers like this fit beside those that are there?"""
+    """How many servers like this fit beside those that are there? filters: as in `Simulate`."""
 
     spec: RequestSpec
+    filters: dict[str, bool] = {}
+
+
+class ComputeBoard(msgspec.Struct, frozen=True):
+    """Which hosts of these aggregates (None: the first ones) accept each request? filters: as in `Simulate`."""
+
+    subjects: tuple[Subject, ...]
+    aggregates: list[str] | None = None
+    filters: dict[str, bool] = {}
+
+
+class ListFilters(msgspec.Struct, frozen=True):
+    """Which filters and request filters does the scheduler have?"""
+
+
+class FilterList(msgspec.Struct, frozen=True):
+    """The filters and request filters, as the scheduler is configured."""
+
+    filters: tuple[FilterSwitch, ...]
 
 
 class HostsChanged(msgspec.Struct, frozen=True):
@@ -387,6 +408,8 @@ select_destinations = Call(
 simulate_request = Call("simulate_request", "scheduler", Simulate, Simulated, kind="call", timeout="long")
 plan_moves = Call("plan_moves", "scheduler", PlanMoves, PlannedMoves, kind="call", timeout="long")
 measure_capacity = Call("measure_capacity", "scheduler", MeasureCapacity, Capacity, kind="call", timeout="long")
+compute_board = Call("compute_board", "scheduler", ComputeBoard, Board, kind="call")
+list_filters = Call("list_filters", "scheduler", ListFilters, FilterList, kind="call")
 hosts_changed: Call[HostsChanged, None] = Call("hosts_changed", "scheduler", HostsChanged)
 
 console_output = Call("console_output", "agent", ConsoleOutput, ConsoleText, kind="call")

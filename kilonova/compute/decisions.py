@@ -7,6 +7,7 @@ from typing import Final
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import ids
+from kilonova.core.context import Context
 from kilonova.core.decision import Decision
 from kilonova.core.errors import Invalid, NotFound
 from kilonova.db.queries import decisions
@@ -21,10 +22,7 @@ class DecisionNotFound(NotFound):
     """There is no stored decision for this number, server or request."""
 
     code = "decision_not_found"
-    message = (
-        "No scheduling decision about {reference} is kept: it may be too old, not made yet, or this is no server, "
-        "request or decision."
-    )
+    message = "No scheduling decision about {reference} was found. It may not be made yet, or may have expired."
 
 
 class DecisionMarkerInvalid(Invalid):
@@ -67,6 +65,14 @@ def find(api: ApiContext, reference: str) -> FoundDecision:
     if decision is None:
         raise DecisionNotFound(reference=reference)
     return FoundDecision(numbers[0], decision, numbers[1:])
+
+
+def find_own(api: ApiContext, ctx: Context, reference: str) -> Decision:
+    """As `find`, but only administrators find the decisions of other projects. Raises DecisionNotFound."""
+    decision = find(api, reference).decision
+    if not ctx.is_admin and decision.project_id != ctx.project_id:
+        raise DecisionNotFound(reference=reference)
+    return decision
 
 
 def _number(text: str) -> int | None:

@@ -29,7 +29,7 @@ class NothingAsked(Invalid):
     """There is neither a flavor nor a request spec to schedule."""
 
     code = "nothing_asked"
-    message = "Say what is to be scheduled: a flavor, the spec of a request, or a server whose request is to be taken."
+    message = "There is nothing to schedule: name a flavor, a request spec or an existing server."
 
 
 class SpecUnreadable(Invalid):
@@ -41,13 +41,14 @@ class SpecUnreadable(Invalid):
 class RequestNotKept(Invalid):
     """There is no stored request spec of this server."""
 
-    code, message = "request_not_kept", "The request of server {server} is not kept: it was deleted, or never was."
+    code, message = "request_not_kept", "The request of server {server} was not found: there is no such server."
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DryRunRequest:
     """The server to schedule. flavor, image: id or name. spec: a full request spec. server: a server whose stored
-    request spec is used. Other fields replace values of that spec. project_id: the caller's own if None.
+    request spec is used. Other fields replace values of that spec. project_id: the caller's own if None. filters:
+    switched on or off for this request.
     """
 
     flavor: str | None = None
@@ -57,28 +58,28 @@ class DryRunRequest:
     project_id: str | None = None
     spec: dict[str, Any] | None = None
     server: str | None = None
+    filters: dict[str, bool] = field(default_factory=dict)
 
 
 def simulate(api: ApiContext, ctx: Context, request: DryRunRequest, count: int) -> Decision:
     """The decision that the scheduler would make now for `count` of these servers."""
-    spec = msgspec.structs.replace(_spec(api, ctx, request), num_instances=count)
-    return api.bus.call(simulate_request, Simulate(spec, count), ctx=ctx).decision
+    spec = msgspec.structs.replace(spec_of(api, ctx, request), num_instances=count)
+    return api.bus.call(simulate_request, Simulate(spec, count, request.filters), ctx=ctx).decision
 
 
 def capacity(api: ApiContext, ctx: Context, request: DryRunRequest) -> Capacity:
     """How many more of these servers fit on the hosts."""
-    return api.bus.call(measure_capacity, MeasureCapacity(_spec(api, ctx, request)), ctx=ctx)
+    return api.bus.call(measure_capacity, MeasureCapacity(spec_of(api, ctx, request), request.filters), ctx=ctx)
 
 
-def _spec(api: ApiContext, ctx: Context, request: DryRunRequest) -> RequestSpec:
+def spec_of(api: ApiContext, ctx: Context, request: DryRunRequest) -> RequestSpec:
+    """The request spec that such a server would have."""
     spec = _base_spec(api, ctx, request)
     changes: dict[str, Any] = {}
     if request.flavor is not None:
-        changes["flavor"] = flavor = _flavor(api, ctx, request.flavor)
-        others = accelerators.without_profile(spec.requested_resources)
-        changes["requested_resources"] = (*others, *accelerators.groups_of(api, ctx, flavor))
+        changes["flavor"] = find_flavor(api, ctx, request.flavor)
     if request.image is not None:
-        changes["image"] = _image(api, ctx, request.image)
+        changes["image"] = find_image(api, ctx, request.image)
     fresh = request.spec is None and request.server is None
     if fresh or request.availability_zone is not None:
         placed = destination.resolve(api, request.availability_zone, None, None, may_force=True)
@@ -93,10 +94,14 @@ def _spec(api: ApiContext, ctx: Context, request: DryRunRequest) -> RequestSpec:
     if request.project_id is not None:
         changes["project_id"] = request.project_id
     spec = msgspec.structs.replace(spec, **changes)
-    if request.flavor is None and request.image is None:
-        return spec
+    return spec if request.flavor is None and request.image is None else with_devices(api, ctx, spec)
+
+
+def with_devices(api: ApiContext, ctx: Context, spec: RequestSpec) -> RequestSpec:
+    """The spec with the accelerators and PCI devices of its flavor. Raises Invalid if flavor and image conflict."""
+    groups = (*accelerators.without_profile(spec.requested_resources), *accelerators.groups_of(api, ctx, spec.flavor))
     devices = guest_rules.check(spec.flavor, spec.image, api.settings.pci_aliases)
-    return msgspec.structs.replace(spec, pci_requests=devices)
+    return msgspec.structs.replace(spec, requested_resources=groups, pci_requests=devices)
 
 
 def _base_spec(api: ApiContext, ctx: Context, request: DryRunRequest) -> RequestSpec:
@@ -113,11 +118,11 @@ def _base_spec(api: ApiContext, ctx: Context, request: DryRunRequest) -> Request
         return found[server]
     if request.flavor is None:
         raise NothingAsked
-    placeholder = FlavorSpec(id=0, flavorid="", name="", memory_mb=0, vcpus=0, root_gb=0)  # `_spec` replaces it
+    placeholder = FlavorSpec(id=0, flavorid="", name="", memory_mb=0, vcpus=0, root_gb=0)  # `spec_of` replaces it
     return RequestSpec(project_id=ctx.project_id, user_id=ctx.user_id, flavor=placeholder)
 
 
-def _flavor(api: ApiContext, ctx: Context, reference: str) -> FlavorSpec:
+def find_flavor(api: ApiContext, ctx: Context, reference: str) -> FlavorSpec:
     """Find a flavor by id, then by name. Raises FlavorUnusable."""
     try:
         return flavors.for_boot(api, ctx, reference)
@@ -129,7 +134,7 @@ def _flavor(api: ApiContext, ctx: Context, reference: str) -> FlavorSpec:
         return flavors.for_boot(api, ctx, found[0].flavorid)
 
 
-def _image(api: ApiContext, ctx: Context, reference: str) -> ImageSpec:
+def find_image(api: ApiContext, ctx: Context, reference: str) -> ImageSpec:
     """Find an image by id, then by name, which must be unique. Raises ImageUnusable."""
     try:
         record = api.images.as_user(ctx).show(reference) if ids.is_uuid_like(reference) else None

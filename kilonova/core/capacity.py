@@ -26,7 +26,7 @@ class Limit(msgspec.Struct, frozen=True):
 
 
 class Capacity(msgspec.Struct, frozen=True):
-    """The capacity of all hosts. explanation: a short reason when no server fits."""
+    """The capacity of all hosts. explanation: a short reason when no server fits. answer: a sentence for people."""
 
     fits: int
     hosts: int
@@ -34,3 +34,4 @@ class Capacity(msgspec.Struct, frozen=True):
     aggregates: tuple[Share, ...] = ()
     limits: tuple[Limit, ...] = ()
     explanation: str = ""
+    answer: str = ""

@@ -105,7 +105,8 @@ class Decision(msgspec.Struct, frozen=True, omit_defaults=True):
     found no host. winners: server to host. milliseconds: duration by stage. shortage: the missing resources by host,
     when Placement had no candidates. explanation: short reason of a failure. listed_at: when all hosts were filtered
     and weighed, if that was for an earlier, equal request; then only `looked_at` hosts, which have changed, were
-    filtered and weighed again.
+    filtered and weighed again. all_hosts: number of hosts in the cloud. released: the first hosts that were chosen for
+    a request which then failed as a whole. cause, owner_cause: why no host was found (`scheduler.causes`).
     """
 
     at: datetime
@@ -134,6 +135,10 @@ class Decision(msgspec.Struct, frozen=True, omit_defaults=True):
     milliseconds: dict[str, float] = {}
     listed_at: datetime | None = None
     looked_at: int = 0
+    all_hosts: int | None = None
+    released: tuple[str, ...] = ()
+    cause: str = ""
+    owner_cause: str = ""
 
 
 _encode = msgspec.msgpack.Encoder().encode

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from kilonova.core.errors import Invalid
+from kilonova.core.errors import Invalid, TryAgain
 
 
 class NoValidHost(Invalid):
     """No host was found. reason: text for the server's owner.
 
-    The optional detail `explanation` is for administrators: it names the stage or filter that left no host.
+    The optional detail `explanation` is for administrators: it names the stage or filter that left no host. The
+    details `cause` and `owner_cause` are those of `Decision`.
     """
 
     code, message = "no_valid_host", "No valid host was found. {reason}"
@@ -21,7 +22,7 @@ class RequestFilterFailed(NoValidHost):
 
 
 class UnknownPlugin(Invalid):
-    """The configuration names a filter or weigher that does not exist; the service does not start."""
+    """The configuration or a dry run names a filter or weigher that does not exist."""
 
     code, message = "unknown_plugin", "{option} names {name}, which is none of: {known}."
 
@@ -36,3 +37,15 @@ class UnsupportedPolicy(NoValidHost):
     """No enabled plug-in enforces the policy of the server group."""
 
     code = "unsupported_policy"
+
+
+class UnknownAggregate(Invalid):
+    """A column of the board names an aggregate that does not exist."""
+
+    code, message = "unknown_aggregate", "Aggregate {name} could not be found."
+
+
+class BoardBusy(TryAgain):
+    """A scheduler computes one board at a time, so that boards cannot crowd out real requests."""
+
+    code, message = "board_busy", "The scheduler is computing another board; try again in a moment."

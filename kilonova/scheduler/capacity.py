@@ -18,6 +18,7 @@ from msgspec.structs import replace as changed
 from kilonova.core import json
 from kilonova.core.capacity import Capacity, Limit, Share
 from kilonova.core.scheduling import NoValidHost
+from kilonova.core.wording import counted
 from kilonova.scheduler.candidate_hosts import candidate_hosts
 from kilonova.scheduler.host_state import HostActivity, HostState, consume
 from kilonova.scheduler.parts import Pipeline
@@ -41,10 +42,15 @@ class _HostCapacity:
     limit: str
 
 
+def with_all_hosts(request: Request) -> Request:
+    """The request for an imagined server, without a limit on the number of allocation candidates."""
+    return replace(request, settings=replace(request.settings, max_placement_results=_CANDIDATES), server=_SERVER)
+
+
 def measure(live: Pipeline, request: Request, activity: HostActivity) -> Capacity:
     """The capacity for servers like the request's. Nothing is claimed."""
     placement = DryRunPlacement(live.client)
-    request = replace(request, settings=replace(request.settings, max_placement_results=_CANDIDATES), server=_SERVER)
+    request = with_all_hosts(request)
     trace = Trace(None, (_SERVER,), request.spec)
     try:
         request, _, states = candidate_hosts(replace(live, client=placement), request, activity, trace)
@@ -54,7 +60,9 @@ def measure(live: Pipeline, request: Request, activity: HostActivity) -> Capacit
         if not alive:
             raise no_valid_host(trace, 1, 0)
     except NoValidHost as error:
-        return Capacity(0, 0, explanation=str(error.details.get("explanation") or error.text))
+        cause = str(error.details.get("cause") or error.details["reason"]).rstrip(".")
+        explanation = str(error.details.get("explanation") or error.text)
+        return Capacity(0, 0, explanation=explanation, answer=f"None fits: {cause}.")
     requests = _requests_by_root(placement)
     load_filters = [row for row in filters if not row.once]
     hosts = [
@@ -107,9 +115,12 @@ def _total(hosts: Sequence[_HostCapacity], default_zone: str) -> Capacity:
         for aggregate in row.state.aggregates:
             aggregates.setdefault(aggregate.name, []).append(row)
     limits = Counter(row.limit for row in hosts)
+    fits, with_room = sum(row.fits for row in hosts), sum(row.fits > 0 for row in hosts)
+    room = f"There is room for {counted(fits, 'more server')} on {counted(with_room, 'host')}."
     return Capacity(
-        fits=sum(row.fits for row in hosts),
-        hosts=sum(row.fits > 0 for row in hosts),
+        fits=fits,
+        hosts=with_room,
+        answer=room if fits else f"None fits: the limit is {', '.join(limits)}.",
         zones=_shares(zones),
         aggregates=_shares(aggregates),
         limits=tuple(Limit(name, count) for name, count in limits.most_common()),

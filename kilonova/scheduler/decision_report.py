@@ -44,13 +44,17 @@ def decision_of(trace: Trace, at: datetime, scheduler: str = "") -> Decision:
         ),
         tries=_tries(trace.attempts),
         try_count=len(trace.attempts),
-        winners=dict(trace.winners),
+        winners={} if trace.failure else dict(trace.winners),
+        released=tuple(dict.fromkeys(trace.winners.values()))[:TRIES] if trace.failure else (),
         alternates=trace.alternates,
         failure=shortened(trace.failure, _MAX_TEXT),
         explanation=shortened(trace.explanation, _MAX_TEXT),
         milliseconds={stage: round(seconds * 1000, 3) for stage, seconds in trace.seconds.items()},
         listed_at=trace.listed_at,
         looked_at=trace.looked_at,
+        all_hosts=None if trace.all_hosts is None else max(trace.all_hosts, len(trace.hosts)),
+        cause=shortened(trace.cause, _MAX_TEXT),
+        owner_cause=trace.owner_cause,
     )
 
 

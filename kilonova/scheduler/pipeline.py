@@ -50,6 +50,7 @@ def select_destinations(
     Raises NoValidHost when a server finds no host, HostRefused when other members of the group got hosts meanwhile, and
     the errors of the claim. All claims are undone then.
     """
+    trace.all_hosts = len(request.snapshot.hosts)
     start: HostList | None = None
     if pipeline.lists is not None and not moving and has_list(request):
         first = request.placing(servers[0])

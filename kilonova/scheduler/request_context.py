@@ -68,7 +68,7 @@ class ContextLoader:
         self, databases: Databases, services: ExternalServices, settings: SchedulerSettings, plugins: Iterable[str]
     ) -> None:
         names = frozenset(plugins)
-        self._databases, self._services, self._settings = databases, services, settings
+        self._databases, self._services, self.settings = databases, services, settings
         self._needs_tags = "ProjectTagsFilter" in names
         self._needs_zones = settings.restrict_zones and "RestrictedZoneFilter" in names
         self._needs_images = "ImagePropertiesWeigher" in names and bool(settings.image_props_weight_multiplier)

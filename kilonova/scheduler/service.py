@@ -6,13 +6,16 @@ It must not know its callers, nor how servers are built.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
 from kilonova.bus.calls import (
+    ComputeBoard,
     Destinations,
+    FilterList,
     HostsChanged,
+    ListFilters,
     MeasureCapacity,
     PlanMoves,
     PlannedMoves,
@@ -23,12 +26,13 @@ from kilonova.bus.calls import (
 from kilonova.cells import group_hosts
 from kilonova.cells.cells import Databases
 from kilonova.core import clock, liveness
+from kilonova.core.board import Board, Omitted
 from kilonova.core.capacity import Capacity
 from kilonova.core.context import Context
 from kilonova.core.group_policy import HostRefused
 from kilonova.core.request_spec import RequestSpec
 from kilonova.core.scheduling import NoValidHost
-from kilonova.scheduler import capacity, move_plan, parts, pipeline, simulation
+from kilonova.scheduler import board, capacity, move_plan, parts, pipeline, simulation, switches
 from kilonova.scheduler.claim import release
 from kilonova.scheduler.decision_report import decision_of
 from kilonova.scheduler.filters.other_servers_filter import AWAY, TOGETHER
@@ -77,6 +81,7 @@ class Scheduler:
         plugins = parts.plugin_names(built)
         self._pipeline = replace(built, lists=HostLists(placement_client, plugins))
         self._context = ContextLoader(databases, services, settings, plugins)
+        self._services, self._board_rows = services, board.BoardRows()
         self._down = liveness.down_after(settings.report_interval, settings.service_down_time)
         self.traces = traces if traces is not None else RecentTraces()
         self._notifications = notifications
@@ -162,23 +167,32 @@ class Scheduler:
             if message.spec.group is not None:
                 group_hosts.release(self._databases.api, gone)
 
-    def _request(self, ctx: Context, spec: RequestSpec) -> Request:
+    def _request(self, ctx: Context, spec: RequestSpec, loader: ContextLoader | None = None) -> Request:
+        loader = loader or self._context
         return Request(
             spec,
-            self._settings,
+            loader.settings,
             self._hosts.snapshot(),
             group=self._group(spec),
             hosts_of=self._hosts.hosts_of(_hinted_servers(spec)),
-            around=self._context.load(ctx, spec),
+            around=loader.load(ctx, spec),
         )
 
     def _activity(self) -> HostActivity:
         return HostActivity(self._hosts.unreported(), partial(liveness.is_up, now=clock.utcnow(), down_time=self._down))
 
+    def _switched(self, filters: Mapping[str, bool]) -> tuple[parts.Pipeline, ContextLoader]:
+        """The pipeline of a dry run with these filters on or off, and the loader of the data that it needs."""
+        if not filters:
+            return self._pipeline, self._context
+        changed, settings = switches.switched(self._pipeline, self._settings, filters)
+        return changed, ContextLoader(self._databases, self._services, settings, parts.plugin_names(changed))
+
     def simulate(self, ctx: Context, message: Simulate) -> Simulated:
         """A dry run: the decision that these servers would get now. Nothing is claimed or stored."""
         trace = Trace(ctx.request_id, tuple(f"server-{number + 1}" for number in range(message.count)), message.spec)
-        simulation.simulate(self._pipeline, lambda: self._request(ctx, message.spec), self._activity, trace)
+        dry, loader = self._switched(message.filters)
+        simulation.simulate(dry, lambda: self._request(ctx, message.spec, loader), self._activity, trace)
         return Simulated(decision_of(trace, clock.utcnow()))
 
     def plan_moves(self, ctx: Context, message: PlanMoves) -> PlannedMoves:
@@ -187,7 +201,25 @@ class Scheduler:
 
     def capacity(self, ctx: Context, message: MeasureCapacity) -> Capacity:
         """How many more servers like these fit. Nothing is claimed."""
-        return capacity.measure(self._pipeline, self._request(ctx, message.spec), self._activity())
+        dry, loader = self._switched(message.filters)
+        return capacity.measure(dry, self._request(ctx, message.spec, loader), self._activity())
+
+    def compute_board(self, ctx: Context, message: ComputeBoard) -> Board:
+        """Which hosts of each aggregate accept each request. Raises BoardBusy, UnknownAggregate and UnknownPlugin."""
+        dry, loader = self._switched(message.filters)
+
+        def check(spec: RequestSpec) -> board.Rejected:
+            request = self._request(Context(project_id=spec.project_id), spec, loader)  # as if that project asked
+            return board.rejected_hosts(dry, request, self._activity())
+
+        columns, more = board.columns_of(self._hosts.snapshot(), message.aggregates)
+        rows = self._board_rows.compute(message.subjects, columns, check)
+        omitted = Omitted(len(message.subjects) - len(rows), more)
+        return Board(tuple(column for column, _ in columns), rows, switches.positions(dry, loader.settings), omitted)
+
+    def filters(self, _ctx: Context, _message: ListFilters) -> FilterList:
+        """The filters and request filters that a dry run can switch."""
+        return FilterList(switches.positions(self._pipeline, self._settings))
 
     def reload(self) -> None:
         """Read every host of every cell again before the next decision."""

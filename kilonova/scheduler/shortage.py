@@ -16,18 +16,30 @@ from kilonova.scheduler.trace import FilterResult
 from kilonova.scheduler.verdict import Verdict, fail
 
 NAME: Final = "Placement"
+_IN_EVERY_QUERY: Final = ("!COMPUTE_STATUS_DISABLED", "OWNER_NOVA")
 
 
-def _free(total: int, ratio: float, used: int) -> int:
-    return int(total * (ratio or 1)) - used
-
-
-_REPORTED: Mapping[str, tuple[str, Callable[[HostRow], int]]] = {
-    "VCPU": ("VCPUs", lambda row: _free(row.vcpus, row.cpu_allocation_ratio, row.vcpus_used)),
-    "MEMORY_MB": ("MB of memory", lambda row: _free(row.memory_mb, row.ram_allocation_ratio, row.memory_mb_used)),
-    "DISK_GB": ("GB of disk", lambda row: _free(row.local_gb, row.disk_allocation_ratio, row.local_gb_used)),
+_REPORTED: Mapping[str, tuple[str, Callable[[HostRow], tuple[int, float, int]]]] = {
+    "VCPU": ("VCPUs", lambda row: (row.vcpus, row.cpu_allocation_ratio, row.vcpus_used)),
+    "MEMORY_MB": ("MB of memory", lambda row: (row.memory_mb, row.ram_allocation_ratio, row.memory_mb_used)),
+    "DISK_GB": ("GB of disk", lambda row: (row.local_gb, row.disk_allocation_ratio, row.local_gb_used)),
 }
-"""Resource classes that compute nodes report: unit for messages, free amount of a row."""
+"""Resource classes that compute nodes report: unit for messages; total, allocation ratio and used amount of a row."""
+
+_NOT_FREE, _TOO_SMALL = "needs {{}} {}, {{}} are free", "needs {{}} {}, the host has {{}} in total"
+AMOUNTS: Final = {
+    text.format(unit): (unit, measure)
+    for unit, _ in _REPORTED.values()
+    for text, measure in ((_NOT_FREE, "free"), (_TOO_SMALL, "in total"))
+}
+"""The reasons whose numbers are the needed and the available amount, with the unit and the meaning of the latter."""
+TRAITS: Final = "it reports enough room, but does not match: {}"
+CLAIMED: Final = "the room in its last report is claimed or reserved"
+
+
+def lacks_room(verdict: Verdict) -> bool:
+    """Whether the host lacks CPUs, memory or disk."""
+    return verdict.reason in AMOUNTS or verdict.reason == CLAIMED
 
 
 class _Query:
@@ -53,7 +65,7 @@ class _Query:
                 else:
                     self.member_of.append(uuids)
             elif name.startswith(("required", "root_required")):
-                traits |= {trait for trait in value.split(",") if trait != "!COMPUTE_STATUS_DISABLED"}
+                traits |= {trait for trait in value.split(",") if trait not in _IN_EVERY_QUERY}
         self.traits = ", ".join(sorted(traits))
         self.unreported = ", ".join(sorted(self.amounts.keys() - _REPORTED.keys()))
 
@@ -78,11 +90,11 @@ def _verdict(row: HostRow, wanted: _Query, snapshot: Snapshot) -> Verdict:
             return fail("it is in an aggregate that the request keeps out of")
     if row.service_disabled:
         return fail("its compute service is disabled")
-    for resource, (unit, free) in _REPORTED.items():
-        amount = wanted.amounts.get(resource, 0)
-        if amount and (has := free(row)) < amount:
-            return fail(f"needs {{}} {unit}, {{}} are free", amount, max(has, 0))
+    for resource, (unit, reported) in _REPORTED.items():
+        amount, (total, ratio, used) = wanted.amounts.get(resource, 0), reported(row)
+        if amount > (free := max(int(total * (ratio or 1)) - used, 0)):
+            return fail(_NOT_FREE.format(unit), amount, free)
+        if amount > total:  # overcommit does not let one server be larger than its host
+            return fail(_TOO_SMALL.format(unit), amount, total)
     rest = "; ".join(filter(None, (wanted.traits and f"traits {wanted.traits}", wanted.unreported)))
-    if rest:
-        return fail("it has the room by its last report, and not all of: {}", rest)
-    return fail("it has the room by its last report; claims or reserved amounts that the report does not show took it")
+    return fail(TRAITS, rest) if rest else fail(CLAIMED)

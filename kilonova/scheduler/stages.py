@@ -11,6 +11,7 @@ from kilonova.core import ids
 from kilonova.core.request_spec import Destination, RequestSpec
 from kilonova.core.scheduling import NoValidHost
 from kilonova.db.queries.host_states import HostRow
+from kilonova.scheduler.causes import cause_of
 from kilonova.scheduler.decision_report import explanation
 from kilonova.scheduler.host_state import HostState, Snapshot, host_names
 from kilonova.scheduler.plugin_errors import as_no_valid_host
@@ -199,4 +200,6 @@ def pick_order(alive: list[int], scores: Floats, settings: SchedulerSettings) ->
 
 def no_valid_host(trace: Trace, wanted: int, got: int) -> NoValidHost:
     """The error for `wanted` servers of which `got` found a host. Its detail `explanation` is for administrators."""
-    return NoValidHost(reason="There are not enough hosts available.", explanation=explanation(trace, wanted, got))
+    cause, for_owner = cause_of(trace, wanted, got)
+    reason = f"There are not enough hosts available. Reason: {for_owner}."
+    return NoValidHost(reason=reason, explanation=explanation(trace, wanted, got), cause=cause, owner_cause=for_owner)

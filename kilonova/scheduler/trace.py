@@ -84,6 +84,9 @@ class Trace:
     shortage: FilterResult | None = None
     listed_at: datetime | None = None
     looked_at: int = 0
+    all_hosts: int | None = None
+    cause: str = ""
+    owner_cause: str = ""
 
     def restart(self) -> None:
         """Forget everything but the durations, because the decision is made again."""
@@ -146,6 +149,7 @@ def record_failure(trace: Trace, error: BaseException) -> None:
     trace.outcome = next((outcome for kind, outcome in _OUTCOMES.items() if isinstance(error, kind)), Outcome.FAILED)
     if isinstance(error, NoValidHost):
         trace.explanation = str(error.details.get("explanation", "")) or trace.failure
+        trace.cause, trace.owner_cause = error.details.get("cause", ""), error.details.get("owner_cause", "")
 
 
 class TraceSink(Protocol):

@@ -47,6 +47,8 @@ def make_scheduler(conf: Any, cells: Cells, placement: Any, others: ExternalServ
         "simulate_request": scheduler.simulate,
         "plan_moves": scheduler.plan_moves,
         "measure_capacity": scheduler.capacity,
+        "compute_board": scheduler.compute_board,
+        "list_filters": scheduler.filters,
     }
 
     def reload() -> None:

@@ -122,7 +122,10 @@ def test_no_valid_host_names_the_filter_to_those_who_may_know(here: Stage, comma
     server = create(here.demo.at("2.37"), networks="none", flavorRef=made)
     becomes(here.demo, server, "ERROR")
     plain = here.demo.get(f"/servers/{server}")["server"]["fault"]
-    assert plain["message"] == "No valid host was found. There are not enough hosts available."
+    assert plain["message"] == (
+        "No valid host was found. There are not enough hosts available. "
+        "Reason: no host with room has the capabilities that its flavor requires."
+    )
     assert "details" not in plain
     details = admin.get(f"/servers/{server}")["server"]["fault"]["details"]
     assert details.startswith("Filters: ComputeCapabilitiesFilter left none of 3 hosts. 3 hosts: its hypervisor_type")
@@ -276,7 +279,7 @@ def test_who_is_no_administrator_is_told_whose_credentials_to_take(
         (("simulate", "--flavor", "m1.tiny", "--hint", "nothing"), "The hint nothing is not KEY=VALUE."),
         (("simulate", "--flavor", "m1.tiny", "--hint", "group=no"), "group"),
         (("simulate", "--flavor", "m1.tiny", "--count", "0"), "count"),
-        (("simulate", "--server", "00000000-0000-4000-8000-000000000000"), "is not kept"),
+        (("simulate", "--server", "00000000-0000-4000-8000-000000000000"), "there is no such server"),
         (("simulate", "--spec", "/nosuch"), "/nosuch cannot be used: no such file or directory."),
         (("explain", "00000000-0000-4000-8000-000000000000"), "No scheduling decision about"),
         (("explain", "a/../b?c"), "No scheduling decision about"),

@@ -14,6 +14,6 @@ from kilonova.core.scheduling import NoValidHost
 @contextmanager
 def no_valid_host(explanation: str) -> Iterator[None]:
     """The block ends in NoValidHost, which says no more than that, and whose short form matches the pattern."""
-    with pytest.raises(NoValidHost, match=r"^No valid host was found\. There are not enough hosts available\.$") as got:
+    with pytest.raises(NoValidHost, match=r"^No valid host was found\. There are not enough hosts available\. ") as got:
         yield
     assert re.search(explanation, got.value.details["explanation"]), got.value.details

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from functools import cache
 from typing import Any
 
-from kilonova.api.scheduler import decisions, hosts, questions, reconcilers, servers
+from kilonova.api.scheduler import board, decisions, hosts, questions, reconcilers, servers
 from kilonova.api.scheduler.versions import VERSIONS
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import json
@@ -18,7 +18,14 @@ from kilonova.http.own_api import OwnErrorFormat, with_documents
 
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 
-OPS: tuple[Op[ApiContext, Any], ...] = (*decisions.OPS, *questions.OPS, *reconcilers.OPS, *hosts.OPS, *servers.OPS)
+OPS: tuple[Op[ApiContext, Any], ...] = (
+    *decisions.OPS,
+    *questions.OPS,
+    *board.OPS,
+    *reconcilers.OPS,
+    *hosts.OPS,
+    *servers.OPS,
+)
 
 
 def make_app(api: ApiContext, policy: Policy | None, *, auth_uri: str, behind: Callable[[WsgiApp], WsgiApp]) -> WsgiApp:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Any, Final
 
-from kilonova.api.scheduler.policy import LIST, SHOW
+from kilonova.api.scheduler.answers import owner_answer
+from kilonova.api.scheduler.policy import LIST, SHOW, SUMMARY
 from kilonova.api.scheduler.requests import SchedulerRequest
 from kilonova.api.scheduler.story import fate, story
 from kilonova.compute import decisions
@@ -74,13 +75,20 @@ def _moment(text: str | None) -> datetime | None:
 def show(req: SchedulerRequest) -> dict[str, Any]:
     """Show a decision with all its stages; `host` adds the result for that host."""
     found = decisions.find(req.api, req.path["reference"])
-    document = {"id": found.number, **story(found.decision), "older": list(found.older)}
+    document = {"id": found.number, **story(found.decision, req.path["reference"].lower()), "older": list(found.older)}
     if "host" in req.query:
         document["fate"] = fate(found.decision, req.query["host"])
     return {"decision": document}
 
 
+def summary(req: SchedulerRequest) -> dict[str, Any]:
+    """Show the result of a decision and its reason to the server's owner, without data of hosts."""
+    found = decisions.find_own(req.api, req.ctx, req.path["reference"])
+    return {"summary": {"at": clock.iso_z(found.at), "outcome": found.outcome, "answer": owner_answer(found)}}
+
+
 OPS: Final = (
     Op("GET", "/decisions", index, policy=LIST, query=INDEX, errors=(400,)),
     Op("GET", "/decisions/{reference}", show, policy=SHOW, policy_first=True, query=ONE, errors=(404,)),
+    Op("GET", "/decisions/{reference}/summary", summary, policy=SUMMARY, errors=(404,)),
 )

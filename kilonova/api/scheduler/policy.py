@@ -15,6 +15,9 @@ LIST: Final = "scheduler:decisions:index"
 SHOW: Final = "scheduler:decisions:show"
 SIMULATE: Final = "scheduler:simulate"
 CAPACITY: Final = "scheduler:capacity"
+SUMMARY: Final = "scheduler:decisions:summary"
+BOARD: Final = "scheduler:board"
+FILTERS: Final = "scheduler:filters"
 RECORD: Final = "scheduler:recording"
 RECONCILERS: Final = "scheduler:reconcilers:index"
 RECONCILE: Final = "scheduler:reconcilers:run"
@@ -22,7 +25,7 @@ STORY: Final = "scheduler:servers:story"
 STORY_INTERNALS: Final = "scheduler:servers:story:internals"
 SERVER_ACTIONS: Final = "scheduler:servers:actions"
 
-FOR_READERS: Final = frozenset({STORY, SERVER_ACTIONS})
+FOR_READERS: Final = frozenset({SUMMARY, STORY, SERVER_ACTIONS})
 """The rules that also admit the readers of a project."""
 
 _ADMIN: Final = "rule:context_is_admin"

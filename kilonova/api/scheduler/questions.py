@@ -15,14 +15,16 @@ from kilonova.api.scheduler.requests import SchedulerRequest
 from kilonova.api.scheduler.story import fate, story
 from kilonova.compute import dry_run, recording
 from kilonova.compute.dry_run import DryRunRequest
-from kilonova.http.fields import UUID, Field, Int, Obj, Param, Query, Raw, Str, wrap
+from kilonova.http.fields import UUID, Bool, Field, Int, Map, Obj, Param, Query, Raw, Str, wrap
 from kilonova.http.op import Op
 
 _TEXT = Str(1, 255)
 _MOST_SERVERS = 1000
 _MOST_RECORDED, _RECORDED = 5000, 1000
 
+SWITCHES = Field("filters", Map(r"^[\w.-]{1,255}$", Bool(strict=True), max=100))
 _ASKED = (
+    SWITCHES,
     Field("flavor", _TEXT),
     Field("image", _TEXT),
     Field("availability_zone", _TEXT),
@@ -40,7 +42,7 @@ RECORDING = Query((Param("decisions", Int(1, _MOST_RECORDED)),), strict=True)
 def _asked(body: dict[str, Any]) -> DryRunRequest:
     given = {
         name: body[name]
-        for name in ("flavor", "image", "availability_zone", "project_id", "spec", "server")
+        for name in ("flavor", "image", "availability_zone", "project_id", "spec", "server", "filters")
         if name in body
     }
     return DryRunRequest(hints=hints_as_lists(body.get("hints", {})), **given)

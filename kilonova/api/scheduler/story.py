@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
+from kilonova.api.scheduler.answers import answer, owner_answer, why
 from kilonova.core import clock
 from kilonova.core.decision import Decision, Filtered, Round
 
@@ -20,14 +21,15 @@ STAGES: Final = (
 """The stages in their order, numbered from 1. Alternates are chosen in the last one."""
 
 
-def story(decision: Decision) -> Doc:
-    """The document of a decision."""
+def story(decision: Decision, server: str | None = None) -> Doc:
+    """The document of a decision. server: the one that the answer is about, of a request for several."""
     spec = decision.spec
     contents: dict[str, Doc] = {
         "request": {"spec": None if spec is None else msgspec.to_builtins(spec)},
         "request filters": {"added": [{"name": row.name, "text": row.text} for row in decision.additions]},
         "query": {"query": decision.query},
         "candidates": {
+            "all_hosts": decision.all_hosts,
             "candidates": decision.candidates,
             "shortage": None if decision.shortage is None else _filter(decision.shortage),
         },
@@ -42,12 +44,15 @@ def story(decision: Decision) -> Doc:
             "tries": [msgspec.to_builtins(row) for row in decision.tries],
             "try_count": decision.try_count,
             "winners": decision.winners,
+            "released": list(decision.released),
             "alternates": list(decision.alternates),
         },
     }
     return {
         "at": clock.iso_z(decision.at),
         "outcome": decision.outcome,
+        "answer": answer(decision, server),
+        "owner_answer": owner_answer(decision),
         "request_id": decision.request_id,
         "scheduler": decision.scheduler or None,
         "project_id": decision.project_id,
@@ -93,36 +98,6 @@ def _ranking(decision: Decision) -> list[Doc]:
     ]
 
 
-def why(decision: Decision) -> str | None:
-    """The reason why the first server's host was preferred to the next in the ranking; None if no host was chosen."""
-    winner = next(iter(decision.winners.values()), None)
-    if winner is None:
-        return None
-    place = next((place for place, row in enumerate(decision.scores) if row.host == winner), None)
-    if place is None:
-        return f"{winner} was the only host that passed." if decision.known_hosts == 1 else f"{winner} was claimed."
-    if len(decision.scores) == 1:
-        return f"{winner} was the only host that passed, so nothing was weighed."
-    refused = [row.host for row in decision.tries if not row.taken and row.server == decision.tries[0].server]
-    if place and refused:
-        return f"{winner} was number {place + 1} of the ranking; the claims on {', '.join(refused)} were refused."
-    if place:
-        return f"{winner} was number {place + 1} of the ranking: of the best one is drawn, or others took them."
-    return _over_the_second(decision)
-
-
-def _over_the_second(decision: Decision) -> str:
-    first, second = decision.scores[:2]
-    ahead = first.total - second.total
-    if not ahead:
-        return f"{first.host} and {second.host} weigh the same; {first.host} stood first in Placement's answer."
-    shares = zip(decision.weighers, first.shares, second.shares, strict=False)
-    differences = [(name, mine - other) for name, mine, other in shares if mine != other]
-    differences.sort(key=lambda entry: -abs(entry[1]))
-    told = ", ".join(f"{name} {difference:+.3f}" for name, difference in differences)
-    return f"{first.host} is {ahead:.3f} ahead of {second.host}: {told}."
-
-
 def fate(decision: Decision, host: str) -> Doc:
     """The result for one host: chosen, alternate, dropped by a filter, or no candidate."""
     what, text = _fate(decision, host)
@@ -133,6 +108,8 @@ def _fate(decision: Decision, host: str) -> tuple[str, str]:
     won = [server for server, winner in decision.winners.items() if winner == host]
     if won:
         return "winner", f"It won {len(won)} of {decision.server_count} servers: {', '.join(won[:5])}."
+    if host in decision.released:
+        return "released", "It was chosen for a server, and released when the request failed as a whole."
     if decision.shortage is not None:
         own = next((row.text for row in decision.shortage.first if row.host == host), None)
         groups = "; ".join(f"{row.hosts} hosts: {row.text}" for row in decision.shortage.reasons[:3])
@@ -142,7 +119,7 @@ def _fate(decision: Decision, host: str) -> tuple[str, str]:
     if dropped := _dropped(decision, host):
         return "dropped", dropped
     if any(row.host == host and not row.taken for row in decision.tries):
-        return "refused", "It passed every filter; Placement refused the claim, because somebody else was faster."
+        return "refused", "It passed every filter; Placement refused the claim, because its room was taken meanwhile."
     place = next((place for place, row in enumerate(decision.scores, 1) if row.host == host), None)
     ranked = f"number {place} of the ranking" if place else f"behind the first {len(decision.scores)} of the ranking"
     if host in decision.alternates:
@@ -153,7 +130,7 @@ def _fate(decision: Decision, host: str) -> tuple[str, str]:
 def _absent(decision: Decision) -> str:
     if decision.known_hosts > len(decision.hosts):
         kept = f"{len(decision.hosts)} of {decision.known_hosts}"
-        return f"It is not among the hosts whose fate is kept ({kept}), or was no candidate."
+        return f"It was not a candidate, or is not among the {kept} hosts in the record."
     return "Placement had no candidate on it: it has no room or lacks a trait, is in another aggregate, or unknown."
 
 

@@ -23,9 +23,10 @@ def _check(snapshot: Snapshot, state: HostState) -> Verdict:
         LOG.debug("%s is disabled, reason: %s", row.host, row.service_disabled_reason or "not given")
         return fail("its compute service is disabled ({})", row.service_disabled_reason or "no reason given")
     if not state.alive:
-        LOG.warning("%s has not been heard from in a while", row.host)
         if row.forced_down:
+            LOG.debug("%s is forced down", row.host)
             return fail("its compute service is forced down")
+        LOG.warning("%s has not been heard from in a while", row.host)
         return fail("its compute service was last heard from at {}", snapshot.heard_from(row) or "no time")
     return PASS
 

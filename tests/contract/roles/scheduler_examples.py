@@ -30,6 +30,7 @@ EXAMPLES = Examples(
         "POST /hosts/{host}/batch": {"batch": {"kind": "restore"}},
         "PUT /hosts/{host}/batch": {"batch": {"order": "pause"}},
         "POST /simulate": {"simulate": {"flavor": "42"}},
+        "POST /board": {"board": {"flavors": ["42"], "images": [], "projects": []}},
         "POST /capacity": {"capacity": {"flavor": "42"}},
     },
     {f"{method} /hosts/{{host}}/batch": 404 for method in ("GET", "POST", "PUT")},  # it was never drained

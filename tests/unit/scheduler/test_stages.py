@@ -158,7 +158,7 @@ def test_reasons_are_kept_for_the_first_hosts_only() -> None:
 
 def short(trace: Trace, wanted: int, got: int) -> str:
     error = no_valid_host(trace, wanted, got)
-    assert str(error) == "No valid host was found. There are not enough hosts available."
+    assert str(error).startswith("No valid host was found. There are not enough hosts available. Reason: ")
     return str(error.details["explanation"])
 
 
