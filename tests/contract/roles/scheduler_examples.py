@@ -24,6 +24,7 @@ EXAMPLES = Examples(
         "/decisions/{reference}": "/decisions/<server>",
         "/reconcilers/{name}": "/reconcilers/shares",
         "/hosts/{host}": "/hosts/sim-0001",
+        "/servers/{id}": "/servers/<server>",
     },
     {
         "POST /reconcilers/{name}": {"reconcile": {"dry_run": True}},
