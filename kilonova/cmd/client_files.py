@@ -30,7 +30,7 @@ def write_client_files(directory: Path, base_url: str, secrets: Secrets, authori
     document = {"clouds": _clouds(f"{base_url}/identity", secrets, authority)}
     heading = "# Written by `kilonova up` at each start; changes made here are lost.\n"
     write_private(directory / "clouds.yaml", heading + yaml.safe_dump(document, sort_keys=False))
-    write_private(directory / "openrc", heading + _openrc(base_url, secrets, authority))
+    write_private(directory / "openrc", heading + _openrc(base_url, document["clouds"][os_cloud.DEMO]))
 
 
 def _clouds(auth_url: str, secrets: Secrets, authority: Path | None) -> dict[str, Any]:
@@ -47,26 +47,21 @@ def _clouds(auth_url: str, secrets: Secrets, authority: Path | None) -> dict[str
 
     project = {"project_domain_id": "default"}
     return {
-        "kilonova": cloud("demo", secrets.demo_password, project_name="demo", **project),
+        os_cloud.DEMO: cloud("demo", secrets.demo_password, project_name="demo", **project),
         os_cloud.ADMIN: cloud("admin", secrets.admin_password, project_name="admin", **project),
         "kilonova-system-admin": cloud("admin", secrets.admin_password, system_scope="all"),
     }
 
 
-def _openrc(base_url: str, secrets: Secrets, authority: Path | None) -> str:
-    variables = {
-        "OS_AUTH_TYPE": "password",
-        "OS_AUTH_URL": f"{base_url}/identity",
-        "OS_IDENTITY_API_VERSION": "3",
-        "OS_REGION_NAME": REGION,
-        "OS_USERNAME": "demo",
-        "OS_PASSWORD": secrets.demo_password,
-        "OS_PROJECT_NAME": "demo",
-        "OS_USER_DOMAIN_ID": "default",
-        "OS_PROJECT_DOMAIN_ID": "default",
-    } | ({"OS_CACERT": str(authority)} if authority else {})
+def variables(cloud: dict[str, Any]) -> dict[str, str]:
+    """The OS_* variables that mean the same as an entry of this clouds.yaml."""
+    settings = {"auth_type": "password", **cloud["auth"], **cloud}
+    return {f"OS_{name.upper()}": str(value) for name, value in settings.items() if name != "auth"}
+
+
+def _openrc(base_url: str, cloud: dict[str, Any]) -> str:
     lines = ["unset OS_CLOUD OS_SYSTEM_SCOPE OS_TOKEN"]
-    lines += [f"export {name}={shlex.quote(value)}" for name, value in variables.items()]
+    lines += [f"export {name}={shlex.quote(value)}" for name, value in variables(cloud).items()]
     host = urlsplit(base_url).hostname
     lines += [f"export {name}={shlex.quote(str(host))}${{{name}:+,${name}}}" for name in ("NO_PROXY", "no_proxy")]
     return "\n".join(lines) + "\n"

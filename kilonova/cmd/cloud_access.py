@@ -73,7 +73,7 @@ def open_cloud(arguments: argparse.Namespace, conf: Any, environ: Mapping[str, s
 
 
 def _login(arguments: argparse.Namespace, environ: Mapping[str, str]) -> Login | None:
-    if arguments.state_dir is not None:
+    if arguments.state_dir is not None or (not arguments.os_cloud and os_cloud.selected_by_env(environ)):
         file = state_dir.chosen(arguments) / "clouds.yaml"
         return os_cloud.login(arguments.os_cloud or os_cloud.ADMIN, {"OS_CLIENT_CONFIG_FILE": str(file)})
     if arguments.os_cloud or environ.get("OS_CLOUD") or environ.get("OS_AUTH_URL"):

@@ -34,11 +34,14 @@ def run(arguments: argparse.Namespace) -> int:
         clock.sleep(0.1)
         cloud = read_state(path)
     if cloud.state == "stopped":
-        print(f"No cloud runs in {path}")
+        print(f"No cloud is running in {path}.")
+        if arguments.state_dir is None:
+            print("If you started it with --state-dir, give the same option here.")
         return 0
     if cloud.pid is None:
         raise StillStarting(path=str(path))
     if not stop(path, cloud.pid, timeout=max(0.0, deadline - clock.monotonic())):
         raise DoesNotStop(pid=cloud.pid, seconds=arguments.timeout)
-    print(f"Stopped the cloud at {cloud.url}")
+    print(f"Stopped the cloud at {cloud.url}. Its data is in {path}.")
+    print(f"To start it again: kilonova up{state_dir.option_for(path)}")
     return 0

@@ -1,69 +1,91 @@
-"""`kilonova explain SERVER|REQUEST-ID`: shows a scheduling decision and its reasons."""
+"""`kilonova explain SERVER|REQUEST-ID`: shows a scheduling decision and its reasons.
+
+Users who may not see whole decisions get the summary for the server's owner.
+"""
 
 from __future__ import annotations
 
 import argparse
 import json
-import re
+import shlex
+from typing import Any
+from urllib.parse import quote, urlencode
 
-from kilonova.cmd import scheduler_api
+from kilonova.cmd import scheduler_api, server_names
 from kilonova.core import ids
-from kilonova.core.errors import Conflict, NotFound
+from kilonova.core.errors import KilonovaError, NotFound
 
 
 class NoDecision(NotFound):
     code = "no_decision"
-    message = "No scheduling decision about {reference} is kept: there is no such server or request, or it is too old."
-
-
-class SeveralServers(Conflict):
-    code, message = "several_servers", "Several servers have the name {name}: say which by its uuid, {uuids}."
+    message = (
+        "No scheduling decision about {reference} was found. Check the name or id. Old decisions expire, and a "
+        "request that the API rejected, for example because of a quota, never reaches the scheduler."
+    )
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
-    parser.add_argument(
-        "reference",
-        metavar="SERVER|REQUEST-ID",
-        help="a server's name or uuid, a request's id, or the number of a decision",
-    )
-    parser.add_argument("--host", metavar="NAME", help="tell the fate of this host")
+    add = parser.add_argument
+    add("reference", metavar="SERVER|REQUEST-ID", help="a server's name or id, a request id, or a decision's number")
+    scheduler_api.decision_options(parser)
+    add("--owner", action="store_true", help="show only what the server's owner may see: nothing about hosts")
     scheduler_api.options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Print the newest decision for the server or request."""
-    from urllib.parse import quote, urlencode
-
     from kilonova.clients.rest import RemoteNotFound
+    from kilonova.cmd import screens
 
-    query = "?" + urlencode({"host": arguments.host}) if arguments.host else ""
-    path = f"/decisions/{quote(_reference(arguments), safe='')}{query}"
+    reference = _reference(arguments)
     try:
-        found = scheduler_api.call(scheduler_api.client(arguments), "GET", path)["decision"]
+        found = _read(arguments, f"/decisions/{quote(reference, safe='')}")
     except RemoteNotFound as error:
         raise NoDecision(reference=arguments.reference) from error
     if arguments.format == "json":
         print(json.dumps(found, indent=2))
+    elif "stages" in found:
+        screens.decision(found, stages=arguments.all, note=_since(arguments, reference, found))
     else:
-        from kilonova.cmd import screens
-
-        screens.decision(found)
+        screens.paragraph(found["answer"])
     return 0
 
 
 def _reference(arguments: argparse.Namespace) -> str:
-    """The reference for the API: the UUID of the server with this name, or the argument itself.
-
-    Raises SeveralServers.
-    """
+    """The reference for the API: the id of the server with this name, or the argument itself."""
     given = str(arguments.reference)
     if given.isdigit() or ids.is_uuid_like(given) or ids.is_request_id(given):
         return given
-    from urllib.parse import urlencode
+    server = server_names.id_of(arguments, given)
+    if server is None:
+        raise NoDecision(reference=given)
+    return server
 
-    query = urlencode({"all_tenants": 1, "name": f"^{re.escape(given)}$"})
-    servers = scheduler_api.call(scheduler_api.compute(arguments), "GET", f"/servers?{query}")["servers"]
-    if len(servers) > 1:
-        raise SeveralServers(name=given, uuids=" or ".join(server["id"] for server in servers))
-    return str(servers[0]["id"]) if servers else given
+
+def _read(arguments: argparse.Namespace, path: str) -> Any:
+    """The whole decision if the caller may see it, or else its summary."""
+    api = scheduler_api.client(arguments)
+    if not arguments.owner:
+        query = "?" + urlencode({"host": arguments.host}) if arguments.host else ""
+        try:
+            return scheduler_api.call(api, "GET", path + query)["decision"]
+        except scheduler_api.NotAdministrator:
+            if arguments.all or arguments.host:
+                raise
+    return scheduler_api.call(api, "GET", f"{path}/summary")["summary"]
+
+
+def _since(arguments: argparse.Namespace, server: str, decision: dict[str, Any]) -> str:
+    """A note if the server has failed, or is on another host than the chosen one."""
+    chosen = decision["stages"][-1]["winners"].get(server)
+    if chosen is None:
+        return ""
+    try:
+        now = scheduler_api.call(scheduler_api.compute(arguments), "GET", f"/servers/{server}")["server"]
+    except KilonovaError:  # it was deleted, or its cell is down
+        return ""
+    host, more = now.get("OS-EXT-SRV-ATTR:host"), f"`kilonova story {shlex.quote(arguments.reference)}` shows why."
+    if now["status"] == "ERROR":
+        return f"The server failed after this decision. {more}"
+    return f"The server is on {host} now. {more}" if host and host != chosen else ""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import importlib
+import os
 import sys
 from collections.abc import Sequence
 from typing import NoReturn
@@ -15,43 +16,64 @@ from typing import NoReturn
 from kilonova import __version__
 from kilonova.core.errors import KilonovaError
 
-COMMANDS: dict[str, str] = {
-    "up": "start a whole cloud in this process, or go on with the one that is there",
-    "status": "say whether the cloud runs, and where",
-    "page": "open the cloud's web page, signed in as its administrator",
-    "down": "stop the cloud",
-    "backup": "copy the cloud as it is at this moment, running or not",
-    "restore": "make a cloud from a backup",
-    "api": "run the Compute API",
-    "placement": "run Placement",
-    "conductor": "run a conductor",
-    "scheduler": "run a scheduler",
-    "agent": "run an agent with its hypervisors",
-    "metadata": "run the metadata service, which tells guests about themselves",
-    "consoleproxy": "run the console proxy, which leads browsers to the consoles of guests",
-    "embedded": "run the small identity, image, network and volume services",
-    "guest": "have a simulated guest shut down, crash or be paused by itself",
-    "db": "make the tables of databases, bring them up to date, or archive deleted servers",
-    "cell": "register cells and take hosts into service",
-    "host": "move all servers off a host for its maintenance, and bring them back",
-    "explain": "say why the scheduler chose a server's host, or found none",
-    "story": "show what happened to a server, and how long each step took",
-    "simulate": "say which host the scheduler would choose, without claiming it",
-    "capacity": "say how many more servers of a flavor fit, and what runs out first",
-    "aggregates": "say what is wrong with the aggregates of a cloud",
-    "reconcile": "list what conductors repair by themselves, or run it now, or only show what there is to do",
-    "record": "keep requests and host states in a file, for `replay`",
-    "replay": "schedule recorded requests again under other settings, and compare",
-    "bootstrap": "make users, roles, services and endpoints in an identity service",
+GROUPS: dict[str, dict[str, str]] = {
+    "A cloud on this machine": {
+        "up": "start a whole cloud in one process",
+        "env": "print the variables that point OpenStack clients at the cloud",
+        "page": "open the cloud's web page as its administrator",
+        "status": "show whether the cloud is running, and its address",
+        "down": "stop the cloud and keep its data",
+        "backup": "copy the cloud to a directory, even while it runs",
+        "restore": "create a cloud from a backup",
+    },
+    "Find out why": {
+        "explain": "show why the scheduler chose a server's host, or found none",
+        "story": "show what happened to a server, and how long each step took",
+        "simulate": "show where a server would go, without creating it",
+        "capacity": "count how many more servers of a flavor fit",
+        "record": "save recent scheduling requests and the hosts to a file",
+        "replay": "schedule recorded requests with other settings, and compare",
+    },
+    "Laboratory": {
+        "guest": "make a simulated guest shut down, crash or pause",
+    },
+    "Operate a deployment": {
+        "bootstrap": "create the service users, roles and endpoints in Keystone",
+        "db": "create or upgrade database tables; archive deleted servers",
+        "cell": "register cells, and add new hosts to them",
+        "host": "drain a host for maintenance, and move its servers back",
+        "aggregates": "check host aggregates for mistakes; sync them to Placement",
+        "reconcile": "list the automatic repairs, or run one now",
+    },
+    "Run a single service": {
+        "api": "run the Compute API",
+        "placement": "run Placement, or check, repair or import its database",
+        "conductor": "run a conductor, which carries out long operations",
+        "scheduler": "run a scheduler, which chooses hosts",
+        "agent": "run an agent, which controls hypervisors",
+        "metadata": "run the metadata service for cloud-init",
+        "consoleproxy": "run the proxy that shows guest consoles in browsers",
+        "embedded": "run the built-in identity, image, network and volume services",
+    },
+    "Shell": {
+        "completion": "print the script for tab completion in bash, zsh or fish",
+    },
 }
+COMMANDS = {name: text for group in GROUPS.values() for name, text in group.items()}
 """The subcommands with their help texts. Their modules are `kilonova.cmd.<name>`."""
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run a subcommand; returns its exit code."""
-    words = list(sys.argv[1:] if arguments is None else arguments) or ["--help"]
+    if "_ARGCOMPLETE" in os.environ:
+        _complete()
+    words = list(sys.argv[1:] if arguments is None else arguments) or ["help"]
+    if words[0] == "help":
+        words = [*words[1:], "--help"]
     name = next((word for word in words if not word.startswith("-")), None)
     parser = _parser(name)
+    if name not in COMMANDS and words[0] == name:
+        parser.error(_unknown(words[0]))
     parsed = parser.parse_args(words)
     module = importlib.import_module(f"kilonova.cmd.{parsed.command}")
     try:
@@ -69,15 +91,41 @@ def script() -> NoReturn:
     sys.exit(main())
 
 
+def _complete() -> None:
+    """Answer the script of `kilonova completion`, and exit."""
+    import argcomplete
+
+    name = next((word for word in os.environ.get("COMP_LINE", "").split()[1:] if word in COMMANDS), None)
+    argcomplete.autocomplete(_parser(name), always_complete_options=False)
+
+
+def _unknown(name: str) -> str:
+    from difflib import get_close_matches
+
+    similar = " or ".join(get_close_matches(name, COMMANDS, 2))
+    return f"there is no command {name}. " + (f"Did you mean {similar}?" if similar else "See `kilonova --help`.")
+
+
+def _overview() -> str:
+    lines = ["An OpenStack-compatible compute control plane. Start with `kilonova up`."]
+    for title, group in GROUPS.items():
+        lines += ["", f"{title}:", *(f"  {name:<13} {text}" for name, text in group.items())]
+    return "\n".join(lines)
+
+
 def _parser(name: str | None) -> argparse.ArgumentParser:
     """The parser. Only the subcommand `name` gets its options."""
     parser = argparse.ArgumentParser(
         prog="kilonova",
-        description="An OpenStack-compatible compute control plane.",
-        epilog="`kilonova COMMAND --help` says what a command takes.",
+        usage="kilonova COMMAND [options]",
+        description=_overview(),
+        epilog="`kilonova COMMAND --help` shows the options of a command.",
+        formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("-V", "--version", action="version", version=f"kilonova {__version__}")
-    commands = parser.add_subparsers(dest="command", metavar="COMMAND", required=True)
+    commands = parser.add_subparsers(
+        dest="command", metavar="COMMAND", required=True, prog="kilonova", help=argparse.SUPPRESS
+    )
     for command, text in COMMANDS.items():
         child = commands.add_parser(command, help=text, description=text[0].upper() + text[1:] + ".")
         if command == name:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from kilonova.cmd import state_dir
 from kilonova.core import errors
 
 if TYPE_CHECKING:
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
 
 ADMIN: Final = "kilonova-admin"
 """The administrator's cloud in the clouds.yaml that `kilonova up` writes."""
+DEMO: Final = "kilonova"
+"""The cloud of the user demo in the same file."""
 FOLDERS: Final = (Path("."), Path("~/.config/openstack"), Path("/etc/openstack"))
 _TIMEOUT: Final = 60
 
@@ -57,6 +60,22 @@ def login(cloud: str | None, environ: Mapping[str, str] = os.environ) -> Login:
     if not environ.get("OS_AUTH_URL"):
         raise NoCredentials
     return _login("the environment", _of_environment(environ))
+
+
+def of_directory(path: Path, cloud: str = ADMIN) -> dict[str, Any]:
+    """The settings of a cloud in the clouds.yaml of a state directory. Raises NoSuchCloud and CloudFileUnusable."""
+    return _cloud(cloud, {"OS_CLIENT_CONFIG_FILE": str(path / "clouds.yaml")})
+
+
+def selected_by_env(environ: Mapping[str, str]) -> bool:
+    """Whether the OS_* variables still name the cloud that `kilonova env` selected, and not one that was set later."""
+    if not environ.get(state_dir.VARIABLE) or environ.get("OS_CLOUD"):
+        return False
+    try:
+        auth = of_directory(Path(environ[state_dir.VARIABLE]))["auth"]
+    except (NoSuchCloud, CloudFileUnusable):
+        return False
+    return bool(auth["auth_url"] == environ.get("OS_AUTH_URL"))
 
 
 def transport(login: Login) -> SocketTransport:

@@ -14,12 +14,21 @@ from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd import scheduler_api
 from kilonova.core.errors import Invalid
+from kilonova.core.wording import counted
 
 if TYPE_CHECKING:
     from kilonova.operate.replay import Result
     from kilonova.scheduler.settings import SchedulerSettings
 
 _RATIOS: Final = ("cpu", "ram", "disk")
+_LABELS: Final = {
+    "placed": "servers placed",
+    "failed": "servers without a host",
+    "hosts_used": "hosts in use",
+    "packing": "packing (fill of the hosts in use)",
+    "spread": "spread (standard deviation of the fill)",
+    "fullest": "fill of the fullest host",
+}
 
 
 class OptionUnusable(Invalid):
@@ -58,6 +67,8 @@ def run(arguments: argparse.Namespace) -> int:
     other = replace(terms, settings=_changed(base, arguments.changes), ratios=_ratios(arguments.ratio))
     before, after = replay.replay(recorded, terms), replay.replay(recorded, other)
     _show(before, after, replay.moved(before, after), arguments.format)
+    if arguments.format != "json" and not (arguments.changes or arguments.ratio):
+        print("Both runs had the same settings. Change the second with --set or --ratio.")
     return 0
 
 
@@ -108,15 +119,22 @@ def _show(before: Result, after: Result, moved: int, form: str) -> None:
         return
     from kilonova.cmd import screens
 
+    if _document(before) == _document(after):
+        result = f"both runs placed {before.placed:,} of {counted(before.servers, 'server')}"
+        if moved:
+            screens.paragraph(f"No difference in the totals: {result}, but {moved:,} on another host.")
+        else:
+            screens.paragraph(f"No difference: {result}, each on the same host.")
+        return
     rows = [
-        (name.replace("_", " "), _formatted(value), _formatted(_document(after)[name]))
+        (_LABELS.get(name, name), _formatted(value), _formatted(_document(after)[name]))
         for name, value in _document(before).items()
         if name != "failures"
     ]
     for culprit in sorted({*before.failures, *after.failures}):
         rows.append((f"no host: {culprit}", str(before.failures[culprit]), str(after.failures[culprit])))
-    screens.comparison(("", "As configured", "Changed"), rows)
-    print("1 server is on another host." if moved == 1 else f"{moved} servers are on another host.")
+    screens.comparison(("", "As configured", "Changed"), [row for row in rows if row[1] != row[2]])
+    print(f"{moved:,} of {counted(before.servers, 'server')} went to another host.")
 
 
 def _document(result: Result) -> dict[str, Any]:

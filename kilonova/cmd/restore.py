@@ -44,7 +44,7 @@ def run(arguments: argparse.Namespace) -> int:
     document = _manifest(backup)
     with state_dir.hold_empty(target) as directory:
         _copy(backup, directory, document)
-    option = f" --state-dir {target}" if arguments.state_dir else ""
+    option = state_dir.option_for(target)
     print(f"Restored the cloud of {document['made_at']} to {target}; start it with: kilonova up{option}")
     return 0
 

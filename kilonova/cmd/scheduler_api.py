@@ -1,6 +1,7 @@
 """Access to the scheduler's API of a running cloud.
 
-Credentials come from --os-cloud, the OS_* variables, or else from the state directory of `kilonova up`.
+Credentials come from --os-cloud, the OS_* variables, or else from the state directory of `kilonova up`. After
+`kilonova env` they come from its state directory too, so that `openstack` acts as demo and these commands as admin.
 """
 
 from __future__ import annotations
@@ -54,10 +55,16 @@ def cloud_options(parser: argparse.ArgumentParser) -> None:
     add(
         "--os-cloud",
         metavar="NAME",
-        help="an administrator's cloud in clouds.yaml (default: that of --state-dir, or OS_CLOUD, or the OS_* "
-        "variables, or that of the default state directory)",
+        help="an entry of clouds.yaml (default: the administrator of the cloud in --state-dir or of `kilonova env`; "
+        "else the OS_* variables; else the default state directory)",
     )
     add("--region", help="region of the endpoint (default: that of the credentials)")
+
+
+def decision_options(parser: argparse.ArgumentParser) -> None:
+    """Add the options that show more of a decision."""
+    parser.add_argument("--all", action="store_true", help="also show every stage of the decision")
+    parser.add_argument("--host", metavar="NAME", help="also show why this host was chosen or rejected")
 
 
 def server_options(parser: argparse.ArgumentParser) -> None:
@@ -70,6 +77,9 @@ def server_options(parser: argparse.ArgumentParser) -> None:
     add("--project", metavar="ID", help="whose servers (default: the caller's own project)")
     add("--server", metavar="UUID", help="take the stored request of this server, with what else is given in its place")
     add("--spec", metavar="FILE", type=Path, help="take the request spec in this file, as JSON")
+    for verb in ("enable", "disable"):
+        text = f"{verb} a filter or request filter for this command only; repeatable"
+        add(f"--{verb}-filter", metavar="NAME", action="append", default=[], help=text)
 
 
 def body(arguments: argparse.Namespace) -> dict[str, Any]:
@@ -82,7 +92,9 @@ def body(arguments: argparse.Namespace) -> dict[str, Any]:
         if not separator or not key:
             raise HintMalformed(hint=hint)
         hints.setdefault(key, []).append(value)
+    filters = dict.fromkeys(arguments.enable_filter, True) | dict.fromkeys(arguments.disable_filter, False)
     given = {
+        "filters": filters or None,
         "flavor": arguments.flavor,
         "image": arguments.image,
         "availability_zone": arguments.az,
@@ -176,10 +188,12 @@ def _endpoint(tokens: Any, region: str | None) -> Callable[[], str]:
 
 
 def _login(arguments: argparse.Namespace, environ: Mapping[str, str]) -> Login:
-    elsewhere = arguments.os_cloud or environ.get("OS_CLOUD") or environ.get("OS_AUTH_URL")
+    in_variables = environ.get("OS_CLOUD") or environ.get("OS_AUTH_URL")
+    elsewhere = arguments.os_cloud or (in_variables and not os_cloud.selected_by_env(environ))
     if arguments.state_dir is None and elsewhere:
         return os_cloud.login(arguments.os_cloud, environ)
     file = state_dir.chosen(arguments) / "clouds.yaml"
     if arguments.state_dir is None and not file.exists():
         raise os_cloud.NoCredentials
+    state_dir.require_running(file.parent)
     return os_cloud.login(arguments.os_cloud or os_cloud.ADMIN, {"OS_CLIENT_CONFIG_FILE": str(file)})

@@ -8,48 +8,47 @@ from urllib.parse import unquote_plus
 
 from rich import box
 from rich.console import Console, Group, RenderableType
+from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
+
+from kilonova.core.wording import counted, listed
 
 Doc = dict[str, Any]
 
 RANKED: Final = 5
-_PIPED: Final = 140  # width in columns without a terminal
-_COLOURS: Final = {
-    "placed": "green", "no_valid_host": "red", "failed": "red", "no_alternate": "red", "outdated": "yellow",
-}  # fmt: skip
 
 
-def decision(doc: Doc) -> None:
-    """Print a decision with all its stages."""
+def paragraph(text: str) -> None:
+    """Print a text, wrapped to the terminal's width."""
+    _console().print(Text(text))
+
+
+def decision(doc: Doc, *, stages: bool, note: str = "") -> None:
+    """Print the answer, then where hosts were rejected, or else all stages. note: follows the answer."""
     console = _console()
-    console.print(_title(doc))
-    stages = Table.grid(padding=(0, 2, 0, 0))
-    for number in range(4):
-        stages.add_column(justify="left" if number % 2 else "right", vertical="top")
-    for stage in doc["stages"]:
-        spent = stage["milliseconds"]
-        timing = "" if spent is None else f"{spent:.1f} ms"
-        stages.add_row(str(stage["number"]), Text(stage["name"], "bold"), timing, Group(*_STAGES[stage["name"]](stage)))
-    console.print(stages)
-    for line in _verdict(doc):
-        console.print(line)
+    console.print(Text(doc["answer"], "bold" if doc["outcome"] == "placed" else "bold red"))
+    if note:
+        console.print(Text(note, "yellow"))
+    if "fate" in doc:
+        console.print(Text.assemble((f"Host {doc['fate']['host']}: ", "bold"), doc["fate"]["text"]))
+    console.print()
+    for part in _stages(doc) if stages else _funnel(doc):
+        console.print(part)
+    console.print(Text("\n".join(_footer(doc, stages)), "dim"))
 
 
 def capacity(doc: Doc) -> None:
     """Print how many more servers fit."""
     console = _console()
-    limits = ", ".join(f"{row['name']} on {_count(row['hosts'], 'host')}" for row in doc["limits"])
-    if doc["fits"]:
-        console.print(Text.assemble((f"{doc['fits']} more fit", "bold"), f" on {_count(doc['hosts'], 'host')}."))
-    else:
-        console.print(Text("None fits.", "bold"))
-    if doc.get("explanation"):
-        console.print(Text(doc["explanation"]))
+    limits = ", ".join(f"{row['name']} on {counted(row['hosts'], 'host')}" for row in doc["limits"])
+    console.print(Text(doc.get("answer") or f"{doc['fits']} more fit.", "bold"))
+    if not doc["fits"]:
+        return
     if limits:
         console.print(Text(f"Runs out first: {limits}."))
     for kind, rows in (("Zone", doc["zones"]), ("Aggregate", doc["aggregates"])):
-        if rows:
+        if len(rows) > 1 or any(row["fits"] != doc["fits"] for row in rows):
             console.print(
                 _table(
                     (kind, "Fits", "Hosts", "Runs out first"),
@@ -60,53 +59,51 @@ def capacity(doc: Doc) -> None:
 
 def comparison(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> None:
     """Print a table of two results."""
-    _console().print(_table(head, rows))
+    if rows:
+        _console().print(_table(head, rows))
 
 
 def _console() -> Console:
-    console = Console(highlight=False, soft_wrap=False)
-    return console if console.is_terminal else Console(highlight=False, width=_PIPED)
+    return Console(highlight=False)
 
 
-def _title(doc: Doc) -> Text:
-    number = f"Decision {doc['id']}" if "id" in doc else "Simulation"
-    of_what = " ".join(
-        filter(
-            None,
-            (
-                _count(doc["server_count"], "server"),
-                f"of {doc['flavor']}" if doc["flavor"] else "",
-                f"from {doc['image']}" if doc["image"] else "",
-            ),
-        )
-    )
-    who = f", by {doc['scheduler']}" if doc["scheduler"] else ""
-    return Text.assemble(
-        (number, "bold"),
-        f" at {doc['at']}{who}: {of_what}, ",
-        (doc["outcome"], _COLOURS.get(doc["outcome"], "")),
-        f" in {doc['milliseconds']:.1f} ms\n",
-        (f"{doc['request_id'] or ''}  project {doc['project_id']}", "dim"),
-    )
+def _funnel(doc: Doc) -> Iterator[RenderableType]:
+    """The numbers of hosts after each stage that rejected some; for a failure, those of the server without a host."""
+    stages = {stage["name"]: stage for stage in doc["stages"]}
+    total, offered = stages["candidates"]["all_hosts"], stages["host states"]["hosts"]
+    steps = [] if total is None else [f"{total:,} in the cloud", f"{offered:,} offered by Placement"]
+    filters = [row for last in stages["filters"]["rounds"][-1:] for row in last["filters"]]
+    steps += [f"{row['after']:,} after {row['name']}" for row in filters if row["after"] < row["before"]]
+    if steps:
+        yield Text("Hosts: " + " → ".join(steps))
 
 
-def _verdict(doc: Doc) -> Iterator[RenderableType]:
-    why = next((stage["why"] for stage in doc["stages"] if stage["name"] == "weighers"), None)
-    if why:
-        yield Text.assemble(("Why: ", "bold"), why)
-    if doc["outcome"] != "placed":
-        yield Text.assemble(("Why not: ", "bold red"), doc["explanation"] or doc["failure"] or "")
-    if "fate" in doc:
-        fate = doc["fate"]
-        yield Text.assemble((f"Host {fate['host']}: ", "bold"), f"{fate['what']}. {fate['text']}")
+def _stages(doc: Doc) -> Iterator[RenderableType]:
+    for stage in doc["stages"]:
+        timing = "" if stage["milliseconds"] is None else f"  {stage['milliseconds']:.1f} ms"
+        yield Text.assemble((f"{stage['number']}  {stage['name']}", "bold"), (timing, "dim"))
+        yield Padding.indent(Group(*(list(_STAGES[stage["name"]](stage)) or [Text("nothing to do")])), 3)
+    yield Text()
+
+
+def _footer(doc: Doc, stages: bool) -> Iterator[str]:
+    servers = counted(doc["server_count"], "server") + (f" of flavor {doc['flavor']}" if doc["flavor"] else "")
+    yield f"Decision {doc['id']} at {doc['at']} for {servers}." if "id" in doc else f"Simulation for {servers}."
     if doc.get("older"):
-        yield Text(f"Older decisions about it: {', '.join(map(str, doc['older']))}", "dim")
+        yield f"Earlier decisions: {', '.join(map(str, doc['older']))}."
+    if not stages:
+        yield "Add --all for every stage, or --host NAME for one host."
+        return
+    yield f"Outcome: {doc['outcome']}, after {doc['milliseconds']:.1f} ms"
+    for name in ("image", "request_id", "project_id", "scheduler"):
+        if doc[name]:
+            yield f"{name.removesuffix('_id').capitalize()}: {doc[name]}"
 
 
 def _request(stage: Doc) -> Iterator[RenderableType]:
     spec = stage["spec"]
     if spec is None:
-        yield Text("was too large to be kept")
+        yield Text("too large to be stored")
         return
     flavor = spec["flavor"]
     parts = [f"{flavor['name']}: {flavor['vcpus']} VCPU, {flavor['memory_mb']} MB, {flavor['root_gb']} GB"]
@@ -130,19 +127,19 @@ def _added(stage: Doc) -> Iterator[RenderableType]:
 
 
 def _query(stage: Doc) -> Iterator[RenderableType]:
-    yield Text(unquote_plus(stage["query"].replace("&", "  ")) or "was not reached")
+    yield Text(unquote_plus(stage["query"].replace("&", "  ")) or "not sent")
 
 
 def _candidates(stage: Doc) -> Iterator[RenderableType]:
-    yield Text(_count(stage["candidates"], "allocation candidate"))
+    yield Text(counted(stage["candidates"], "allocation candidate"))
     if stage["shortage"]:
         yield from _filter(stage["shortage"])
 
 
 def _hosts(stage: Doc) -> Iterator[RenderableType]:
-    yield Text(_count(stage["hosts"], "host"))
+    yield Text(counted(stage["hosts"], "host"))
     if listed_at := stage.get("listed_at"):
-        again = _count(stage["looked_at"], "host")
+        again = counted(stage["looked_at"], "host")
         yield Text(f"All were filtered and weighed at {listed_at} for an equal request, {again} again for this one.")
 
 
@@ -157,15 +154,16 @@ def _filters(stage: Doc) -> Iterator[RenderableType]:
 def _filter(row: Doc) -> Iterator[RenderableType]:
     fell = row["before"] - row["after"]
     style = "bold red" if row["before"] and not row["after"] else "yellow" if fell else ""
-    yield Text.assemble((f"{row['name']}: {row['before']} → {row['after']}", style), f", {fell} fell" if fell else "")
+    yield Text.assemble(
+        (f"{row['name']}: {row['before']} → {row['after']}", style), f", {fell} rejected" if fell else ""
+    )
     for reason in row["reasons"]:
-        yield Text(f"  {_count(reason['hosts'], 'host')}: {reason['text']}")
+        yield Text(f"  {counted(reason['hosts'], 'host')}: {reason['text']}")
 
 
 def _weighers(stage: Doc) -> Iterator[RenderableType]:
     ranking = stage["ranking"]
     if not ranking:
-        yield Text("none was reached")
         return
     names = [name for name in ranking[0]["shares"] if any(row["shares"][name] for row in ranking)]
     rows = [
@@ -180,14 +178,16 @@ def _weighers(stage: Doc) -> Iterator[RenderableType]:
 def _claim(stage: Doc) -> Iterator[RenderableType]:
     tries, shown = stage["tries"], 5
     for row in tries[:shown]:
-        yield Text(f"{row['host']} for {row['server']}: {'taken' if row['taken'] else 'refused'}")
+        yield Text(f"{row['host']} for {row['server']}: {'claimed' if row['taken'] else 'refused'}")
     if stage["try_count"] > shown:
         yield Text(f"and {stage['try_count'] - shown} more claims")
     if stage["winners"]:
         hosts = list(dict.fromkeys(stage["winners"].values()))
-        yield Text.assemble("winner ", (_names(hosts), "bold green"))
+        yield Text.assemble("winner ", (listed(hosts), "bold green"))
+    if stage["released"]:
+        yield Text("All claims were released, because the request failed as a whole.")
     if stage["alternates"]:
-        yield Text(f"alternates {_names(stage['alternates'])}")
+        yield Text(f"alternates {listed(stage['alternates'])}")
 
 
 _STAGES = {
@@ -196,18 +196,10 @@ _STAGES = {
 }  # fmt: skip
 
 
-def _names(names: Sequence[str], most: int = 10) -> str:
-    return ", ".join(names[:most]) + (f" and {len(names) - most} more" if len(names) > most else "")
-
-
 def _table(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> Table:
-    table = Table(box=box.SIMPLE_HEAD, pad_edge=False, padding=(0, 1))
+    table = Table(box=box.SIMPLE_HEAD, show_edge=False, pad_edge=False, padding=(0, 1))
     for number, name in enumerate(head):
-        table.add_column(name, justify="left" if number == 0 else "right")
+        table.add_column(name, justify="left" if number == 0 else "right", overflow="fold")
     for row in rows:
-        table.add_row(*map(str, row))
+        table.add_row(*(Text(str(value)) for value in row))
     return table
-
-
-def _count(number: int, what: str) -> str:
-    return f"{number} {what}" if number == 1 else f"{number} {what}s"

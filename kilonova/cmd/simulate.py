@@ -15,7 +15,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     scheduler_api.server_options(parser)
     parser.add_argument("--count", type=int, default=1, metavar="N", help="servers at once (default %(default)s)")
-    parser.add_argument("--host", metavar="NAME", help="tell the fate of this host")
+    scheduler_api.decision_options(parser)
     scheduler_api.options(parser)
 
 
@@ -30,5 +30,5 @@ def run(arguments: argparse.Namespace) -> int:
     else:
         from kilonova.cmd import screens
 
-        screens.decision(found)
+        screens.decision(found, stages=arguments.all)
     return 0 if found["outcome"] == "placed" else 3

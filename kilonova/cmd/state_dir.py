@@ -19,7 +19,7 @@ import os
 import shlex
 import shutil
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, BinaryIO
@@ -30,6 +30,9 @@ from kilonova.core import clock, errors, ids
 
 FORMAT = 1
 """Increase this when older programs cannot use the directory any more."""
+
+VARIABLE = "KILONOVA_STATE_DIR"
+"""The default of --state-dir. `kilonova env` sets it."""
 
 CLIENT = "client"
 _NOT_CLEARED = frozenset(("lock", CLIENT))
@@ -71,6 +74,10 @@ class StateDirNotEmpty(errors.Conflict):
     message = "{path} is not empty: choose a new directory with --state-dir, or move that one away."
 
 
+class NotRunning(errors.Conflict):
+    code, message = "not_running", "No cloud is running in {path}. Start it with `kilonova up{option}`."
+
+
 @dataclass(frozen=True)
 class StateDir:
     """A state directory, locked by this process."""
@@ -104,7 +111,7 @@ class StateDir:
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the option --state-dir."""
-    text = "where the cloud is kept (default: kilonova in your data directory)"
+    text = f"the cloud's directory (default: ${VARIABLE}, or ~/.local/share/kilonova)"
     parser.add_argument("--state-dir", type=Path, metavar="DIR", help=text)
 
 
@@ -114,17 +121,33 @@ def chosen(arguments: argparse.Namespace) -> Path:
     return path.absolute()
 
 
+def require_running(path: Path) -> dict[str, Any]:
+    """The contents of process.json. Raises NotRunning."""
+    process = running(path)
+    if not process:
+        raise NotRunning(path=str(path), option=option_for(path))
+    return process
+
+
 def down_command(path: Path) -> str:
     """The command that stops the cloud of a directory."""
-    try:
-        if path == default_path():
-            return "kilonova down"
-    except StateDirUnusable:  # there is no default one
-        pass
-    return f"kilonova down --state-dir {shlex.quote(str(path))}"
+    return f"kilonova down{option_for(path)}"
+
+
+def option_for(path: Path) -> str:
+    """` --state-dir PATH` for a command in a message; empty if this and a new terminal choose the directory anyway."""
+    with suppress(StateDirUnusable):  # there is no default one
+        if path == default_path() == _in_data_directory():
+            return ""
+    return f" --state-dir {shlex.quote(str(path))}"
 
 
 def default_path() -> Path:
+    """The directory of commands without --state-dir."""
+    return Path(os.environ.get(VARIABLE) or _in_data_directory())
+
+
+def _in_data_directory() -> Path:
     """`kilonova` in the user's data directory (XDG base directory specification)."""
     data = os.environ.get("XDG_DATA_HOME", "")
     try:

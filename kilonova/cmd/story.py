@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import argparse
 import json
-import re
 import textwrap
 from collections.abc import Iterator
 from typing import Any, Final
 
-from kilonova.cmd import scheduler_api
-from kilonova.cmd.explain import SeveralServers
+from kilonova.cmd import scheduler_api, server_names
 from kilonova.core import ids
 from kilonova.core.errors import NotFound
 
@@ -37,32 +35,15 @@ def run(arguments: argparse.Namespace) -> int:
     """Print the story. Raises NoSuchServer, SeveralServers."""
     from kilonova.clients.rest import RemoteNotFound
 
-    server = arguments.server if ids.is_uuid_like(arguments.server) else _id_by_name(arguments)
+    server = arguments.server if ids.is_uuid_like(arguments.server) else server_names.id_of(arguments, arguments.server)
+    if server is None:
+        raise NoSuchServer(server=arguments.server)
     try:
         story = scheduler_api.call(scheduler_api.client(arguments), "GET", f"/servers/{server}/story")["story"]
     except RemoteNotFound as error:
         raise NoSuchServer(server=arguments.server) from error
     print(json.dumps(story, indent=2) if arguments.format == "json" else "\n".join(_lines(story)))
     return 0
-
-
-def _id_by_name(arguments: argparse.Namespace) -> str:
-    """Searches all projects for administrators, and their own project for other users."""
-    from urllib.parse import urlencode
-
-    compute, path = (
-        scheduler_api.compute(arguments),
-        "/servers?" + urlencode({"name": f"^{re.escape(arguments.server)}$"}),
-    )
-    try:
-        servers = scheduler_api.call(compute, "GET", f"{path}&all_tenants=1")["servers"]
-    except scheduler_api.NotAdministrator:
-        servers = scheduler_api.call(compute, "GET", path)["servers"]
-    if not servers:
-        raise NoSuchServer(server=arguments.server)
-    if len(servers) > 1:
-        raise SeveralServers(name=arguments.server, uuids=" or ".join(server["id"] for server in servers))
-    return str(servers[0]["id"])
 
 
 def _lines(story: dict[str, Any]) -> Iterator[str]:

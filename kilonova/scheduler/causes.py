@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from kilonova.core.group_policy import AFFINITY
+from kilonova.core.request_spec import RequestSpec
 from kilonova.core.wording import counted
 from kilonova.scheduler import shortage
 from kilonova.scheduler.grouping import sentence
@@ -17,12 +19,12 @@ from kilonova.scheduler.verdict import Verdict
 
 _MOST_CLAUSES: Final = 3
 _NO_ROOM: Final = "no suitable host has room for it"
-_UNAVAILABLE: Final = "the hosts with room for it are down or disabled"
+_BOUND_TO_HOST: Final = "its affinity group is on a host that cannot take it"
 _RESERVED: Final = "the hosts with room for it are not available for this {}"
 
 _GROUP_FILTERS: Final = {
     "ServerGroupAntiAffinityFilter": "its anti-affinity group already uses every suitable host",
-    "ServerGroupAffinityFilter": "its affinity group is on a host that cannot take it",
+    "ServerGroupAffinityFilter": _BOUND_TO_HOST,
 }
 _FOR_OWNERS: Final = {
     **_GROUP_FILTERS,
@@ -31,7 +33,7 @@ _FOR_OWNERS: Final = {
     "AggregateMultiTenancyIsolation": _RESERVED.format("project"),
     "AggregateTypeAffinityFilter": _RESERVED.format("flavor"),
     "ComputeCapabilitiesFilter": "no host with room has the capabilities that its flavor requires",
-    "ComputeFilter": _UNAVAILABLE,
+    "ComputeFilter": "the hosts with room for it are down or disabled",
     "DifferentHostFilter": "no host with room satisfies the hint different_host",
     "ImagePropertiesFilter": "no host with room can run its image",
     "NUMATopologyFilter": "no host has room for its NUMA topology, pinned CPUs or huge pages",
@@ -66,8 +68,10 @@ def _cause(trace: Trace) -> Cause:
     if not trace.hosts:
         return Cause("the scheduler knows no compute service that could take it", "no host is in service")
     last = next((row for row in trace.filters if row.before and not row.after), None)
-    if last is None:
-        return Cause(_NO_ROOM, _NO_ROOM)
+    if last is None:  # the hosts that passed are full
+        group = trace.spec.group if isinstance(trace.spec, RequestSpec) else None
+        text = _BOUND_TO_HOST if group and group.policy == AFFINITY else _NO_ROOM
+        return Cause(text, text)
     reasons = "; ".join(_text(group) for group in _by_reason(last))
     rejected = f"{last.name} rejected {counted(last.before, 'remaining host')} ({reasons})"
     for_owner = _FOR_OWNERS.get(last.name, f"no host with room passes the scheduler's check {last.name}")

@@ -47,6 +47,7 @@ def command(here: Stage, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
     def compute(_arguments: object) -> RestClient:
         return RestClient("compute", f"{BASE}/compute/v2.1", here.transport, FixedToken(here.admin.token))
 
+    monkeypatch.setenv("COLUMNS", "80")
     monkeypatch.setattr(scheduler_api, "client", client)
     monkeypatch.setattr(scheduler_api, "compute", compute)
     return run
@@ -62,6 +63,10 @@ def decided(here: Stage, reference: str, query: str = "") -> dict[str, Any]:
 
 def stages(decision: dict[str, Any]) -> dict[str, Any]:
     return {row["name"]: row for row in decision["stages"]}
+
+
+def unwrapped(result: tuple[int, str]) -> str:
+    return " ".join(result[1].split())
 
 
 def host_of(here: Stage, server: str) -> str:
@@ -81,10 +86,18 @@ def test_the_story_of_a_server_is_told_stage_by_stage(here: Stage, command: Comm
     assert all(told[name]["milliseconds"] > 0 for name in ("request", "candidates", "filters", "weighers", "claim"))
     assert decision["fate"]["what"] == "winner"
     assert decided(here, decision["request_id"])["id"] == decided(here, str(decision["id"]))["id"] == decision["id"]
-    code, text = command("explain", server, "--host", told["claim"]["alternates"][0])
+    code, text = command("explain", server, "--all", "--host", told["claim"]["alternates"][0])
     assert code == 0
-    for words in ("placed", "ComputeFilter: 3 → 3", f"winner {host}", "Why: ", "is an alternate", "4  candidates"):
-        assert words in text
+    for words in (
+        "placed",
+        "ComputeFilter: 3 → 3",
+        f"winner {host}",
+        f"The scheduler chose {host}.",
+        "is an alternate",
+        "4  candidates",
+    ):
+        assert words in unwrapped((code, text))
+    assert max(map(len, text.splitlines())) <= 80
     code, text = command("explain", decision["request_id"], "-f", "json")
     assert (code, json.loads(text)["id"]) == (0, decision["id"])
     delete(here.demo, server)
@@ -96,7 +109,7 @@ def test_the_second_of_two_equal_requests_says_when_the_hosts_were_looked_at(her
     assert told["hosts"] == 3
     assert told["listed_at"] is not None
     assert 1 <= told["looked_at"] <= 3
-    assert f"were filtered and weighed at {told['listed_at']} for an equal request" in command("explain", servers[1])[1]
+    assert f"were filtered and weighed at {told['listed_at']}" in command("explain", servers[1], "--all")[1]
     delete(here.demo, *servers)
 
 
@@ -133,7 +146,9 @@ def test_no_valid_host_names_the_filter_to_those_who_may_know(here: Stage, comma
     decision = decided(here, server)
     assert (decision["outcome"], decision["explanation"]) == ("no_valid_host", details)
     code, text = command("explain", server)
-    assert (code, "ComputeCapabilitiesFilter: 3 → 0, 3 fell" in text, "Why not: " in text) == (0, True, True)
+    assert (code, "candidates" in text) == (0, False)
+    assert text.startswith("No host was found: ComputeCapabilitiesFilter rejected 3 remaining hosts")
+    assert "ComputeCapabilitiesFilter: 3 → 0, 3 rejected" in command("explain", server, "--all")[1]
     delete(here.demo, server)
     admin.ok("DELETE", f"/flavors/{made}")
 
@@ -144,8 +159,43 @@ def test_a_cloud_that_is_full_says_what_runs_out(here: Stage, command: Command) 
     becomes(here.demo, server, "ERROR")
     shortage = stages(decided(here, server))["candidates"]["shortage"]
     assert shortage["reasons"] == [{"hosts": 3, "text": shortage["first"][0]["text"]}]
-    assert "needs 8192 MB of memory, " in command("explain", server)[1]
+    lack = "it needs 8,192 MB of memory, the largest of 3 hosts has 3,584 free."
+    assert unwrapped(command("explain", server)).startswith(f"No host was found: {lack}")
+    assert unwrapped(command("simulate", "--flavor", "m1.large")).startswith(f"None fits: {lack}")
+    assert unwrapped(command("capacity", "--flavor", "m1.large")) == f"None fits: {lack}"
     delete(here.demo, server)
+
+
+@pytest.mark.parametrize(
+    ("policy", "size", "reason"),
+    [
+        ("anti-affinity", "m1.nano", "Server 4: its anti-affinity group already uses every suitable host."),
+        ("affinity", "m1.small", "Server 2: its affinity group is on a host that cannot take it."),
+    ],
+)
+def test_a_request_that_failed_as_a_whole_has_no_winner_and_its_owner_learns_why(
+    here: Stage, command: Command, monkeypatch: pytest.MonkeyPatch, policy: str, size: str, reason: str
+) -> None:
+    demo = here.demo.at("2.64")
+    group = demo.ok("POST", "/os-server-groups", {"server_group": {"name": "g", "policy": policy}})["server_group"]
+    image = here.demo.get("/v2/images?name=cirros-0.6.3-x86_64-disk", service="/image")["images"][0]["id"]
+    body = {"name": "four", "flavorRef": flavor(demo, size), "imageRef": image, "networks": "none", "min_count": 4}
+    server = demo.ok("POST", "/servers", {"server": body, "os:scheduler_hints": {"group": group["id"]}})["server"]["id"]
+    becomes(demo, server, "ERROR")
+    servers = decided(here, server)["servers"]
+    text = unwrapped(command("explain", server, "--all"))
+    assert text.startswith("The request failed as a whole: only ")
+    assert (reason in text, "winner" in text) == (True, False)
+    assert here.admin.get(f"/decisions?server={server}", service=SERVICE)["decisions"][0]["host"] is None
+
+    preview = command("explain", server, "--owner")
+    owner = RestClient("scheduler", BASE + SERVICE, here.transport, FixedToken(demo.token))
+    monkeypatch.setattr(scheduler_api, "client", lambda _: owner)
+    assert command("explain", server) == preview
+    for told in (unwrapped(preview), demo.get(f"/servers/{server}")["server"]["fault"]["message"]):
+        assert (told.endswith(reason), "sim-" in told) == (True, False)
+    delete(demo, *servers)
+    demo.ok("DELETE", f"/os-server-groups/{group['id']}")
 
 
 def dump(here: Stage) -> dict[str, list[Any]]:
@@ -195,7 +245,7 @@ def test_the_capacity_is_what_then_really_fits(here: Stage, command: Command) ->
     refused = create(demo, networks="none", flavorRef=small)
     becomes(demo, refused, "ERROR")
     code, text = command("capacity", "--flavor", "m1.small")
-    assert (code, text.splitlines()[0]) == (3, "None fits.")
+    assert (code, text.partition(":")[0]) == (3, "None fits")
     delete(demo, refused, *servers)
     assert here.left() == NOTHING
 
@@ -226,6 +276,9 @@ def test_recorded_requests_are_replayed_under_other_settings(here: Stage, comman
     assert (code, found["before"]["hosts_used"], found["after"]["hosts_used"]) == (0, 3, 1)
     assert (found["after"]["placed"], found["moved"]) == (3, 2)
     assert command("replay", file, "--empty", *changes, "-f", "json")[1] == text
+    assert command("replay", file, "--empty", "--set", "max_attempts=2")[1].startswith("No difference: ")
+    table = command("replay", file, "--empty", *changes)[1]
+    assert ("hosts in use" in table, "servers placed" in table) == (True, False)
 
 
 def test_lists_are_in_pages_and_only_for_administrators(here: Stage) -> None:
@@ -263,7 +316,7 @@ def test_who_is_no_administrator_is_told_whose_credentials_to_take(
     way, token = here.transport, FixedToken(here.demo.token)
     monkeypatch.setattr(scheduler_api, "client", lambda _: RestClient("scheduler", BASE + SERVICE, way, token))
     monkeypatch.setattr(scheduler_api, "compute", lambda _: RestClient("compute", f"{BASE}/compute/v2.1", way, token))
-    for words in (("explain", "name"), ("explain", "1"), ("capacity", "--flavor", "m1.tiny"), ("record", "/tmp/x")):
+    for words in (("explain", "1", "--all"), ("capacity", "--flavor", "m1.tiny"), ("record", "/tmp/x")):
         code, text = command(*words)
         assert (code, "--os-cloud kilonova-admin" in text) == (1, True)
 

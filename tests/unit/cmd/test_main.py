@@ -17,7 +17,8 @@ def test_help_names_every_command_and_imports_none(capsys: pytest.CaptureFixture
     )
     out = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
     assert out.splitlines()[-1] == "[]"
-    assert all(f"    {name} " in out.replace("\n", " \n") for name in COMMANDS)
+    assert all(f"\n  {name} " in out for name in COMMANDS)
+    assert max(map(len, out.splitlines())) <= 80
 
 
 def test_the_command_alone_shows_the_help(capsys: pytest.CaptureFixture[str]) -> None:
@@ -32,7 +33,7 @@ def test_every_command_explains_its_options(name: str, capsys: pytest.CaptureFix
     with pytest.raises(SystemExit) as left:
         main([name, "drain", "--help"] if name == "host" else [name, "--help"])
     assert left.value.code == 0
-    options = [line for line in capsys.readouterr().out.splitlines() if line.startswith("  -")]
+    options = [line for line in capsys.readouterr().out.splitlines() if line.startswith(("  -", "  {"))]
     assert len(options) > 1  # more than --help
 
 

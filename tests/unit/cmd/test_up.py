@@ -68,17 +68,6 @@ def test_the_state_is_in_the_data_directory_and_its_secrets_are_the_owners(kilon
     assert read.split() == [clouds["kilonova"]["auth"]["password"], "127.0.0.1"]
 
 
-def test_the_greeting_has_three_lines_to_paste(kilonova: Run, tmp_path: Path) -> None:
-    out = kilonova("up", "--port", "0", "--detach").stdout
-    pasted = [line.strip() for line in out.splitlines() if line.startswith("  ")]
-    assert len(pasted) == 3
-    assert "client" in pasted[0]
-    assert str(tmp_path / "data/kilonova/clouds.yaml") in pasted[1]
-    assert pasted[2].startswith("openstack server create")
-    assert "simulated" in out
-    assert "NO_PROXY" not in out
-
-
 def test_who_listens_on_all_addresses_is_told_what_the_catalogue_says(kilonova: Run) -> None:
     assert "all addresses" not in kilonova("up", "--port", "0", "--detach").stdout
     kilonova("down")
@@ -86,10 +75,9 @@ def test_who_listens_on_all_addresses_is_told_what_the_catalogue_says(kilonova: 
     assert "It listens on all addresses, and its catalogue says 127.0.0.1" in out
 
 
-def test_behind_a_proxy_the_lines_to_paste_go_past_it(kilonova: Run) -> None:
+def test_status_goes_past_a_proxy(kilonova: Run) -> None:
     behind = {"http_proxy": "http://127.0.0.1:9", "no_proxy": "example.org"}
-    out = kilonova("up", "--port", "0", "--detach", **behind).stdout
-    assert "NO_PROXY=127.0.0.1,example.org" in out
+    kilonova("up", "--port", "0", "--detach", **behind)
     assert kilonova("status", **behind).returncode == 0
 
 

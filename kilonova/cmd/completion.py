@@ -1,0 +1,29 @@
+"""`kilonova completion SHELL`: prints the script that completes commands, options and their values.
+
+The script holds no list of words. At each Tab it calls `kilonova`, and argcomplete answers from the command's parser.
+"""
+
+from __future__ import annotations
+
+import argparse
+
+_SETUP = {
+    "bash": ("~/.bashrc", 'eval "$(kilonova completion bash)"'),
+    "zsh": ("~/.zshrc, after compinit", 'eval "$(kilonova completion zsh)"'),
+    "fish": ("~/.config/fish/config.fish", "kilonova completion fish | source"),
+}
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the options."""
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+    parser.epilog = "\n".join(f"For {name}, add to {file}:\n  {line}" for name, (file, line) in _SETUP.items())
+    parser.add_argument("shell", choices=_SETUP, help="your shell")
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Print the script."""
+    from argcomplete.shell_integration import shellcode
+
+    print(shellcode(["kilonova"], shell=arguments.shell))
+    return 0

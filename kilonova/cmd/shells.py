@@ -1,0 +1,37 @@
+"""The syntax of the shells for which `kilonova env` prints commands."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+
+@dataclass(frozen=True)
+class Shell:
+    """Format strings that set a variable, remove one, and run the output of `kilonova env`."""
+
+    export: str
+    unset: str
+    apply: str
+    quote: Callable[[str], str]
+
+
+def _fish_quote(text: str) -> str:
+    return "'" + text.replace("\\", "\\\\").replace("'", "\\'") + "'"
+
+
+_POSIX: Final = Shell("export {}={};", "unset {};", 'eval "$({})"', shlex.quote)
+SHELLS: Final = {
+    "sh": _POSIX,
+    "bash": _POSIX,
+    "zsh": _POSIX,
+    "fish": Shell("set -gx {} {};", "set -e {};", "{} --shell fish | source", _fish_quote),
+}
+
+
+def applied(command: str) -> str:
+    """The line that applies a `kilonova env` command in the user's login shell."""
+    return SHELLS.get(os.path.basename(os.environ.get("SHELL", "")), _POSIX).apply.format(command)
