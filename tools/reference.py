@@ -25,6 +25,7 @@ from kilonova.core.metrics import Metric
 from kilonova.http.op import AnyOp
 from kilonova.http.policy import RELOAD_SECONDS, Rule, compute_rules
 from kilonova.http.versions import ALWAYS, Since, Versions, show
+from kilonova.lab.faults.kinds import KINDS, Parameter
 from kilonova.placement.app import OPS
 from kilonova.placement.policy import rules as placement_rules
 from kilonova.wiring.metrics import TABLES
@@ -61,6 +62,7 @@ def pages() -> dict[str, str]:
         "policies.md": policies,
         "calls.md": messages,
         "metrics.md": numbers,
+        "faults.md": fault_kinds,
     }
     return {name: "\n".join((NOTICE, "", *make())).rstrip() + "\n" for name, make in made.items()}
 
@@ -335,6 +337,23 @@ def numbers() -> Iterator[str]:
 
 def _metric(row: Metric) -> Row:
     return f"`{row.name}`", row.kind, ", ".join(f"`{label}`" for label in row.labels), row.help
+
+
+def fault_kinds() -> Iterator[str]:
+    """Every kind of fault on demand."""
+    yield "# Kinds of faults"
+    yield ""
+    yield "Each parameter is a member in `POST /lab/faults`, and an option of `kilonova fault add KIND`."
+    yield "[How to use faults](../laboratory-faults.md)."
+    for kind in KINDS.values():
+        yield from ("", f"## {kind.name}", "", kind.summary, "")
+        yield from table(("Parameter", "Values", "Default", "Meaning"), map(_fault_parameter, kind.parameters))
+
+
+def _fault_parameter(row: Parameter) -> Row:
+    values = "text" if row.type == "string" else f"{row.bounds[0]} to {row.bounds[1]}"
+    default = "required" if row.required else "" if row.default is None else f"`{row.default}`"
+    return f"`{row.name}`", ", ".join(f"`{choice}`" for choice in row.choices or ()) or values, default, row.help
 
 
 def table(head: Iterable[str], rows: Iterable[Row]) -> Iterator[str]:

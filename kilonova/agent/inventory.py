@@ -67,12 +67,13 @@ def provider(
     identity: HostIdentity, state: HostState, settings: AgentSettings, capabilities: frozenset[str], *, disabled: bool
 ) -> Provider:
     """The provider of a host: its node's uuid and name, its resource classes, the traits the agent owns."""
-    disk_reserved = -(-settings.reserved_host_disk_mb // 1024)
+    disk_reserved = state.local_gb if state.full else -(-settings.reserved_host_disk_mb // 1024)
+    memory_reserved = state.memory_mb if state.full else settings.reserved_host_memory_mb
     shared, dedicated = cpu_sets(state, settings)
     inventory = {
         "VCPU": _inventory(shared.bit_count(), settings.reserved_host_cpus, settings.cpu_allocation_ratio),
         "PCPU": _inventory(dedicated.bit_count(), 0, 1.0),
-        "MEMORY_MB": _inventory(state.memory_mb, settings.reserved_host_memory_mb, settings.ram_allocation_ratio),
+        "MEMORY_MB": _inventory(state.memory_mb, memory_reserved, settings.ram_allocation_ratio),
         "DISK_GB": _inventory(state.local_gb, disk_reserved, settings.disk_allocation_ratio),
     }
     initial = {

@@ -7,7 +7,7 @@ fingerprint per host. It must not know placement; see `tracker`.
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 
@@ -58,6 +58,7 @@ class Reporter:
         self._lock = threading.Lock()
         self._changed: set[str] = set()
         self._refused: set[str] = set()
+        self._silent = frozenset[str]()
         self._skew = ClockSkew("this host", "the control plane's")
 
     def beat(self, in_hand: tuple[str, ...], *, ask: bool, first: bool) -> BeatReply:
@@ -74,6 +75,12 @@ class Reporter:
         """The conductor knows nothing of our hosts: `tell` is to tell all of them again."""
         self._state.forget_prints("report", list(self._prints))
         self._prints.clear()
+
+    def set_silent(self, hosts: Collection[str]) -> frozenset[str]:
+        """Leave exactly these hosts out of all further reports. Returns those that are no longer left out."""
+        with self._sending:
+            before, self._silent = self._silent, frozenset(hosts)
+            return before - self._silent
 
     def mark(self, host: str) -> None:
         """The host's usage has changed: report it with the next beat."""
@@ -101,6 +108,7 @@ class Reporter:
                 yield told
 
     def _records(self, hosts: Sequence[str], *, always: bool) -> list[tuple[HostReport, bytes]]:
+        hosts = [host for host in hosts if host not in self._silent]
         usage, left = self._inventory.usage(hosts), self._claims.left(hosts)
         batch = []
         for host in hosts:

@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from kilonova.agent.claims import Claims
-from kilonova.agent.commands import COMMANDS, check_complete, console_output, list_guests
+from kilonova.agent.commands import COMMANDS, Command, Result, Unfinished, check_complete, console_output, list_guests
 from kilonova.agent.consoles import open_console
 from kilonova.agent.dispatch import Dispatch
 from kilonova.agent.guest_changes import GuestChanges
@@ -70,6 +72,7 @@ _RESOURCES_EACH: Final = 60.0  # seconds, when `update_resources_interval` is 0
 _PRUNE_EACH: Final = 300.0
 _RESUME_AFTER: Final = 1.0  # seconds until commands are tried again that a full disk, say, stood in the way of
 _FIRST_WAIT: Final = 5.0  # seconds that the other hosts wait for the first ones
+_FULL_WAIT: Final = 3.0  # seconds that `set_full` waits for placement
 
 
 class Agent:
@@ -110,6 +113,7 @@ class Agent:
         self._ask_at = clock.monotonic()
         self._refresh: set[str] = set()
         self._lock = threading.Lock()
+        self._before: Callable[[str, Any], float] = lambda command, request: 0.0
         self._stop_serving: Callable[[], None] | None = None
 
     def start(self) -> None:
@@ -124,7 +128,7 @@ class Agent:
         commands = (*COMMANDS, *self._migrations.commands())
         check_complete(calls.COMMANDS, commands)
         return {
-            **self._dispatch.handlers(commands),
+            **self._dispatch.handlers(replace(command, run=partial(self._run, command)) for command in commands),
             steer_migration.name: self._migrations.steer,
             calls.cache_images.name: self._cache_images,
             calls.console_address.name: self._console_address,
@@ -163,7 +167,43 @@ class Agent:
             self._stop_serving()
         self._timetable.stop()
 
+    # -- faults on demand
+
+    @property
+    def hosts(self) -> Sequence[str]:
+        """The names of its hosts."""
+        return self._hosts
+
+    def intercept(self, before: Callable[[str, Any], float]) -> None:
+        """Call `before(name, request)` for each command that is about to reach the driver.
+
+        It may raise the command's error, or return seconds to wait, within which it is called again.
+        """
+        self._before = before
+
+    def resume(self) -> None:
+        """Try the commands that wait again now."""
+        self._timetable.hasten("resume")
+
+    def set_full(self, hosts: Collection[str]) -> None:
+        """Tell placement that exactly these hosts are full, whatever the driver says of them."""
+        self._tracker.set_full(hosts, _FULL_WAIT)
+
+    def set_silent(self, hosts: Collection[str]) -> None:
+        """Stop reporting exactly these hosts. Those that were silent until now are reported at once."""
+        returned = self._reporter.set_silent(hosts)
+        if returned:
+            self._note(self._reporter.tell(sorted(returned), always=True))
+            self._ask_at = clock.monotonic()  # for the servers that were evacuated meanwhile
+            self._timetable.hasten("beat")
+
     # -- handlers
+
+    def _run(self, command: Command, driver: Driver, claims: Claims, asked: Any) -> Result:
+        if seconds := self._before(command.row.name, asked):
+            self._timetable.hasten("resume", seconds)
+            raise Unfinished
+        return command.run(driver, claims, asked)
 
     def _console_output(self, _ctx: Context, asked: ConsoleOutput) -> ConsoleText:
         return console_output(self._driver, asked)

@@ -10,13 +10,14 @@ import logging
 import threading
 from collections import deque
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import Any, Final, Protocol
 
 from kilonova.agent import inventory
 from kilonova.agent.inventory import Provider
 from kilonova.agent.settings import AgentSettings
 from kilonova.agent.state import AgentState
-from kilonova.core import context, threads, turns
+from kilonova.core import clock, context, threads, turns
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
 from kilonova.virt.driver import Driver, Inventory, need
 from kilonova.virt.host import HostState
@@ -62,6 +63,7 @@ class Tracker:
         self._prints = state.prints("provider")
         self._computed: dict[str, tuple[tuple[HostState, bool], bytes]] = {}  # fingerprints, and what they depend on
         self._disabled: set[str] = set()
+        self._full = frozenset[str]()
         self._lock = threading.Lock()
         self._queue: deque[str] = deque()
         self._queued: set[str] = set()
@@ -106,6 +108,15 @@ class Tracker:
             self._disabled ^= changed
         self.update(sorted(changed))
 
+    def set_full(self, hosts: Iterable[str], timeout: float) -> None:
+        """Count exactly these hosts as full, and wait up to `timeout` seconds until placement knows it."""
+        before, self._full = self._full, frozenset(hosts)
+        changed, deadline = before ^ self._full, clock.monotonic() + timeout
+        self.update(sorted(changed))
+        with turns.interrupted():
+            while not changed.isdisjoint(self._queued) and clock.monotonic() < deadline:
+                clock.sleep(0.005)
+
     @property
     def idle(self) -> bool:
         """Whether nothing is queued or being sent."""
@@ -120,8 +131,12 @@ class Tracker:
         for thread in threads:
             thread.join(timeout=10)
 
+    def _state_of(self, host: str) -> HostState:
+        state = self._inventory.state(host)
+        return replace(state, full=True) if host in self._full else state
+
     def _wanted(self, host: str) -> Provider:
-        return self._provider(host, self._inventory.state(host), host in self._disabled)
+        return self._provider(host, self._state_of(host), host in self._disabled)
 
     def _provider(self, host: str, state: HostState, disabled: bool) -> Provider:
         identity = self._inventory.identity(host)
@@ -130,7 +145,7 @@ class Tracker:
     def _differs(self, host: str) -> bool:
         if host not in self._prints:
             return True
-        facts = self._inventory.state(host), host in self._disabled
+        facts = self._state_of(host), host in self._disabled
         known = self._computed.get(host)
         if known is None or known[0] != facts:
             known = self._computed[host] = facts, self._provider(host, *facts).fingerprint

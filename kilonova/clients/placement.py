@@ -333,7 +333,7 @@ class HttpPlacement:
         Raises ProviderConflict if the generation has changed, or if a class to be removed is in use.
         """
         body = {"inventories": inventory, "resource_provider_generation": generation}
-        return self._put(uuid, "inventories", body, "1.14")
+        return self._put(uuid, "inventories", body, "1.26")  # from which all of an inventory may be reserved
 
     def traits(self, uuid: str) -> tuple[list[str], int]:
         """The traits and the provider's generation. Raises ProviderNotFound."""

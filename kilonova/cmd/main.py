@@ -35,6 +35,7 @@ GROUPS: dict[str, dict[str, str]] = {
         "replay": "schedule recorded requests with other settings, and compare",
     },
     "Laboratory": {
+        "fault": "make operations, hosts or servers fail or wait, on demand",
         "guest": "make a simulated guest shut down, crash or pause",
     },
     "Operate a deployment": {

@@ -163,6 +163,7 @@ def _client(
 
     logging.getLogger("keystoneauth").setLevel(logging.ERROR)  # this command reports the same errors itself
     login = _login(arguments, environ)
+    login.session.additional_headers["X-Kilonova-Page"] = "1"  # as with the page, no fault on demand hits this login
     tokens = ServiceTokens(login.session.auth, login.session)
     return RestClient(service, endpoint(tokens, arguments.region or login.region), os_cloud.transport(login), tokens)
 

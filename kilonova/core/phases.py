@@ -31,9 +31,15 @@ def collected(phases: Phases) -> Iterator[None]:
 @contextmanager
 def timed(name: str) -> Iterator[None]:
     """Count the time of the block for a phase of the command that this thread runs, if it runs one."""
-    phases, start = _current.get(), clock.monotonic()
+    start = clock.monotonic()
     try:
         yield
     finally:
-        if phases is not None:
-            phases[name] = phases.get(name, 0) + round((clock.monotonic() - start) * 1000)
+        add(name, clock.monotonic() - start)
+
+
+def add(name: str, seconds: float) -> None:
+    """Count time that has passed already, as `timed` does."""
+    phases = _current.get()
+    if phases is not None:
+        phases[name] = phases.get(name, 0) + round(seconds * 1000)

@@ -10,9 +10,9 @@ from kilonova.core import json
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError
 from kilonova.http import faults
-from kilonova.http.checks import BODY_FIRST, Check
+from kilonova.http.checks import BODY_FIRST, Check, choose_operation
 from kilonova.http.error_format import REASONS, ErrorFormat, unauthorized
-from kilonova.http.op import OPERATION, Answer, AnyOp, AnyRequest, Api, CompiledOp, Op, Request, compile_op
+from kilonova.http.op import INTERCEPT, OPERATION, Answer, AnyOp, AnyRequest, Api, CompiledOp, Op, Request, compile_op
 from kilonova.http.router import Route, Router
 from kilonova.http.versions import Version, Versions, negotiation
 
@@ -87,9 +87,12 @@ class App:
             return unauthorized(environ, service.auth_uri)
         if not request.rows:
             return service.error_format.unmatched(environ, tuple(sorted(route.methods)) if route else ())
+        intercept: Callable[[AnyRequest], Response | None] | None = environ.get(INTERCEPT)
         try:
             for check in service.checks:
                 check(request)
+                if intercept and check is choose_operation and (response := intercept(request)):
+                    return response
             return _response(request.op.handler(request), request.compiled.ok)
         except KilonovaError as error:
             return faults.refusal(request, error)

@@ -12,7 +12,7 @@ from urllib.parse import parse_qsl
 
 from kilonova.core import json
 from kilonova.core.errors import Invalid, KilonovaError, NotFound
-from kilonova.http.op import NO_DOCUMENT, OPERATION, AnyRequest
+from kilonova.http.op import BODY, NO_DOCUMENT, OPERATION, AnyRequest
 from kilonova.http.task_waits import wait_for_task
 from kilonova.http.versions import show
 
@@ -162,6 +162,7 @@ def parse_json(request: AnyRequest) -> None:
     if op.stream or not (length or op.action):
         return
     data: bytes = environ["wsgi.input"].read(int(length)) if length else b""
+    environ[BODY] = data
     if data or op.action:
         request.document = _parse(data)
 

@@ -17,6 +17,7 @@ from typing import Any
 
 from kilonova.http import environ as environs
 from kilonova.http.connections import Connection, Phase
+from kilonova.http.late_answer import LATE, Late
 from kilonova.http.request_body import BodyCutOff, Message, Receive, RequestBody
 from kilonova.http.router import Router
 from kilonova.http.server_settings import ServerSettings
@@ -38,6 +39,7 @@ class Answer:
     """The response of a WSGI application.
 
     body: the first piece. rest: the other pieces, if the body is not complete. cpu: seconds of CPU time that it took.
+    late: the delay that the application wants before it is sent.
     """
 
     status: int
@@ -45,6 +47,7 @@ class Answer:
     body: bytes
     rest: Iterator[bytes] | None
     cpu: float
+    late: Late | None = None
 
 
 class Gateway:
@@ -73,6 +76,7 @@ class Gateway:
         self._uploads = WorkerPool("upload", settings.uploads, settings.uploads, 0.5)
         self._waiting = WorkerPool("http-waiting", settings.waiting, settings.waiting, 0.5)
         self._heavy: OrderedDict[int, None] = OrderedDict()
+        self.is_stopping: Callable[[], bool] = lambda: False
 
     def close(self) -> None:
         """End the threads."""
@@ -109,6 +113,8 @@ class Gateway:
         connection.now(Phase.ANSWER)
         answer = await self._answered(workers, connection, environ)
         self._note(asked, answer.cpu)
+        if answer.late is not None:
+            await answer.late.wait(lambda: connection.closed or self.is_stopping())
         headers = [*answer.headers, _CLOSE] if body.more else answer.headers
         await send({"type": "http.response.start", "status": answer.status, "headers": headers})
         unfinished = body.more or answer.rest is not None
@@ -181,7 +187,7 @@ def _call(app: WsgiApp, environ: dict[str, Any]) -> Answer:
         written.append(next(rest, b""))
     status, headers = started
     encoded = [(_header(name), value.encode("latin-1")) for name, value in headers]
-    return Answer(int(status[:3]), encoded, b"".join(written), rest, time.thread_time() - began)
+    return Answer(int(status[:3]), encoded, b"".join(written), rest, time.thread_time() - began, environ.get(LATE))
 
 
 def _pieces(result: Iterable[bytes]) -> Iterator[bytes]:

@@ -24,7 +24,7 @@ from kilonova.http import database_unavailable
 from kilonova.http.auth import Authenticates, anonymous
 from kilonova.http.error_format import REASONS, plain
 from kilonova.http.metrics import REQUESTS
-from kilonova.http.op import OPERATION, SAID, Headers
+from kilonova.http.op import OPERATION, SAID, SERVICE, Headers
 from kilonova.http.router import Router
 
 ACCESS = logging.getLogger("kilonova.access")
@@ -158,6 +158,7 @@ class _Core:
     def __call__(self, environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
         before, service = oslo.get_current(), log.enter(self._service)
         started = clock.monotonic()
+        environ[SERVICE] = self._service
         request_id = environ["openstack.request_id"] = ids.new_request_id()
         inbound = environ.get("HTTP_X_OPENSTACK_REQUEST_ID")
         if inbound and ids.is_request_id(inbound):

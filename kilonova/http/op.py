@@ -36,6 +36,10 @@ NO_DOCUMENT: Final[Any] = object()
 
 OPERATION, SAID = "kilonova.operation", "kilonova.said"
 """Keys in the environment: the operation's method and path, and further fields for the access line."""
+SERVICE, BODY = "kilonova.service", "kilonova.body"
+"""Keys in the environment: the name of the service, and the bytes of the JSON body once they are read."""
+INTERCEPT = "kilonova.intercept"
+"""Key in the environment: a function that gets the request once its operation is known, and may return the response."""
 
 
 @dataclass(frozen=True, slots=True)

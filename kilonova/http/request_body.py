@@ -28,13 +28,14 @@ class BodyCutOff(Invalid):
 class RequestBody(io.RawIOBase):
     """A request's body: the event loop reads it whole (`take`), or a thread reads it as a file while it arrives.
 
-    more: whether a part has not been received yet.
+    more: whether a part has not been received yet. received: the number of bytes so far.
     """
 
     def __init__(self, connection: Connection, receive: Receive, environ: dict[str, Any]) -> None:
         self._connection, self._receive = connection, receive
         self._loop = asyncio.get_running_loop()
         self._piece = memoryview(b"")
+        self.received = 0
         self._announced = "HTTP_EXPECT" in environ  # the client waits for `100 Continue`
         self.more = environ.get("CONTENT_LENGTH", "0") != "0" or "HTTP_TRANSFER_ENCODING" in environ
 
@@ -91,4 +92,13 @@ class RequestBody(io.RawIOBase):
         self.more = message.get("more_body", False)
         if message["type"] != "http.request":
             raise BodyCutOff
+        self.received += len(message["body"])
         return bytes(message["body"])
+
+
+def bytes_received(environ: dict[str, Any]) -> int:
+    """The bytes of a request's body that have arrived, whether it was streamed or read whole."""
+    stream = environ["wsgi.input"]
+    if isinstance(stream, io.BufferedReader) and isinstance(stream.raw, RequestBody):
+        return stream.raw.received
+    return len(stream.getvalue()) if isinstance(stream, io.BytesIO) else 0

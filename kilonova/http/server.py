@@ -83,6 +83,7 @@ class HttpServer:
 
 def _run(server: Server, sockets: list[socket.socket], gateway: Gateway) -> None:
     sys.setswitchinterval(_TURN)
+    gateway.is_stopping = lambda: server.should_exit
     try:
         server.run(sockets)
     except Exception as error:

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from kilonova.compute.api_context import ApiContext
 from kilonova.http.op import Request
+from kilonova.lab.calls.recorder import Recorder
+from kilonova.lab.faults.injector import FaultInjector
 
 
 @dataclass(frozen=True, slots=True)
 class LabContext:
     """The parts of one cloud that the laboratory acts on."""
 
-    compute: ApiContext
+    faults: FaultInjector
+    recorder: Recorder
 
 
 LabRequest = Request[LabContext, object]

@@ -7,6 +7,7 @@ from typing import Any, Final, Protocol
 
 import sqlalchemy as sa
 
+from kilonova.sql import trace
 from kilonova.sql.adding import adding
 from kilonova.sql.statement import Prepared, PreparedStatements, prepared_statements
 
@@ -151,6 +152,8 @@ class Connection:
 
     def _run(self, prepared: Prepared, text: str, values: list[Any], *, many: bool) -> Result:
         observer, cursor = self.observer, None
+        if (traced := trace.current.trace) is not None:
+            traced.add(text)
         if observer is not None:
             observer.before(self, text)
         try:

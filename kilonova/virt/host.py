@@ -48,7 +48,8 @@ class HostState:
 
     free_disk_gb: what is free on the disk of the guests, None where the driver does not look. traits: standard traits
     that the driver knows to tell, and whether the host has them; other traits are left to operators. cells: its NUMA
-    nodes, none where the driver does not know them. devices: every PCI device, offered or not.
+    nodes, none where the driver does not know them. devices: every PCI device, offered or not. full: it has no
+    room for another guest, whatever its guests have claimed.
     """
 
     vcpus: int
@@ -58,6 +59,7 @@ class HostState:
     traits: Mapping[str, bool] = field(default_factory=dict)
     cells: tuple[CellFacts, ...] = ()
     devices: tuple[PciDevice, ...] = ()
+    full: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,6 +13,7 @@ from kilonova.conf.http_server import url
 from kilonova.http import middleware
 from kilonova.http.auth import Auth
 from kilonova.http.policy import Policy, compute_rules
+from kilonova.http.request_log import with_request_log
 from kilonova.http.server import HttpServer
 from kilonova.http.server_settings import server_settings
 from kilonova.wiring.page import with_page_beside_keystone
@@ -63,5 +64,5 @@ def api_app(conf: Any, shared: Region | None = None) -> WsgiApp:
         api, scheduler_policy, auth_uri=auth_uri(conf), behind=behind("scheduler", scheduler_policy)
     )
     apps = {"compute": compute, "scheduler": scheduler}
-    apis = mounted(apps, lambda: True, otherwise=compute)
+    apis = with_request_log(mounted(apps, lambda: True, otherwise=compute))
     return with_page_beside_keystone(apis, apps, conf, shared.clients.identity)

@@ -2,18 +2,56 @@
 
 from __future__ import annotations
 
+from typing import Final
+
+from kilonova.agent.service import Agent
+from kilonova.api.compute import rows as compute
+from kilonova.api.scheduler import app as scheduler
 from kilonova.compute.api_context import ApiContext
 from kilonova.conf.all_in_one import AllInOne
+from kilonova.db.queries.hosts import AgentDirectory
+from kilonova.embedded.identity import app as identity
+from kilonova.embedded.images import app as images
+from kilonova.embedded.network import app as network
+from kilonova.embedded.volumes import app as volumes
 from kilonova.http.noauth import is_loopback
+from kilonova.http.request_log import with_request_log
 from kilonova.lab.app import make_app
+from kilonova.lab.calls.recorder import Recorder
+from kilonova.lab.faults.injector import FaultInjector
+from kilonova.lab.faults.operations import Operations, with_faults
 from kilonova.lab.lab_context import LabContext
+from kilonova.placement import app as placement
 from kilonova.wiring.embedded import Embedded
 from kilonova.wiring.parts import WsgiApp
 
+_OPERATIONS: Final[Operations] = {
+    "compute": compute.OPS,
+    "network": network.OPS,
+    "volume": volumes.OPS,
+    "image": images.OPS,
+    "identity": identity.OPS,
+    "placement": placement.OPS,
+    "scheduler": scheduler.OPS,
+}
 
-def lab_apps(settings: AllInOne, api: ApiContext, embedded: Embedded) -> dict[str, WsgiApp]:
-    """The laboratory's API under its prefix; nothing if other machines can reach the cloud."""
+
+def laboratory(settings: AllInOne, api: ApiContext, agent: Agent, directory: AgentDirectory) -> LabContext | None:
+    """The laboratory of a cloud that has not started yet; None if other machines can reach the cloud."""
     if not is_loopback(settings.host):
+        return None
+    return LabContext(FaultInjector(api, agent, directory, _OPERATIONS), Recorder(api, settings.base_url))
+
+
+def lab_apps(lab: LabContext | None, embedded: Embedded) -> dict[str, WsgiApp]:
+    """The laboratory's API under its prefix, if there is a laboratory."""
+    if lab is None:
         return {}
-    lab = LabContext(api)
     return {"lab": make_app(lab, auth_uri=embedded.settings.identity_url, behind=embedded.behind("lab"))}
+
+
+def instrumented(apis: WsgiApp, lab: LabContext | None) -> WsgiApp:
+    """Wrap the APIs of a cloud with the request log, and with the laboratory's faults and recorder."""
+    if lab is None:
+        return with_request_log(apis)
+    return with_request_log(with_faults(apis, lab.faults.active), lab.recorder.add)

@@ -66,7 +66,7 @@ from kilonova.virt.driver import Driver
 from kilonova.wiring.consoleproxy import console_proxy, use_own_proxy
 from kilonova.wiring.drivers import open_driver
 from kilonova.wiring.embedded import Embedded, EmbeddedSettings
-from kilonova.wiring.lab import lab_apps
+from kilonova.wiring.lab import instrumented, lab_apps, laboratory
 from kilonova.wiring.metrics import meters
 from kilonova.wiring.own_databases import Databases
 from kilonova.wiring.page import with_page
@@ -122,8 +122,9 @@ def all_in_one(settings: AllInOne) -> Cloud:
     )
     apps["scheduler"] = _scheduler_api(conf, api, embedded)
     apps["metadata"] = _metadata(conf, api, settings.secrets.metadata_secret, process_meters)
-    apps |= lab_apps(settings, api, embedded)
-    hypervisors = _hypervisors(conf, settings.state_dir, api)
+    agent, hypervisors = _hypervisors(conf, settings.state_dir, api)
+    lab = laboratory(settings, api, agent, directory)
+    apps |= lab_apps(lab, embedded)
     consoles = console_proxy(conf, api)
     parts = [
         *_control_plane(conf, api, cell1, directory, [*embedded_parts, hypervisors]),
@@ -143,7 +144,7 @@ def all_in_one(settings: AllInOne) -> Cloud:
     )
     cloud = Cloud(settings.base_url, parts, dbs.opened, server)
     root.app = mounted(apps, lambda: cloud.ready, meters=process_meters, base_url=settings.base_url)
-    root.app = with_page(root.app, apps, conf, settings)
+    root.app = with_page(instrumented(root.app, lab), apps, conf, settings)
     return cloud
 
 
@@ -267,12 +268,12 @@ def _control_plane(conf: Any, api: ApiContext, cell1: str, directory: AgentDirec
     ]
 
 
-def _hypervisors(conf: Any, directory: Path, api: ApiContext) -> Part:
-    """An agent for the simulated hypervisors."""
+def _hypervisors(conf: Any, directory: Path, api: ApiContext) -> tuple[Agent, Part]:
+    """An agent for the simulated hypervisors, and the part that runs it."""
     driver = open_driver(conf, directory, AgentSources(api.bus, api.images))
     identity = agent_identity(directory, "all-in-one")
     agent = Agent(identity, api.bus, driver, api.placement, AgentSettings.from_conf(conf), directory)
-    return Part(lambda: _start_agent(agent), lambda: _stop_agent(agent, driver))
+    return agent, Part(lambda: _start_agent(agent), lambda: _stop_agent(agent, driver))
 
 
 def _start_agent(agent: Agent) -> None:

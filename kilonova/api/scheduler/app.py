@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from functools import cache
 from typing import Any
 
-from kilonova.api.scheduler import board, decisions, hosts, questions, reconcilers, servers
+from kilonova.api.scheduler import board, decisions, hosts, questions, reconcilers, request_log, servers
 from kilonova.api.scheduler.versions import VERSIONS
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import json
@@ -23,6 +23,7 @@ OPS: tuple[Op[ApiContext, Any], ...] = (
     *questions.OPS,
     *board.OPS,
     *reconcilers.OPS,
+    *request_log.OPS,
     *hosts.OPS,
     *servers.OPS,
 )

@@ -19,13 +19,14 @@ SUMMARY: Final = "scheduler:decisions:summary"
 BOARD: Final = "scheduler:board"
 FILTERS: Final = "scheduler:filters"
 RECORD: Final = "scheduler:recording"
+REQUESTS: Final = "scheduler:requests:index"
 RECONCILERS: Final = "scheduler:reconcilers:index"
 RECONCILE: Final = "scheduler:reconcilers:run"
 STORY: Final = "scheduler:servers:story"
 STORY_INTERNALS: Final = "scheduler:servers:story:internals"
 SERVER_ACTIONS: Final = "scheduler:servers:actions"
 
-FOR_READERS: Final = frozenset({SUMMARY, STORY, SERVER_ACTIONS})
+FOR_READERS: Final = frozenset({SUMMARY, STORY, SERVER_ACTIONS, REQUESTS})
 """The rules that also admit the readers of a project."""
 
 _ADMIN: Final = "rule:context_is_admin"

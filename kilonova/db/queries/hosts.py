@@ -7,7 +7,7 @@ Functions that take a `Database` run their own transaction; those that take a co
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final, NamedTuple
@@ -110,6 +110,23 @@ def release_unless(db: Database, agent: str, count: int) -> bool:
             return True
         connection.execute(_RELEASE, {"of_agent": agent, "now": clock.utcnow()})
         return False
+
+
+_FORGET_AGENT = agents.delete().where(agents.c.id == sa.bindparam("agent"))
+_GIVE_HOST = (
+    services.update()
+    .where(services.c.host == sa.bindparam("of_host"), services.c.binary == COMPUTE, services.c.deleted.is_(False))
+    .values(agent=sa.bindparam("to_agent"), last_seen_up=sa.bindparam("seen"))
+)
+
+
+def give_to_absent_agent(db: Database, agent: str, hosts: Collection[str], last_seen: datetime) -> None:
+    """Assign hosts to an agent that does not run, until their own reports them. Without hosts, delete that agent."""
+    with db.write() as connection:
+        connection.execute(_FORGET_AGENT, {"agent": agent})
+        if hosts:
+            _write_agent(connection, agent, 0, liveness.SERVICE_VERSION, last_seen)
+            connection.execute(_GIVE_HOST, [{"of_host": host, "to_agent": agent, "seen": last_seen} for host in hosts])
 
 
 def _write_agent(connection: Connection, agent: str, epoch: int, version: int, now: datetime) -> None:

@@ -123,8 +123,10 @@ class _Authenticated:
 def _context(token: Token) -> Context:
     return Context(
         user_id=token.user["id"],
+        user_name=token.user["name"],
         user_domain_id=token.user["domain_id"],
         project_id=token.project["id"] if token.project else None,
+        project_name=token.project["name"] if token.project else None,
         project_domain_id=token.project["domain_id"] if token.project else None,
         domain_id=token.domain["id"] if token.domain else None,
         system_scope="all" if token.system else None,

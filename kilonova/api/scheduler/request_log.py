@@ -1,0 +1,48 @@
+"""/requests: the latest API calls that this process has answered, with their SQL statements."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from kilonova.api.scheduler.policy import REQUESTS
+from kilonova.api.scheduler.requests import SchedulerRequest
+from kilonova.core import clock
+from kilonova.http.fields import NONNEG, Arr, Int, Param, Query
+from kilonova.http.op import Op
+from kilonova.http.request_log import KEPT, REQUEST_LOG, LoggedRequest
+from kilonova.http.response_types import DECIMAL, NUMBER, TEXT, TEXT_OR_NONE, TEXTS, whole
+
+_PLAIN_FIELDS: Final[dict[str, Any]] = {
+    "number": NUMBER,
+    "request_id": TEXT,
+    "service": TEXT,
+    "method": TEXT,
+    "path": TEXT,
+    "operation": TEXT_OR_NONE,
+    "status": NUMBER,
+    "project_id": TEXT_OR_NONE,
+    "user_name": TEXT_OR_NONE,
+}
+_REQUEST: Final = whole(**_PLAIN_FIELDS, at=TEXT, seconds=DECIMAL, statement_count=NUMBER, statements=TEXTS, curl=TEXT)
+_QUERY: Final = Query(
+    (Param("after", NONNEG, words="Only calls with a higher number."), Param("limit", Int(1, KEPT))), strict=True
+)
+
+
+def index(req: SchedulerRequest) -> dict[str, Any]:
+    """List the latest API calls, newest first: those of the caller's project, or all for an administrator."""
+    found = req.environ[REQUEST_LOG].latest(req.ctx, req.query.get("after", 0), req.query.get("limit", 100))
+    return {"requests": [_view(request, req.base_url.removesuffix("/scheduler")) for request in found]}
+
+
+def _view(request: LoggedRequest, base_url: str) -> dict[str, Any]:
+    return {name: getattr(request, name) for name in _PLAIN_FIELDS} | {
+        "at": clock.iso_z(request.at),
+        "seconds": round(request.seconds, 6),
+        "statement_count": request.statements.count,
+        "statements": request.statements.texts,
+        "curl": request.curl(base_url),
+    }
+
+
+OPS: Final = (Op("GET", "/requests", index, policy=REQUESTS, query=_QUERY, response=whole(requests=Arr(_REQUEST))),)

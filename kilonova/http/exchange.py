@@ -1,0 +1,93 @@
+"""A client's API call with its response, as the request log and the laboratory's recording see it."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+from urllib.parse import quote
+
+from kilonova.core import clock
+from kilonova.core.context import Context
+from kilonova.http.client_address import IN_PROCESS
+from kilonova.http.masking import masked_url
+from kilonova.http.middleware import WsgiApp
+from kilonova.http.op import BODY, SERVICE
+from kilonova.sql.trace import StatementTrace
+
+_HEADERS: Final = {
+    "HTTP_ACCEPT": "Accept",
+    "CONTENT_TYPE": "Content-Type",
+    "HTTP_OPENSTACK_API_VERSION": "OpenStack-API-Version",
+    "HTTP_X_OPENSTACK_NOVA_API_VERSION": "X-OpenStack-Nova-API-Version",
+}
+"""The headers that are needed to repeat a call, besides the token."""
+_LONGEST_HEADER: Final = 200
+
+
+@dataclass(slots=True)
+class Exchange:
+    """A finished call. path: below the cloud's address, with the query and without tokens.
+
+    response: the body as the application returned it; only a list or tuple may be read.
+    """
+
+    environ: dict[str, Any]
+    path: str
+    status: int
+    response: Iterable[bytes]
+    seconds: float
+    statements: StatementTrace
+
+    @property
+    def caller(self) -> Context | None:
+        """The caller; None without a valid token."""
+        return self.environ.get("kilonova.context")
+
+    @property
+    def headers(self) -> dict[str, str]:
+        """The request's headers that choose formats and versions."""
+        return {name: value[:_LONGEST_HEADER] for key, name in _HEADERS.items() if (value := self.environ.get(key))}
+
+    @property
+    def body(self) -> bytes:
+        """The request's body with its secrets; empty if it was streamed."""
+        stream = self.environ.get("wsgi.input")
+        return stream.getvalue() if isinstance(stream, io.BytesIO) else bytes(self.environ.get(BODY, b""))
+
+
+def only_watches(environ: Mapping[str, Any]) -> bool:
+    """Whether Kilonova's own page or commands sent the request to log in or to look at the cloud."""
+    if "HTTP_X_KILONOVA_PAGE" not in environ:
+        return False
+    return environ["REQUEST_METHOD"] == "GET" or environ.get(SERVICE) in ("scheduler", "identity")
+
+
+def observed(app: WsgiApp, *observers: Callable[[Exchange], None]) -> WsgiApp:
+    """Wrap the application of a process, so that the observers get each call of a client to one of its services."""
+
+    def call(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
+        if IN_PROCESS in environ:
+            return app(environ, start_response)
+        path, status, began = _path(environ), 500, clock.monotonic()
+
+        def start(line: str, *more: Any) -> Any:
+            nonlocal status
+            status = int(line[:3])
+            return start_response(line, *more)
+
+        with StatementTrace() as statements:
+            response = app(environ, start)
+        if SERVICE in environ and not only_watches(environ):
+            exchange = Exchange(environ, path, status, response, clock.monotonic() - began, statements)
+            for observer in observers:
+                observer(exchange)
+        return response
+
+    return call
+
+
+def _path(environ: Mapping[str, Any]) -> str:
+    path, query = quote(environ.get("PATH_INFO", ""), "/:", "latin-1", "replace"), environ.get("QUERY_STRING")
+    return masked_url(f"{path}?{query}" if query else path)

@@ -1,0 +1,126 @@
+"""The latest API calls of a process, in memory and without secrets. The page's view Requests shows them."""
+
+from __future__ import annotations
+
+import shlex
+import threading
+from collections import deque
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Final
+
+from kilonova.core import clock
+from kilonova.core.context import Context
+from kilonova.http.exchange import Exchange, observed
+from kilonova.http.late_answer import LATE
+from kilonova.http.masking import masked_json
+from kilonova.http.middleware import WsgiApp
+from kilonova.http.op import OPERATION, SERVICE
+from kilonova.sql.trace import StatementTrace
+
+REQUEST_LOG: Final = "kilonova.request_log"
+"""Key in the environment: the `RequestLog` of the application that serves the request."""
+KEPT: Final = 500
+_LONGEST_PATH: Final = 2000
+_LONGEST_BODY: Final = 8000
+_BODY_NOT_KEPT: Final = b"@body"  # curl reads the file of this name
+
+
+@dataclass(slots=True)
+class LoggedRequest:
+    """One call. The fields of its caller are None if it had no valid token."""
+
+    request_id: str
+    at: datetime
+    service: str
+    method: str
+    path: str
+    operation: str | None
+    headers: dict[str, str]
+    body: bytes
+    status: int
+    seconds: float
+    statements: StatementTrace
+    has_token: bool
+    project_id: str | None
+    user_name: str | None
+    by_admin: bool
+    number: int = 0
+
+    def curl(self, base_url: str) -> str:
+        """A shell command that repeats the call with the token in $OS_TOKEN."""
+        words = ["curl", "-g", *{"GET": (), "HEAD": ("-I",)}.get(self.method, ("-X", self.method))]
+        words.append(base_url + self.path)
+        for name, value in self.headers.items():
+            words += ["-H", f"{name}: {value}"]
+        if self.body:
+            words += ["--data-binary", self.body.decode()]
+        return shlex.join(words) + (' -H "X-Auth-Token: $OS_TOKEN"' if self.has_token else "")
+
+    def is_visible_to(self, ctx: Context) -> bool:
+        """Users see the calls in their project, except those of administrators, which may name hosts."""
+        return ctx.is_admin or (self.project_id is not None and self.project_id == ctx.project_id and not self.by_admin)
+
+
+class RequestLog:
+    """The last KEPT calls, numbered from 1. Thread-safe."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._requests: deque[LoggedRequest] = deque(maxlen=KEPT)
+
+    def add(self, exchange: Exchange) -> None:
+        """Keep a call, unless it reads this log."""
+        request = _logged(exchange)
+        if (request.service, request.operation) != ("scheduler", "GET /requests"):
+            with self._lock:
+                request.number = self._requests[-1].number + 1 if self._requests else 1
+                self._requests.append(request)
+
+    def latest(self, ctx: Context, after: int, limit: int) -> list[LoggedRequest]:
+        """The calls that the caller may see and whose number is above `after`, newest first."""
+        with self._lock:
+            requests = list(reversed(self._requests))
+        return [request for request in requests if request.number > after and request.is_visible_to(ctx)][:limit]
+
+
+def with_request_log(app: WsgiApp, *observers: Callable[[Exchange], None]) -> WsgiApp:
+    """Wrap the application of a process with a new log. observers: get the same calls as the log."""
+    log = RequestLog()
+    inner = observed(app, log.add, *observers)
+
+    def call(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
+        environ[REQUEST_LOG] = log
+        return inner(environ, start_response)
+
+    return call
+
+
+def _logged(exchange: Exchange) -> LoggedRequest:
+    environ, caller = exchange.environ, exchange.caller
+    return LoggedRequest(
+        request_id=environ["openstack.request_id"],
+        at=clock.utcnow(),
+        service=environ[SERVICE],
+        method=environ["REQUEST_METHOD"],
+        path=exchange.path[:_LONGEST_PATH],
+        operation=environ.get(OPERATION),
+        headers=exchange.headers,
+        body=_body(exchange),
+        status=exchange.status,
+        seconds=exchange.seconds + (environ[LATE].seconds if LATE in environ else 0),
+        statements=exchange.statements,
+        has_token="HTTP_X_AUTH_TOKEN" in environ,
+        project_id=caller.project_id if caller else None,
+        user_name=caller.user_name if caller else None,
+        by_admin=caller is not None and (caller.is_admin or "admin" in caller.roles),
+    )
+
+
+def _body(exchange: Exchange) -> bytes:
+    environ = exchange.environ
+    if environ.get("CONTENT_LENGTH", "") in ("", "0") and "HTTP_TRANSFER_ENCODING" not in environ:
+        return b""
+    body = exchange.body
+    return (masked_json(body) if len(body) <= _LONGEST_BODY else None) or _BODY_NOT_KEPT

@@ -1,0 +1,1 @@
+"""Recordings of API calls: how they are made, compared and replayed."""

@@ -1,0 +1,93 @@
+"""Records the API calls of one cloud's clients in memory."""
+
+from __future__ import annotations
+
+import threading
+from typing import Final
+
+import msgspec
+
+from kilonova.compute.api_context import ApiContext
+from kilonova.core.context import Context
+from kilonova.core.errors import NotFound
+from kilonova.http.exchange import Exchange
+from kilonova.http.masking import masked_json
+from kilonova.http.op import SERVICE
+from kilonova.http.request_body import bytes_received
+from kilonova.lab.calls.recording import Call, Caller, Recording, portable
+
+MOST_BYTES: Final = 64 * 1024 * 1024
+_BYTES_PER_CALL: Final = 1000  # besides its path and bodies
+
+
+class NothingRecorded(NotFound):
+    code = "nothing_recorded"
+    message = "No recording was started since the cloud's last start or reset. `kilonova calls start` starts one."
+
+
+class Recorder:
+    """Thread-safe. active: it records. truncated: it has stopped by itself, at MOST_BYTES."""
+
+    def __init__(self, api: ApiContext, base_url: str) -> None:
+        self._api, self._base_url = api, base_url
+        self._lock = threading.Lock()
+        self.active = self.truncated = False
+        self._names: dict[str, dict[str, str]] | None = None
+        self._calls: list[Call] = []
+        self._bytes = 0
+
+    @property
+    def count(self) -> int:
+        """The number of recorded calls."""
+        return len(self._calls)
+
+    def start(self) -> None:
+        """Forget earlier calls, and record from now on."""
+        found = {"images": self._api.images.list_images(), "networks": self._api.network.list_networks()}
+        with self._lock:
+            self._names = {
+                kind: {row["id"]: row["name"] for row in rows if row["name"]} for kind, rows in found.items()
+            }
+            self._calls, self._bytes, self.active, self.truncated = [], 0, True, False
+
+    def stop(self) -> None:
+        """Record no more calls, and keep those that are recorded."""
+        self.active = False
+
+    def document(self) -> bytes:
+        """The `Recording` as JSON. Raises NothingRecorded."""
+        with self._lock:
+            if self._names is None:
+                raise NothingRecorded
+            return msgspec.json.encode(Recording("kilonova-calls-1", self.truncated, self._names, self._calls))
+
+    def add(self, exchange: Exchange) -> None:
+        """Record a call if a recording is active. Of the laboratory's own calls, only those about faults count."""
+        if not self.active or (exchange.environ[SERVICE] == "lab" and not exchange.path.startswith("/lab/faults")):
+            return
+        call = self._call(exchange)
+        with self._lock:
+            self._bytes += len(call.path) + len(call.body or b"") + len(call.response) + _BYTES_PER_CALL
+            if self._bytes > MOST_BYTES:
+                self.active, self.truncated = False, True
+            else:
+                self._calls.append(call)
+
+    def _call(self, exchange: Exchange) -> Call:
+        """The documents stay JSON text, which takes a fraction of the memory of objects."""
+        body = masked_json(exchange.body)
+        response = masked_json(b"".join(exchange.response)) if isinstance(exchange.response, list | tuple) else None
+        return Call(
+            method=exchange.environ["REQUEST_METHOD"],
+            path=exchange.path,
+            status=exchange.status,
+            caller=_caller(exchange.caller) if exchange.caller else None,
+            headers=exchange.headers,
+            body=msgspec.Raw(portable(body, self._base_url)) if body else None,
+            data_size=0 if body else bytes_received(exchange.environ),
+            response=msgspec.Raw(portable(response, self._base_url)),
+        )
+
+
+def _caller(ctx: Context) -> Caller:
+    return Caller(ctx.user_name or "", ctx.user_id or "", ctx.project_name, ctx.project_id, bool(ctx.system_scope))

@@ -1,0 +1,109 @@
+"""The faults that are set in one cloud. They are in memory only, so a restart or a reset ends them."""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+from weakref import WeakSet
+
+from kilonova.core.errors import Conflict, NotFound
+from kilonova.lab.faults.kinds import Kind
+
+LOG = logging.getLogger(__name__)
+
+MOST_FAULTS: Final = 1000
+
+
+class FaultNotFound(NotFound):
+    code, message = "fault_not_found", "There is no fault {fault}. It may be used up or removed."
+
+
+class TooManyFaults(Conflict):
+    code, message = "too_many_faults", "A cloud can have {most} faults at a time. Remove some first."
+
+
+@dataclass(eq=False)
+class Fault:
+    """A fault. parameters: as the user sees them. selectors: the same in the form in which events are compared.
+
+    removed: the user has ended it, so whatever it delays may go on.
+    """
+
+    id: int
+    kind: Kind
+    parameters: Mapping[str, Any]
+    selectors: Mapping[str, Any]
+    hits: int = 0
+    removed: bool = False
+
+    @property
+    def remaining(self) -> int | None:
+        """How often it will still happen; None for no limit."""
+        return self.parameters["times"] - self.hits if "times" in self.parameters else None
+
+    @property
+    def description(self) -> str:
+        """Its effect in a sentence."""
+        return self.kind.describe(self.parameters)
+
+    def selects(self, event: Mapping[str, Collection[str]]) -> bool:
+        """Whether it applies to an event, which lists for some parameters the values that mean this event."""
+        return all(self.selectors[name] in values for name, values in event.items() if name in self.selectors)
+
+
+class ActiveFaults:
+    """Thread-safe. all: the faults that are neither removed nor used up, oldest first; it is read without a lock."""
+
+    def __init__(self) -> None:
+        self.all: tuple[Fault, ...] = ()
+        self._lock = threading.Lock()
+        self._last_id = 0
+        self._in_effect: WeakSet[Fault] = WeakSet()  # also used-up ones, while they still delay something
+
+    def add(self, kind: Kind, parameters: Mapping[str, Any], selectors: Mapping[str, Any]) -> Fault:
+        """Set a fault. Raises TooManyFaults."""
+        with self._lock:
+            if len(self.all) >= MOST_FAULTS:
+                raise TooManyFaults(most=MOST_FAULTS)
+            self._last_id += 1
+            fault = Fault(self._last_id, kind, parameters, selectors)
+            self.all += (fault,)
+            self._in_effect.add(fault)
+        LOG.info("Fault %s is set: %r", fault.id, fault.description)
+        return fault
+
+    def remove(self, fault_id: str) -> None:
+        """End a fault. Raises FaultNotFound."""
+        with self._lock:
+            fault = next((fault for fault in self.all if str(fault.id) == fault_id), None)
+            if fault is None:
+                raise FaultNotFound(fault=fault_id)
+            fault.removed = True
+            self._drop(fault)
+
+    def clear(self) -> None:
+        """End all faults."""
+        with self._lock:
+            for fault in self._in_effect:
+                fault.removed = True
+            self.all = ()
+
+    def of_kind(self, kind: Kind) -> list[Fault]:
+        """The faults of one kind."""
+        return [fault for fault in self.all if fault.kind is kind]
+
+    def hit(self, kind: Kind, event: Mapping[str, Collection[str]]) -> Fault | None:
+        """The oldest fault of a kind that applies to an event. This counts as one of its times."""
+        with self._lock:
+            fault = next((fault for fault in self.of_kind(kind) if fault.selects(event)), None)
+            if fault is not None:
+                fault.hits += 1
+                if fault.remaining == 0:
+                    self._drop(fault)
+        return fault
+
+    def _drop(self, fault: Fault) -> None:
+        self.all = tuple(other for other in self.all if other is not fault)

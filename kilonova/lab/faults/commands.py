@@ -1,0 +1,87 @@
+"""Faults of drivers. They act on an agent's commands just before these reach the driver, so they work with any driver.
+
+A delayed command holds no thread: the agent puts it aside and asks again.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from typing import Any, Final
+
+from kilonova.bus.guest_commands import Rebuild, Rescue, Spawn
+from kilonova.core import clock, phases
+from kilonova.lab.faults.active import ActiveFaults, Fault
+from kilonova.lab.faults.kinds import CALLS, DRIVER_DELAY, DRIVER_ERROR, SERVER_HOLD, SLOW_BUILD, SLOW_IMAGE
+from kilonova.virt.driver import GuestAborted, GuestFailed, GuestUnharmed
+
+_ERRORS: Final = {"failed": GuestFailed, "aborted": GuestAborted, "unharmed": GuestUnharmed}
+_REMEMBERED: Final = 2000  # commands; conductors keep at most 500 open at an agent
+
+
+@dataclass(frozen=True, slots=True)
+class _Hits:
+    """The faults that have hit one command when it arrived."""
+
+    at: float
+    delays: tuple[Fault, ...]
+    error: Fault | None
+
+    def seconds_left(self) -> float:
+        """Delays add up, and a hold has no end."""
+        delay: float = sum(fault.parameters.get("seconds", float("inf")) for fault in self.delays if not fault.removed)
+        return self.at + delay - clock.monotonic()
+
+
+class CommandFaults:
+    """Thread-safe. names_of: the names of the server with an id; none if it is gone."""
+
+    def __init__(self, faults: ActiveFaults, names_of: Callable[[str], Collection[str]]) -> None:
+        self._faults, self._names_of = faults, names_of
+        self._lock = threading.Lock()
+        self._hits: dict[str, _Hits] = {}  # by command, so that one that is asked for again counts once
+
+    def before(self, command: str, request: Any) -> float:
+        """Seconds that a command still has to wait. After these, raises the driver's error if it is to fail."""
+        if not self._faults.all and not self._hits:
+            return 0.0
+        hits = self._hits_of(command, request)
+        if (left := hits.seconds_left()) > 0:
+            return left
+        for fault in hits.delays:
+            if fault.kind is SLOW_IMAGE:
+                phases.add(phases.IMAGE_DOWNLOAD, min(fault.parameters["seconds"], clock.monotonic() - hits.at))
+        if hits.error is not None and not hits.error.removed:
+            reason = f"the failure of {CALLS[command]} was ordered in the laboratory (fault {hits.error.id})"
+            raise _ERRORS[hits.error.parameters["outcome"]](reason=reason)
+        return 0.0
+
+    def _hits_of(self, command: str, request: Any) -> _Hits:
+        with self._lock:
+            hits = self._hits.pop(request.ticket.id, None) or self._hit(command, request)
+            if hits.delays:
+                self._hits[request.ticket.id] = hits
+            if len(self._hits) > _REMEMBERED:
+                del self._hits[next(iter(self._hits))]
+        return hits
+
+    def _hit(self, command: str, request: Any) -> _Hits:
+        ticket, image = request.ticket, _downloaded_image(request)
+        names = self._names_of(ticket.server) if self._faults.of_kind(SERVER_HOLD) else ()
+        event = {"host": [ticket.host], "call": [CALLS[command]], "server": [ticket.server, *names], "image": [image]}
+        applies = {
+            DRIVER_DELAY: True,
+            SERVER_HOLD: True,
+            SLOW_BUILD: isinstance(request, Spawn),
+            SLOW_IMAGE: bool(image),
+        }
+        delays = [self._faults.hit(kind, event) for kind in applies if applies[kind]]
+        return _Hits(clock.monotonic(), tuple(filter(None, delays)), self._faults.hit(DRIVER_ERROR, event))
+
+
+def _downloaded_image(request: Any) -> str:
+    """The id of the image that the host needs for a command; empty if it needs none."""
+    if isinstance(request, Rescue):
+        return request.image.id
+    return request.guest.image.id if isinstance(request, Spawn | Rebuild) else ""

@@ -1,0 +1,83 @@
+"""Sets and removes the faults of one cloud: checks what they name, and makes hosts silent or full."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Mapping
+from typing import Any
+
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers import lookup
+from kilonova.core import ids
+from kilonova.core.errors import Invalid
+from kilonova.db.queries.hosts import AgentDirectory
+from kilonova.lab.faults.active import ActiveFaults, Fault
+from kilonova.lab.faults.commands import CommandFaults
+from kilonova.lab.faults.kinds import AGENT_SILENT, API_DELAY, API_ERROR, HOST_FULL, Kind
+from kilonova.lab.faults.operations import Operations, canonical, service_of
+from kilonova.lab.faults.silence import Agent, SilentHosts
+
+
+class FaultImpossible(Invalid):
+    code, message = "fault_impossible", "This fault cannot be set: {reason}."
+
+
+class FaultInjector:
+    """Thread-safe. Make it before the agent starts."""
+
+    def __init__(self, api: ApiContext, agent: Agent, directory: AgentDirectory, operations: Operations) -> None:
+        self.active = ActiveFaults()
+        self._api, self._agent, self._operations = api, agent, operations
+        self._silent = SilentHosts(api, agent, directory)
+        self._lock = threading.Lock()
+        agent.intercept(CommandFaults(self.active, self._names_of).before)
+
+    def add(self, kind: Kind, given: Mapping[str, Any]) -> Fault:
+        """Set a fault. Raises FaultImpossible, OperationUnknown and TooManyFaults."""
+        parameters = kind.defaults() | dict(given)
+        if kind in (API_ERROR, API_DELAY):
+            parameters["service"] = service_of(self._operations, given.get("operation"), given.get("service"))
+        if (parameters.get("service"), parameters.get("callers")) == ("identity", "services"):
+            raise FaultImpossible(reason="no token could be checked any more, so nobody could remove it")
+        resolvers = {"operation": canonical, "host": self._host, "image": self._image_id}
+        resolved = {name: resolve(given[name]) for name, resolve in resolvers.items() if name in given}
+        fault = self.active.add(kind, parameters, parameters | resolved)
+        self._apply()
+        return fault
+
+    def remove(self, fault_id: str) -> None:
+        """End a fault and its effects. Raises FaultNotFound."""
+        self.active.remove(fault_id)
+        self._apply()
+
+    def clear(self) -> None:
+        """End all faults and their effects."""
+        self.active.clear()
+        self._apply()
+
+    def _apply(self) -> None:
+        with self._lock:
+            self._silent.set(self._hosts_with(AGENT_SILENT))
+            self._agent.set_full(self._hosts_with(HOST_FULL))
+        self._agent.resume()
+
+    def _hosts_with(self, kind: Kind) -> frozenset[str]:
+        named = frozenset(fault.selectors.get("host", "") for fault in self.active.of_kind(kind))
+        return frozenset(self._agent.hosts) if "" in named else named
+
+    def _host(self, name: str) -> str:
+        hosts = self._agent.hosts
+        if name not in hosts:
+            raise FaultImpossible(reason=f"there is no host {name}; the hosts are {hosts[0]} to {hosts[-1]}")
+        return name
+
+    def _image_id(self, image: str) -> str:
+        found = self._api.images.list_images(**{"id" if ids.is_uuid_like(image) else "name": image})
+        if not found:
+            raise FaultImpossible(reason=f"there is no image {image}")
+        if len(found) > 1:
+            raise FaultImpossible(reason=f"{len(found)} images have the name {image}; give the id of one")
+        return str(found[0]["id"])
+
+    def _names_of(self, server: str) -> list[str]:
+        return [found.display_name for found in lookup.in_cells(self._api, [server])]

@@ -1,0 +1,132 @@
+"""The kinds of faults, one row each. Schemas, options of the command, forms and the reference derive from them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Any, Final, Literal
+
+from kilonova.bus.calls import COMMANDS
+
+SERVICES: Final = ("compute", "network", "volume", "image", "identity", "placement", "scheduler")
+CALLS: Final = {name: name.removeprefix("guest_") for name in COMMANDS}
+"""The commands to agents, and the names by which faults select them."""
+
+
+@dataclass(frozen=True, slots=True)
+class Parameter:
+    """A parameter of a fault. bounds: of a number, or of a string's length. absent: the words for no value."""
+
+    name: str
+    help: str
+    type: Literal["string", "integer", "number"] = "string"
+    required: bool = False
+    default: Any = None
+    choices: tuple[Any, ...] | None = None
+    bounds: tuple[int, int] = (1, 255)
+    absent: str = ""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Kind:
+    """A kind of fault. sentence: describes one fault, as a format string for its parameters."""
+
+    name: str
+    summary: str
+    sentence: str
+    parameters: tuple[Parameter, ...]
+
+    def defaults(self) -> dict[str, Any]:
+        """The parameters that have a default, with it."""
+        return {row.name: row.default for row in self.parameters if row.default is not None}
+
+    def describe(self, values: Mapping[str, Any]) -> str:
+        """The sentence for a fault with these parameters."""
+        return self.sentence.format_map({row.name: values.get(row.name, row.absent) for row in self.parameters})
+
+
+_OPERATION = Parameter(
+    "operation",
+    'method, path and perhaps action, such as "POST /servers" or "POST /servers/{id}/action reboot"; otherwise all',
+    absent="every operation",
+)
+_SERVICE = Parameter("service", "the service; otherwise the first that has the operation", choices=SERVICES)
+_STATUS = Parameter(
+    "status", "the HTTP status", "integer", default=500, choices=(400, 401, 403, 404, 409, 413, 429, 500, 502, 503, 504)
+)
+_RETRY_AFTER = Parameter(
+    "retry_after", "seconds in the header Retry-After of 429 and 503", "integer", default=1, bounds=(0, 3600)
+)
+_CALLERS = Parameter(
+    "callers",
+    "whose requests fail: those of clients, or those of the cloud's own services",
+    default="clients",
+    choices=("clients", "services"),
+)
+_TIMES = Parameter("times", "how often it happens; otherwise until it is removed", "integer", bounds=(1, 1_000_000))
+_SECONDS = Parameter("seconds", "the delay in seconds", "number", default=5, bounds=(0, 3600))
+_HOST = Parameter("host", "the name of the host", required=True)
+_ANY_HOST = Parameter("host", "the name of the host; otherwise all hosts", absent="every host")
+_ANY_CALL = Parameter("call", "the driver's task; otherwise all", choices=tuple(CALLS.values()), absent="every call")
+_CALL = replace(_ANY_CALL, help="the driver's task", default="spawn")
+_OUTCOME = Parameter(
+    "outcome",
+    "failed: another host may be tried; aborted: none is tried; unharmed: the guest stays as it was",
+    default="failed",
+    choices=("failed", "aborted", "unharmed"),
+)
+_IMAGE = Parameter("image", "the name or id of the image; otherwise all images", absent="every image")
+_SERVER = Parameter("server", "the id or name of the server, which need not exist yet", required=True)
+
+API_ERROR: Final = Kind(
+    "api-error",
+    "An operation answers with an error and does nothing.",
+    "The {service} API answers {operation} of {callers} with {status}.",
+    (_OPERATION, _SERVICE, _STATUS, _TIMES, _RETRY_AFTER, _CALLERS),
+)
+API_DELAY: Final = Kind(
+    "api-delay",
+    "An operation does its work and answers late.",
+    "The {service} API answers {operation} {seconds:g} s late.",
+    (_OPERATION, _SERVICE, _SECONDS, _TIMES),
+)
+DRIVER_ERROR: Final = Kind(
+    "driver-error",
+    "The driver of a host fails.",
+    "The driver of {host} fails at {call}.",
+    (_ANY_HOST, _CALL, _OUTCOME, _TIMES),
+)
+DRIVER_DELAY: Final = Kind(
+    "driver-delay",
+    "The driver of a host is slow.",
+    "The driver of {host} needs {seconds:g} s more for {call}.",
+    (_ANY_HOST, _ANY_CALL, _SECONDS, _TIMES),
+)
+HOST_FULL: Final = Kind(
+    "host-full", "A host has no room for more servers.", "The memory and disk of {host} are full.", (_ANY_HOST,)
+)
+AGENT_SILENT: Final = Kind(
+    "agent-silent", "The agent of a host falls silent: the host is down.", "The agent of {host} is silent.", (_HOST,)
+)
+SLOW_BUILD: Final = Kind(
+    "slow-build", "New servers stay in BUILD for some time.", "Builds take {seconds:g} s.", (_SECONDS, _TIMES)
+)
+SLOW_IMAGE: Final = Kind(
+    "slow-image",
+    "Hosts need a long time to download an image.",
+    "The download of {image} takes {seconds:g} s.",
+    (_IMAGE, _SECONDS, _TIMES),
+)
+SERVER_HOLD: Final = Kind(
+    "server-hold",
+    "A server stays in BUILD, REBOOT or another task until the fault is removed.",
+    "Server {server} is held before {call}.",
+    (_SERVER, _ANY_CALL),
+)
+
+KINDS: Final = {
+    kind.name: kind
+    for kind in (
+        API_ERROR, API_DELAY, DRIVER_ERROR, DRIVER_DELAY, HOST_FULL, AGENT_SILENT, SLOW_BUILD, SLOW_IMAGE, SERVER_HOLD,
+    )
+}  # fmt: skip

@@ -1,0 +1,91 @@
+"""Faults of API operations: errors in the format of the operation's service, and late answers."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Iterable, Mapping
+from difflib import get_close_matches
+from typing import Any, Final
+
+from kilonova.core.errors import Invalid
+from kilonova.http.client_address import IN_PROCESS
+from kilonova.http.error_format import ErrorResponse, tokens_from
+from kilonova.http.exchange import only_watches
+from kilonova.http.late_answer import LATE, Late
+from kilonova.http.middleware import WsgiApp
+from kilonova.http.op import INTERCEPT, OPERATION, SERVICE, AnyOp, AnyRequest
+from kilonova.lab.faults.active import ActiveFaults
+from kilonova.lab.faults.kinds import API_DELAY, API_ERROR, SERVICES
+
+Operations = Mapping[str, Iterable[AnyOp]]
+"""The rows of each service in SERVICES."""
+
+_PREFIX: Final = re.compile(r"^(/\w+)?/v[\d.]+(/\{_?project\w*\})?(?=/)")
+_VARIABLE: Final = re.compile(r"\{\w*\}")
+
+
+class OperationUnknown(Invalid):
+    code, message = "operation_unknown", 'There is no operation "{operation}" in {where}. The closest are: {closest}.'
+
+
+def canonical(operation: str) -> str:
+    """`METHOD path [action]` without the path's version prefix, and with `{id}` for each variable."""
+    method, _, rest = " ".join(operation.split()).partition(" ")
+    return f"{method.upper()} {_VARIABLE.sub('{id}', _PREFIX.sub('', rest))}"
+
+
+def service_of(operations: Operations, operation: str | None, service: str | None) -> str:
+    """The service that has an operation: the given one, or else the first. Raises OperationUnknown."""
+    candidates = (service,) if service else SERVICES
+    if operation is None:
+        return candidates[0]
+    known: dict[str, str] = {}
+    for name in candidates:
+        for op in operations[name]:
+            for spelling in (f"{op.method} {op.path}", f"{op.method} {op.path} {op.action or ''}"):
+                known.setdefault(spelling.strip(), name)
+                known.setdefault(canonical(spelling), name)
+    found = known.get(operation) or known.get(canonical(operation))  # `GET /v2/images` is not Compute's `GET /images`
+    if found is None:
+        closest = ", ".join(get_close_matches(canonical(operation), known, cutoff=0))
+        raise OperationUnknown(operation=operation, where=service or "any service", closest=closest)
+    return found
+
+
+def with_faults(app: WsgiApp, faults: ActiveFaults) -> WsgiApp:
+    """Wrap the application of a cloud, so that its operations fail or answer late as the faults say."""
+
+    def call(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
+        if not faults.all:
+            return app(environ, start_response)
+        environ[INTERCEPT] = lambda request: _error(faults, request)
+        response = app(environ, start_response)
+        if OPERATION in environ and IN_PROCESS not in environ and not only_watches(environ):
+            fault = faults.hit(API_DELAY, _event(environ))
+            if fault is not None:
+                environ[LATE] = Late(fault.parameters["seconds"], lambda: fault.removed)
+        return response
+
+    return call
+
+
+def _error(faults: ActiveFaults, request: AnyRequest) -> ErrorResponse | None:
+    environ, service = request.environ, request.app.service
+    fault = None if only_watches(environ) else faults.hit(API_ERROR, _event(environ))
+    if fault is None:
+        return None
+    request.say(fault=fault.id)
+    text = f"This error was ordered in the laboratory (fault {fault.id})."
+    status, headers, body = service.error_format.fault(fault.parameters["status"], text, environ, None)
+    if status in (429, 503):
+        headers += (("Retry-After", str(fault.parameters["retry_after"])),)
+    if status == 401:
+        headers += (tokens_from(service.auth_uri),)
+    return status, headers, body
+
+
+def _event(environ: Mapping[str, Any]) -> dict[str, Collection[str]]:
+    operation = canonical(environ[OPERATION])
+    without_action = " ".join(operation.split()[:2])
+    callers = "services" if IN_PROCESS in environ else "clients"
+    return {"service": (environ[SERVICE],), "operation": (operation, without_action), "callers": (callers,)}
