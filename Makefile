@@ -6,6 +6,8 @@ CLIENT := .venv-client
 PEERS := .venv-peers
 SUITES := .venv-suites
 INTEROP := .venv-interop
+EXAMPLES := .venv-examples
+TOOLS := .venv-tools
 ARGS ?=
 SEEDS ?= 1000
 # One more than two cores, because a third of the time of tests is spent waiting.
@@ -16,9 +18,10 @@ export UV_CUSTOM_COMPILE_COMMAND := make lock
 
 .DEFAULT_GOAL := help
 .PHONY: help up venv client peers test browser screenshots proofs attacks chaos growth simulate suites tempest interop schemas openapi lint find docs lock clean
+.PHONY: examples installs container dist release
 
 help:  ## Say what each target does
-	@awk -F ':.*## ' '/^[a-z]+:.*## / {printf "  make %-8s %s\n", $$1, $$2}' Makefile
+	@awk -F ':.*## ' '/^[a-z]+:.*## / {printf "  make %-11s %s\n", $$1, $$2}' Makefile
 
 up: $(VENV)/.runtime  ## Start a whole cloud in this terminal (Ctrl-C stops it; options go in ARGS)
 	@exec $(VENV)/bin/kilonova up $(ARGS)
@@ -40,13 +43,22 @@ screenshots: $(VENV)/.dev  ## Write the pictures in docs/images anew from the te
 	KILONOVA_TEST_NEED_BROWSER=1 KILONOVA_TEST_SCREENSHOTS=docs/images $(PYTEST) tests/browser $(ARGS)
 
 suites: $(VENV)/.dev $(PEERS)/.done $(SUITES)/.done  ## Run OpenStack's tests of Placement, tests with the openstack command and a browser, and schemathesis
-	$(PYTEST) -n 2 tests/suites --ignore=tests/suites/interop $(ARGS)
+	$(PYTEST) -n 2 tests/suites --ignore=tests/suites/interop --ignore=tests/suites/installs $(ARGS)
 
 tempest: $(VENV)/.dev $(SUITES)/.done  ## Run OpenStack's tests of the Compute API (some with ARGS=--short or a part of their names)
 	$(VENV)/bin/python -m tests.suites.tempest $(ARGS)
 
 interop: $(VENV)/.dev $(CLIENT)/.done $(INTEROP)/.done  ## Use a cloud with some hundred openstack commands, Ansible, novaclient and libcloud
 	$(PYTEST) tests/suites/interop $(ARGS)
+
+examples: $(VENV)/.dev $(CLIENT)/.done $(EXAMPLES)/.done $(TOOLS)/.done  ## Run examples/ with OpenTofu, Ansible, gophercloud and openstacksdk
+	$(PYTEST) -rs tests/suites/test_examples.py $(ARGS)
+
+installs: $(VENV)/.dev $(EXAMPLES)/.done $(TOOLS)/.done  ## Install with pip, pipx and uvx from a local index, and run the GitHub action
+	$(PYTEST) -rs tests/suites/installs --ignore=tests/suites/installs/test_container.py $(ARGS)
+
+container: $(VENV)/.dev $(CLIENT)/.done  ## Build the Containerfile on Debian's packages and use it (needs root, podman, runc, slirp4netns, mmdebstrap)
+	$(PYTEST) -rP tests/suites/installs/test_container.py $(ARGS)
 
 schemas: export KILONOVA_TEST_EXCHANGES := $(CURDIR)/build/exchanges
 schemas: $(VENV)/.dev $(SUITES)/.done $(INTEROP)/.done  ## Check the requests and responses of tests, clients and tempest against Nova's own schemas
@@ -86,6 +98,12 @@ find:  ## Find a word in code, tests and documents: make find q=word
 docs: $(VENV)/.dev  ## Write docs/reference anew from the declared rows
 	$(VENV)/bin/python -m tools.reference
 
+dist: $(VENV)/.dev  ## Write wheel, source archive, bill of materials and checksums to dist/
+	$(VENV)/bin/python -m tools.distribution
+
+release: $(VENV)/.dev  ## Commit and tag a version, and write its files to dist/; publishes nothing: make release VERSION=1.2.0
+	$(VENV)/bin/python -m tools.release $(VERSION)
+
 lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also takes newer versions of what is there
 	$(UV_COMPILE) --group build pyproject.toml -o requirements.lock
 	$(UV_COMPILE) --group build --group dev --extra postgresql --extra mysql --extra rabbitmq -c requirements.lock pyproject.toml -o requirements-dev.lock
@@ -93,9 +111,10 @@ lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also ta
 	$(UV_COMPILE) --group peers -o requirements-peers.lock
 	$(UV_COMPILE) --group suites -o requirements-suites.lock
 	$(UV_COMPILE) --group interop -o requirements-interop.lock
+	$(UV_COMPILE) --group examples -o requirements-examples.lock
 
 clean:  ## Remove virtual environments and caches (never a cloud's state)
-	rm -rf $(VENV) $(CLIENT) $(PEERS) $(SUITES) $(INTEROP) .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
+	rm -rf $(VENV) $(CLIENT) $(PEERS) $(SUITES) $(INTEROP) $(EXAMPLES) $(TOOLS) .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
 
 $(VENV)/.runtime: requirements.lock pyproject.toml tools/venv.sh
 	@sh tools/venv.sh $(VENV) requirements.lock editable
@@ -120,3 +139,11 @@ $(SUITES)/.done: requirements-suites.lock tools/venv.sh
 $(INTEROP)/.done: requirements-interop.lock tools/venv.sh
 	@sh tools/venv.sh $(INTEROP) requirements-interop.lock
 	@touch $@
+
+$(EXAMPLES)/.done: requirements-examples.lock tools/venv.sh
+	@sh tools/venv.sh $(EXAMPLES) requirements-examples.lock
+	@touch $@
+
+$(TOOLS)/.done: tools/environment.yml
+	@if command -v micromamba >/dev/null; then micromamba create -qy -p "$(CURDIR)/$(TOOLS)" -f $< && touch $@; \
+	else echo "micromamba is not installed, so the tests look for the programs of $< in PATH."; fi

@@ -1,6 +1,6 @@
 """Makes the archive of a state directory that a release leaves behind, for the test that later releases open it.
 
-    python -m tests.upgrade.keep        (once for each release, before its tables change)
+    python -m tests.upgrade.keep        (`make release` runs it)
 
 A cloud of `kilonova up` is filled, stopped, started again with slow hypervisors, and killed in the middle of work. The
 archive holds the state directory and `expected.json`: what its users saw, and what was under way.

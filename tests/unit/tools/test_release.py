@@ -1,0 +1,91 @@
+"""A release, made in a copy of this repository, and the files that it builds."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+import sys
+import tarfile
+import zipfile
+from pathlib import Path
+
+import pytest
+
+from tools.distribution import ROOT, Failure, copy_tracked, run, tracked
+from tools.release import release
+from tools.sbom import bill_of_materials
+
+pytestmark = pytest.mark.skipif(not (ROOT / ".git").exists(), reason="an unpacked source archive is no repository")
+
+CHANGELOG = "# Changes\n\n## Not released\n\n- New.\n\n## 1.9.0 (2020-01-01)\n\n- Old.\n"
+
+
+def repository(folder: Path, changelog: str = CHANGELOG) -> Path:
+    """Commit the files of a folder as version 1.9.0."""
+    (folder / "kilonova").mkdir(exist_ok=True)
+    (folder / "kilonova/__init__.py").write_text('__version__ = "1.9.0"\n')
+    (folder / "CHANGELOG.md").write_text(changelog)
+    for command in ("init", "config user.name Test", "config user.email test@example.org", "add -A", "commit -m First"):
+        run(folder, "git", *command.split())
+    return folder
+
+
+def test_a_release_is_tagged_and_its_wheel_has_every_tracked_file_of_the_package(tmp_path: Path) -> None:
+    copy_tracked(ROOT, tmp_path)
+    run(repository(tmp_path), sys.executable, "-m", "tools.release", "1.10.0")
+
+    assert run(tmp_path, "git", "describe", "--dirty") == "v1.10.0"
+    changed = run(tmp_path, "git", "diff", "--name-only", "HEAD~").split()
+    assert changed == ["CHANGELOG.md", "kilonova/__init__.py", "tests/upgrade/1.10.0.tar.xz"]
+    assert re.search(r"Not released\n\n## 1.10.0 \([\d-]{10}\)\n\n- New", (tmp_path / "CHANGELOG.md").read_text())
+
+    sums, wheel, bill, archive = sorted((tmp_path / "dist").iterdir())
+    expected = [f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}" for file in (wheel, bill, archive)]
+    assert sums.read_text().splitlines() == expected
+    assert json.loads(bill.read_text())["metadata"]["component"]["version"] == "1.10.0"
+    with zipfile.ZipFile(wheel) as opened:
+        in_wheel = {name for name in opened.namelist() if not name.startswith("kilonova-1.10.0.dist-info/")}
+    assert in_wheel == {name for name in tracked(ROOT) if name.startswith("kilonova/")}
+    with tarfile.open(archive) as source:
+        in_archive = {name.partition("/")[2] for name in source.getnames()}
+    assert [name for name in tracked(ROOT) if name not in in_archive and not name.startswith(".")] == []
+
+
+@pytest.mark.parametrize(
+    ("version", "changelog", "reason"),
+    [
+        ("", CHANGELOG, "three numbers"),
+        ("2.01.0", CHANGELOG, "three numbers"),
+        ("1.8.0", CHANGELOG, "older than the current version, 1.9.0"),
+        ("1.9.0", CHANGELOG, "released already"),
+        ("2.0.0", CHANGELOG.replace("- New.\n\n", ""), "lists no changes"),
+        ("2.0.0", CHANGELOG, "tests.upgrade.keep` failed"),
+    ],
+    ids=["missing", "malformed", "older", "repeated", "empty", "a step fails"],
+)
+def test_a_release_that_fails_changes_nothing(tmp_path: Path, version: str, changelog: str, reason: str) -> None:
+    with pytest.raises(Failure, match=reason):
+        release(repository(tmp_path, changelog), version)
+    assert run(tmp_path, "git", "log", "--format=%s") == "First"
+    assert run(tmp_path, "git", "status", "--porcelain") == run(tmp_path, "git", "tag") == ""
+
+
+def test_a_release_is_refused_while_changes_are_not_committed(tmp_path: Path) -> None:
+    (repository(tmp_path) / "forgotten.py").touch()
+    with pytest.raises(Failure, match="working tree has changes"):
+        release(tmp_path, "2.0.0")
+
+
+def test_the_bill_of_materials_lists_each_locked_package_and_each_browser_library() -> None:
+    components = bill_of_materials(ROOT, "1.0.0", 0)["components"]
+    registries = [component["purl"].partition("/")[0] for component in components]
+    assert registries.count("pkg:pypi") == len(re.findall(r"^\w", (ROOT / "requirements.lock").read_text(), re.M))
+    assert registries.count("pkg:npm") == len(list(ROOT.glob("kilonova/*/browser/vendor/*/")))
+    licences = {component["name"]: component["licenses"] for component in components}
+    assert licences["@xterm/xterm"] == licences["alembic"] == [{"expression": "MIT"}]
+
+
+def test_each_folder_with_code_is_a_package() -> None:
+    folders = {Path(name).parent for name in tracked(ROOT) if re.fullmatch(r"kilonova/.*\.py", name)}
+    assert [folder for folder in sorted(folders) if not (ROOT / folder / "__init__.py").is_file()] == []

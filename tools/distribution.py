@@ -1,0 +1,76 @@
+"""Builds the files that users get: source archive, wheel, software bill of materials, and their checksums.
+
+`make dist` writes them to dist/. They are built from a copy of the files that git tracks, so that nothing else of a
+working tree gets into them.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import Final
+
+from tools.sbom import bill_of_materials
+
+ROOT: Final = Path(__file__).resolve().parents[1]
+
+
+class Failure(Exception):
+    """The work cannot continue. The message says why."""
+
+
+def run(folder: Path, *command: str | Path, **variables: str) -> str:
+    """Run a program in a folder, with further environment variables, and return its output. Raises Failure."""
+    done = subprocess.run(command, cwd=folder, env=os.environ | variables, capture_output=True, text=True)
+    if done.returncode:
+        raise Failure(f"`{' '.join(map(str, command))}` failed:\n{done.stdout[-2000:]}{done.stderr}")
+    return done.stdout.strip()
+
+
+def tracked(root: Path) -> list[str]:
+    """The files of a working tree that git tracks, relative to it."""
+    return [name for name in run(root, "git", "ls-files", "-z").split("\0") if (root / name).is_file()]
+
+
+def copy_tracked(root: Path, target: Path) -> None:
+    """Copy the tracked files, with changes that are not committed yet."""
+    for name in tracked(root):
+        (target / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(root / name, target / name)
+
+
+def build(root: Path, target: Path) -> list[Path]:
+    """Build the files of a working tree, and return their paths in the folder `target`. Raises Failure."""
+    committed_at = run(root, "git", "log", "-1", "--format=%ct")
+    with tempfile.TemporaryDirectory() as folder:
+        source, unpacked, built = (Path(folder, name) for name in ("source", "unpacked", "built"))
+        copy_tracked(root, source)
+        archive = _setuptools("build_sdist", source, built, committed_at)
+        name = archive.name.removesuffix(".tar.gz")
+        shutil.unpack_archive(archive, unpacked)  # the wheel is built from the archive, which proves that complete
+        _setuptools("build_wheel", unpacked / name, built, committed_at)
+        bill = bill_of_materials(source, name.partition("-")[2], int(committed_at))
+        (built / f"{name}.cdx.json").write_text(json.dumps(bill, indent=2) + "\n")
+        sums = [f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n" for file in sorted(built.iterdir())]
+        (built / "SHA256SUMS").write_text("".join(sums))
+        target.mkdir(parents=True, exist_ok=True)
+        return [Path(shutil.copy(file, target)) for file in sorted(built.iterdir())]
+
+
+def _setuptools(hook: str, source: Path, target: Path, timestamp: str) -> Path:
+    """Call a build hook (PEP 517) of the locked setuptools. A fixed timestamp makes the wheel reproducible."""
+    program = f"from setuptools import build_meta; print(build_meta.{hook}({str(target)!r}))"
+    return target / run(source, sys.executable, "-c", program, SOURCE_DATE_EPOCH=timestamp).splitlines()[-1]
+
+
+if __name__ == "__main__":
+    try:
+        print(*(file.relative_to(ROOT) for file in build(ROOT, ROOT / "dist")), sep="\n")
+    except Failure as failure:
+        sys.exit(str(failure))
