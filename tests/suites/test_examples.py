@@ -1,0 +1,85 @@
+"""Each folder of examples/ with its real tool.
+
+`make examples` installs the tools. `make suites` has only openstacksdk, and skips the examples whose tools are missing.
+"""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+from typing import Any, Final
+
+import pytest
+
+from tests.scenario.test_command import Command, call, login
+from tests.suites.clients import cloud
+from tests.suites.environment import guarded
+from tests.suites.programs import TOOLS, Shell, program
+from tests.suites.test_scheduler_checks import client
+from tools.distribution import ROOT
+
+__all__ = ["cloud"]
+
+DEBIAN_GO_PACKAGES: Final = Path("/usr/share/gocode")
+ASKED_FOR: Final = pytest.mark.skipif(not (ROOT / ".venv-examples").exists(), reason="takes long: make examples")
+
+
+def example(name: str, cloud: Command) -> Shell:
+    """A shell in a copy of an example, after `eval "$(kilonova env)"`."""
+    state = shutil.ignore_patterns(".terraform*", "*.tfstate*")
+    folder = shutil.copytree(ROOT / "examples" / name, cloud.state_dir.with_name(name), ignore=state)
+    environment = guarded(ANSIBLE_HOME=folder, LC_ALL="C.UTF-8", CHECKPOINT_DISABLE="1")
+    return Shell(folder, environment, (cloud.state_dir / "openrc").read_text())
+
+
+def servers(cloud: Command) -> Any:
+    token, endpoints = login(cloud.cloud("kilonova"))
+    return call(f"{endpoints['compute']}/servers/detail", token=token)[1]["servers"]
+
+
+def local_provider(mirror: Path) -> list[str]:
+    """Options of `init` for the provider of conda-forge, which has its former name. None if it is not installed."""
+    installed = TOOLS / "plugins/registry.terraform.io/hashicorp/openstack"
+    if not installed.exists():
+        return []
+    shutil.copytree(installed, mirror / "registry.opentofu.org/terraform-provider-openstack/openstack")
+    return [f"-plugin-dir={mirror}"]
+
+
+def test_openstacksdk_creates_resizes_and_deletes_a_server(cloud: Command) -> None:
+    printed = example("openstacksdk", cloud)(client() / "python", "server.py")
+    assert "from-python is ACTIVE at 127.100." in printed
+    assert "is now m1.small\nIts actions, newest first: confirmResize, resize, create" in printed
+    assert servers(cloud) == []
+
+
+@ASKED_FOR
+def test_terraform_applies_finds_no_drift_resizes_and_destroys(cloud: Command, tmp_path: Path) -> None:
+    terraform, shell = program("tofu", "terraform"), example("terraform", cloud)
+    shell(terraform, "fmt", "-check")
+    shell(terraform, "init", *local_provider(tmp_path / "mirror"))
+    assert '"web-1" = "127.101.0.' in shell(terraform, "apply", "-auto-approve")
+    shell(terraform, "plan", "-detailed-exitcode")
+    assert "0 added, 2 changed, 0 destroyed" in shell(terraform, "apply", "-auto-approve", "-var", "flavor=m1.small")
+    assert len({server["hostId"] for server in servers(cloud) if server["flavor"]["id"] == "2"}) == 2
+    shell(terraform, "destroy", "-auto-approve")
+    assert servers(cloud) == []
+
+
+@ASKED_FOR
+def test_ansible_creates_a_server_once_and_deletes_it(cloud: Command) -> None:
+    playbook, shell = program("ansible-playbook"), example("ansible", cloud)
+    assert "database is ACTIVE at 127.100." in shell(playbook, "create.yml")
+    assert " changed=0 " in shell(playbook, "create.yml")
+    assert " changed=3 " in shell(playbook, "delete.yml")
+    assert servers(cloud) == []
+
+
+@ASKED_FOR
+def test_gophercloud_creates_a_server(cloud: Command) -> None:
+    go, shell = program("go"), example("gophercloud", cloud)
+    if (DEBIAN_GO_PACKAGES / "src/github.com/gophercloud/gophercloud").exists():
+        printed = shell(go, "run", ".", GO111MODULE="off", GOPATH=DEBIAN_GO_PACKAGES)
+    else:
+        printed = shell(go, "run", "-mod=mod", ".")
+    assert printed == "from-go is ACTIVE\n"
