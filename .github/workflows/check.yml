@@ -32,3 +32,14 @@ jobs:
         with:
           python-version: ${{ matrix.version }}
       - run: make test
+  action:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./
+        id: cloud
+        with:
+          arguments: --hosts 10
+      - run: openstack server create --flavor m1.nano --image cirros-0.6.3-x86_64-disk --network private --wait first
+      - run: curl --fail "${{ steps.cloud.outputs.url }}/healthz"
