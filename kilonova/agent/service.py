@@ -329,8 +329,8 @@ class Agent:
         self._note(self._reporter.tell(others))
         if not self._known.is_set():
             LOG.info("The agent %s serves %s hosts (epoch %s)", self.id, len(self._hosts), self.epoch)
-        self._known.set()
         self._tracker.update(others)
+        self._known.set()
 
     def _send_refresh(self) -> float | None:
         with self._lock:

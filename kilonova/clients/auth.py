@@ -10,7 +10,7 @@ import logging
 import re
 import threading
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from typing import Any, Protocol
 
 from kilonova.clients.rest import EndpointNotFound, RemoteUnavailable, RestClient, Transport
 from kilonova.core import clock
@@ -23,6 +23,18 @@ RENEW_BEFORE = 120.0  # seconds before its expiry a token is renewed
 
 class CredentialsUnusable(Invalid):
     code, message = "credentials_unusable", "The credentials of this service cannot be used: {reason}."
+
+
+class ServiceAccount(Protocol):
+    """The tokens of a service user, and the catalogue that it sees. `ServiceTokens` describes the methods."""
+
+    def headers(self) -> Mapping[str, str]: ...
+
+    def renew(self, stale: Mapping[str, str]) -> bool: ...
+
+    def endpoint(
+        self, types: Sequence[str], interfaces: Sequence[str], region: str | None, name: str | None
+    ) -> str: ...
 
 
 class ServiceTokens:
@@ -149,7 +161,7 @@ def password_tokens(
 
 
 def catalog_endpoint(
-    tokens: ServiceTokens,
+    tokens: ServiceAccount,
     types: Sequence[str],
     *,
     interfaces: Sequence[str] = ("internal", "public"),
@@ -195,7 +207,7 @@ SERVICES: Mapping[str, tuple[tuple[str, ...], str]] = {
 }
 
 
-def rest_client(conf: Any, group: str, transport: Transport, tokens: ServiceTokens) -> RestClient:
+def rest_client(conf: Any, group: str, transport: Transport, tokens: ServiceAccount) -> RestClient:
     """A client of the service that an option group describes.
 
     The URL is `endpoint_override` (for volumes `endpoint_template`) if it is set, or else that of the catalogue. Its
@@ -229,7 +241,7 @@ def rest_client(conf: Any, group: str, transport: Transport, tokens: ServiceToke
     )
 
 
-def _volume_endpoint(options: Any, types: Sequence[str], tokens: ServiceTokens) -> Callable[[], str]:
+def _volume_endpoint(options: Any, types: Sequence[str], tokens: ServiceAccount) -> Callable[[], str]:
     """The endpoint from `catalog_info`, which is `<type>:<name>:<interface>`."""
     kind, _, rest = options.catalog_info.partition(":")
     _name, _, interface = rest.partition(":")

@@ -14,8 +14,9 @@ from urllib.parse import urlsplit
 from kilonova.cmd import os_cloud
 from kilonova.cmd.state_dir import write_private
 from kilonova.conf.all_in_one import Secrets
+from kilonova.conf.client_entries import client_entries
 
-REGION = "RegionOne"
+_CLOUDS = {"kilonova": "demo", os_cloud.ADMIN: "admin", "kilonova-system-admin": "system_admin"}
 FIRST_SERVER = ("m1.nano", "cirros-0.6.3-x86_64-disk", "private")
 """Flavor, image and network for the command that `kilonova up` prints; every new cloud has them."""
 
@@ -27,30 +28,11 @@ def write_client_files(directory: Path, base_url: str, secrets: Secrets, authori
     """
     import yaml
 
-    document = {"clouds": _clouds(f"{base_url}/identity", secrets, authority)}
+    entries = client_entries(base_url, secrets, authority)
+    document = {"clouds": {name: entries[user] for name, user in _CLOUDS.items()}}
     heading = "# Written by `kilonova up` at each start; changes made here are lost.\n"
     write_private(directory / "clouds.yaml", heading + yaml.safe_dump(document, sort_keys=False))
     write_private(directory / "openrc", heading + _openrc(base_url, document["clouds"][os_cloud.DEMO]))
-
-
-def _clouds(auth_url: str, secrets: Secrets, authority: Path | None) -> dict[str, Any]:
-    trusted = {"cacert": str(authority)} if authority else {}
-
-    def cloud(username: str, password: str, **scope: str) -> dict[str, Any]:
-        auth = {"auth_url": auth_url, "username": username, "password": password, "user_domain_id": "default"}
-        return {
-            "auth": auth | scope,
-            "region_name": REGION,
-            "identity_api_version": "3",
-            **trusted,
-        }
-
-    project = {"project_domain_id": "default"}
-    return {
-        os_cloud.DEMO: cloud("demo", secrets.demo_password, project_name="demo", **project),
-        os_cloud.ADMIN: cloud("admin", secrets.admin_password, project_name="admin", **project),
-        "kilonova-system-admin": cloud("admin", secrets.admin_password, system_scope="all"),
-    }
 
 
 def variables(cloud: dict[str, Any]) -> dict[str, str]:

@@ -35,6 +35,8 @@ GROUPS: dict[str, dict[str, str]] = {
         "replay": "schedule recorded requests with other settings, and compare",
     },
     "Laboratory": {
+        "reset": "return the running cloud to the state of its first start",
+        "snapshot": "save the whole state of the cloud, or return to a saved one",
         "fault": "make operations, hosts or servers fail or wait, on demand",
         "guest": "make a simulated guest shut down, crash or pause",
     },

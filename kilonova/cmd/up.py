@@ -32,6 +32,7 @@ from kilonova.conf.all_in_one import (
     DEFAULT_PORT,
     DEFAULT_PRIVATE_CIDR,
     DEFAULT_PUBLIC_CIDR,
+    MAX_SEED,
     AllInOne,
 )
 from kilonova.core import clock, errors, threads, turns
@@ -92,6 +93,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         text = f"addresses of the network {name}, at the first start (default {default})"
         add(f"--{name}-cidr", type=_network, metavar="CIDR", help=text)
     add("--admin-password", type=_password, metavar="TEXT", help="password of admin from now on (default: generated)")
+    add("--seed", type=_seed, metavar="N", help="let the same requests give the same ids, server passwords and hosts")
     add("--fresh", action="store_true", help="delete what the state directory holds and start anew")
     add("--detach", action="store_true", help="return when the cloud is ready and leave it running")
     add("--config-file", type=Path, action="append", default=[], metavar="FILE", help="a kilonova.conf, repeatable")
@@ -225,6 +227,7 @@ def _settings(
         config_files=config_files,
         reset_admin=arguments.admin_password is not None,
         checked=remember,
+        seed=arguments.seed,
     )
 
 
@@ -285,6 +288,12 @@ def _port(text: str) -> int:
 def _hosts(text: str) -> int:
     if not text.isdecimal() or not 1 <= int(text) <= 100_000:
         raise argparse.ArgumentTypeError(f"{text} is not a number of hypervisors (1 to 100000)")
+    return int(text)
+
+
+def _seed(text: str) -> int:
+    if not text.isdecimal() or int(text) > MAX_SEED:
+        raise argparse.ArgumentTypeError(f"{text} is not a seed (a whole number from 0 to {MAX_SEED})")
     return int(text)
 
 

@@ -14,6 +14,7 @@ from kilonova.core import ids
 DEFAULT_HOST = "127.0.0.1"
 DEFAULT_PORT = 8774
 DEFAULT_HOSTS = 4
+MAX_SEED = 2**53 - 1  # the largest number that every JSON parser reads exactly
 DEFAULT_PRIVATE_CIDR = "10.0.0.0/16"
 DEFAULT_PUBLIC_CIDR = "172.24.4.0/24"
 
@@ -50,7 +51,8 @@ class AllInOne:
     state_dir: exists, and is locked by this process. hosts: number of simulated hypervisors. private_cidr, public_cidr:
     of the networks that the first start creates. secrets: passwords for users that do not exist yet; with
     `reset_admin`, the existing user admin gets the new password too. checked: called after all checks have passed,
-    before anything is changed.
+    before anything is changed. seed: makes ids and choices repeatable. prefix: the path of a lab cloud. temporary: the
+    state ends with the process, as that of a lab cloud does.
     """
 
     host: str
@@ -64,6 +66,9 @@ class AllInOne:
     reset_admin: bool = False
     certificate: Certificate | None = None
     checked: Callable[[], None] = lambda: None
+    seed: int | None = None
+    prefix: str = ""
+    temporary: bool = False
 
     @property
     def database_dir(self) -> Path:
@@ -85,4 +90,6 @@ class AllInOne:
         """The URL of the cloud for clients: with the loopback address if the server listens on all addresses."""
         host = {"0.0.0.0": "127.0.0.1", "::": "[::1]"}.get(self.host, self.host)
         scheme = "https" if self.certificate else "http"
-        return f"{scheme}://{f'[{host}]' if ':' in host and not host.startswith('[') else host}:{self.port}"
+        return (
+            f"{scheme}://{f'[{host}]' if ':' in host and not host.startswith('[') else host}:{self.port}{self.prefix}"
+        )

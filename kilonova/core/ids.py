@@ -1,4 +1,7 @@
-"""Identifiers and random numbers. A simulation can seed them for itself and the threads that it starts."""
+"""Identifiers and random numbers.
+
+A simulation can seed them for itself and the threads that it starts. A running cloud has its seed in `core.seeds`.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +14,8 @@ import uuid
 from collections.abc import Sequence
 from contextvars import ContextVar
 from typing import TypeVar
+
+from kilonova.core import seeds
 
 T = TypeVar("T")
 
@@ -28,14 +33,17 @@ def seed(value: int | None) -> None:
     _seeded.set(None if value is None else random.Random(value))
 
 
-def _random() -> random.Random:
-    return _seeded.get() or _SYSTEM
+def _random(purpose: seeds.Purpose) -> random.Random:
+    return seeds.generator(purpose) or _seeded.get() or _SYSTEM
+
+
+def _uuid(purpose: seeds.Purpose) -> str:
+    return str(uuid.UUID(int=_random(purpose).getrandbits(128), version=4))
 
 
 def new_uuid() -> str:
     """A random UUID, lower-case with hyphens."""
-    seeded = _seeded.get()
-    return str(uuid.uuid4() if seeded is None else uuid.UUID(int=seeded.getrandbits(128), version=4))
+    return _uuid("id")
 
 
 def new_hex() -> str:
@@ -45,7 +53,7 @@ def new_hex() -> str:
 
 def new_request_id() -> str:
     """`req-<uuid>`."""
-    return f"req-{new_uuid()}"
+    return f"req-{_uuid('request id')}"
 
 
 def derived_uuid(namespace: str, name: str) -> str:
@@ -55,12 +63,18 @@ def derived_uuid(namespace: str, name: str) -> str:
 
 def new_reservation_id() -> str:
     """`r-` and eight lower-case letters or digits, as in Nova."""
-    return "r-" + "".join(_random().choices(_ALPHABET, k=8))
+    return "r-" + "".join(_random("id").choices(_ALPHABET, k=8))
 
 
 def new_password(length: int = 12) -> str:
     """A password of letters and digits, from the system's secure generator even after `seed`."""
     return "".join(secrets.choice(string.ascii_letters + string.digits) for _ in range(length))
+
+
+def new_server_password(length: int) -> str:
+    """The administrator password of a server: from the seed of the cloud if it has one, or else as `new_password`."""
+    seeded = seeds.generator("password")
+    return "".join(seeded.choices(string.ascii_letters + string.digits, k=length)) if seeded else new_password(length)
 
 
 def secret_bytes(count: int) -> bytes:
@@ -109,16 +123,21 @@ def canonical_uuid(text: str) -> str:
 
 def choice(items: Sequence[T]) -> T:
     """A random item."""
-    return _random().choice(items)
+    return _random("choice").choice(items)
 
 
 def shuffled(items: Sequence[T]) -> list[T]:
     """The items in random order."""
     copy = list(items)
-    _random().shuffle(copy)
+    _random("choice").shuffle(copy)
     return copy
 
 
 def uniform(low: float, high: float) -> float:
     """A random number between `low` and `high`."""
-    return _random().uniform(low, high)
+    return _random("jitter").uniform(low, high)
+
+
+def spread(count: int) -> int:
+    """A random whole number below `count` that only spreads load. Unlike `choice`, it changes no later choice."""
+    return _random("jitter").randrange(count)

@@ -17,7 +17,7 @@ from contextlib import suppress
 from contextvars import copy_context
 from typing import Final
 
-from kilonova.core import clock
+from kilonova.core import clock, seeds
 from kilonova.core.errors import Unavailable
 
 LOG = logging.getLogger(__name__)
@@ -40,11 +40,13 @@ _fatal: list[ProcessMustEnd] = []
 
 
 def start(name: str, run: Callable[[], object]) -> threading.Thread:
-    """Start a daemon thread that calls `run` until it returns. It has the clock and the randomness of its caller.
+    """Start a daemon thread that calls `run` until it returns. It has the clock and the seed of its caller.
 
     RuntimeError when the system has no thread to give.
     """
-    thread = threading.Thread(target=copy_context().run, args=(_supervise, name, run), name=name, daemon=True)
+    with seeds.use(seeds.source_for("thread", name)):
+        context = copy_context()
+    thread = threading.Thread(target=context.run, args=(_supervise, name, run), name=name, daemon=True)
     thread.start()
     return thread
 

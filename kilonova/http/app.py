@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any, Generic, Protocol
 
 from kilonova.core import json
@@ -53,14 +54,21 @@ class HttpService(Generic[Api]):
     checks: tuple[Check, ...] = BODY_FIRST
 
 
+@lru_cache(maxsize=64)
+def _derived(
+    ops: tuple[AnyOp, ...], relaxed: bool
+) -> tuple[Router, dict[tuple[int, Version | None], CompiledOp | None]]:
+    """The router of some rows, and the table for their compiled forms. All applications with these rows share them."""
+    return Router(ops), {}
+
+
 class App:
     """The WSGI callable. It is mounted at SCRIPT_NAME; the caller's Context is `environ["kilonova.context"]`."""
 
     def __init__(self, service: HttpService[Api]) -> None:
         self.service: HttpService[Any] = service
-        self.router = Router(service.ops)
+        self.router, self._compiled = _derived(tuple(service.ops), service.relaxed)
         self.negotiate = negotiation(service.versions, legacy=service.relaxed)
-        self._compiled: dict[tuple[int, Version | None], CompiledOp | None] = {}
 
     def __call__(self, environ: dict[str, Any], start_response: StartResponse) -> Iterable[bytes]:
         request: AnyRequest = Request(self, environ, environ.get("kilonova.context"))

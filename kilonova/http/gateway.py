@@ -8,6 +8,7 @@ pool. A larger body than applications allow is not received whole; they see its 
 from __future__ import annotations
 
 import io
+import re
 import time
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
@@ -70,7 +71,7 @@ class Gateway:
     ) -> None:
         self._app, self._max_body, self._waits = app, settings.max_body, waits
         self._waits_for_others = waits_for_others
-        self._streamed, self._mounted = streamed, tuple(mounted.items())
+        self._streamed, self._mounted = streamed, tuple((_pattern(prefix), app) for prefix, app in mounted.items())
         self._workers = WorkerPool("http", settings.workers, settings.most_workers, 0.05)
         self._heavy_workers = WorkerPool("http-heavy", settings.workers, settings.most_workers, 0.5)
         self._uploads = WorkerPool("upload", settings.uploads, settings.uploads, 0.5)
@@ -87,8 +88,8 @@ class Gateway:
         connection: Connection = scope["state"]["connection"]
         try:
             for prefix, app in self._mounted:
-                if f"{scope['path']}/".startswith(f"{prefix}/"):
-                    await self._call_asgi(app, connection, {**scope, "root_path": prefix}, receive, send)
+                if found := prefix.match(scope["path"]):
+                    await self._call_asgi(app, connection, {**scope, "root_path": found[0]}, receive, send)
                     return
             if scope["type"] == "websocket":
                 await send({"type": "websocket.close"})
@@ -167,6 +168,12 @@ class Gateway:
             send = _ending(send, connection)
         connection.now(Phase.EVENTS)
         await app(scope, receive, send)
+
+
+def _pattern(prefix: str) -> re.Pattern[str]:
+    """Matches the beginning of the paths below a prefix. A segment in braces stands for any segment."""
+    segments = ("[^/]+" if segment.startswith("{") else re.escape(segment) for segment in prefix.split("/"))
+    return re.compile("/".join(segments) + r"(?=/|\Z)")
 
 
 def _call(app: WsgiApp, environ: dict[str, Any]) -> Answer:

@@ -56,7 +56,7 @@ class Answer:
     content_type: str | None = None
 
 
-@dataclass(frozen=True)  # without slots, so that `Op[X, Y](…)` can be called: typing sets an attribute then
+@dataclass(frozen=True, eq=False)  # without slots, so that `Op[X, Y](…)` can be called: typing sets an attribute then
 class Op(Generic[Api, Target]):
     """One operation of a service whose context is an `Api`.
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from kilonova.http.op import Request
 from kilonova.lab.calls.recorder import Recorder
+from kilonova.lab.controls import Controls
 from kilonova.lab.faults.injector import FaultInjector
 
 
@@ -15,6 +16,7 @@ class LabContext:
 
     faults: FaultInjector
     recorder: Recorder
+    controls: Controls
 
 
 LabRequest = Request[LabContext, object]

@@ -19,6 +19,7 @@ from kilonova.placement.versions import VERSIONS
 from kilonova.sql.engine import Database
 
 OPS: tuple[PlacementOp, ...] = tuple(with_standard_headers(op) for op in operations_in(api))
+_SERVED = (*OPS, description(OPS))
 
 
 def make_app(
@@ -36,7 +37,7 @@ def make_app(
     """
     service = HttpService(
         name="placement",
-        ops=(*OPS, description(OPS)),
+        ops=_SERVED,
         api=make_context(database, settings or PlacementSettings(), meters),
         error_format=PlacementErrorFormat(),
         versions=VERSIONS,

@@ -27,6 +27,8 @@ from kilonova.sql.write_lock import LOCK_TIMEOUT, WriteLock
 
 LOG = logging.getLogger(__name__)
 
+JSON_CODEC: Final[dict[str, Any]] = {"json_serializer": json.dump_str, "json_deserializer": json.loads}
+
 _open = threading.local()
 
 
@@ -174,6 +176,16 @@ class Database:
         self._writer.dispose()
         self._reader.dispose()
 
+    def retire(self) -> None:
+        """`dispose`, and refuse new connections: a thread that is late must not open another file of the same name."""
+
+        def refuse(*_: object) -> None:
+            raise sa.exc.TimeoutError("the database is closed")
+
+        for engine in (self._writer, self._reader):
+            event.listen(engine, "do_connect", refuse)
+        self.dispose()
+
     def now(self) -> sa.sql.expression.ColumnElement[Any]:
         """SQL expression for the database's current time in milliseconds since 1970, which all hosts can compare."""
         return self.clock(self.dialect)
@@ -196,8 +208,7 @@ def _engines(
     url: URL, watch: ServerWatch | None, pool_size: int, max_overflow: int, pool_timeout: float
 ) -> tuple[sa.Engine, sa.Engine]:
     common: dict[str, Any] = {
-        "json_serializer": json.dump_str,
-        "json_deserializer": json.loads,
+        **JSON_CODEC,
         "pool_size": pool_size,
         "max_overflow": max_overflow,
         "pool_timeout": pool_timeout,

@@ -17,17 +17,18 @@ from pathlib import Path
 import sqlalchemy as sa
 from sqlalchemy import event
 from sqlalchemy.engine import Connection
-from sqlalchemy.pool import NullPool
+from sqlalchemy.pool import NullPool, StaticPool
 
 from kilonova.core.errors import Conflict, Unavailable
 from kilonova.sql import connection as own
 from kilonova.sql import text
-from kilonova.sql.engine import Database
+from kilonova.sql.engine import JSON_CODEC, Database
 
 VERSION_TABLE = "alembic_version"
 INCOMPLETE = "making"
 """Stamp of a database whose tables are being created. It outlives a crash where DDL commits implicitly (MariaDB)."""
 _LOCK_SECONDS = 60
+_JOURNAL_MODE, _WAL = slice(18, 20), b"\2\2"  # in the header of an SQLite file; a database in memory cannot set it
 _POSTGRESQL_LOCK = sa.text("SELECT pg_advisory_lock(hashtext('kilonova.tables'))")
 _POSTGRESQL_UNLOCK = sa.text("SELECT pg_advisory_unlock(hashtext('kilonova.tables'))")
 _MARIADB_LOCK = sa.text(f"SELECT GET_LOCK(:name, {_LOCK_SECONDS})")
@@ -39,6 +40,7 @@ _version = sa.Table(
     sa.Column("version_num", sa.String(32), nullable=False),
     sa.PrimaryKeyConstraint("version_num", name=f"{VERSION_TABLE}_pkc"),  # alembic's name for it
 )
+_has_version_table = sa.text(f"SELECT name FROM sqlite_master WHERE name = '{VERSION_TABLE}'")
 _read_stamp = sa.select(_version.c.version_num)
 
 
@@ -102,6 +104,20 @@ def prepare(
         engine.dispose()
 
 
+def template(metadata: sa.MetaData, scripts: str, seed: Callable[[own.Connection], None] | None = None) -> bytes:
+    """The content of an SQLite file as `prepare` creates it. To write it is much faster than to create the tables."""
+    engine = sa.create_engine("sqlite://", poolclass=StaticPool, **JSON_CODEC)
+    try:
+        with engine.connect() as connection:
+            _create(connection, metadata, revisions(scripts)[-1], seed)
+            connection.commit()
+            content = bytearray(connection.connection.serialize())
+    finally:
+        engine.dispose()
+    content[_JOURNAL_MODE] = _WAL
+    return bytes(content)
+
+
 def create_missing(database: Database, metadata: sa.MetaData) -> None:
     """Create the missing tables of `metadata`, in a database without revisions. Raises DatabaseBusy."""
     with database.inspected() as connection:
@@ -131,6 +147,9 @@ def require(database: Database, scripts: str) -> None:
 
 def stamp(database: Database) -> str | None:
     """The revision in a database's version table; None if it has no such table."""
+    if database.dialect == "sqlite":  # ten times as fast as SQLAlchemy's inspection
+        with database.read() as reader:
+            return reader.execute(_read_stamp).scalar() if reader.execute(_has_version_table).first() else None
     with database.inspected() as connection:
         return _stamp(connection)
 

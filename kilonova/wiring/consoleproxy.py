@@ -15,6 +15,9 @@ from kilonova.http.server_settings import server_settings
 from kilonova.wiring.parts import Cloud, Part, mounted
 from kilonova.wiring.region import region
 
+OWN_PATH = "/console"
+"""The path of the proxy of a cloud in one process."""
+
 
 def consoleproxy(conf: Any, host: str, port: int) -> Cloud:
     """The process of the console proxy."""
@@ -39,9 +42,10 @@ def console_proxy(conf: Any, api: ApiContext) -> ConsoleProxy:
     return ConsoleProxy(partial(remote_consoles.find_console, api), from_conf(conf))
 
 
-def use_own_proxy(conf: Any, proxy_url: str) -> None:
-    """Make a proxy in the same process the default for all consoles, and enable serial consoles."""
-    conf.set_default("novncproxy_base_url", f"{proxy_url}/vnc_auto.html", "vnc")
-    conf.set_default("html5proxy_base_url", f"{proxy_url}/spice_auto.html", "spice")
-    conf.set_default("base_url", f"{proxy_url}/serial.html", "serial_console")
-    conf.set_default("enabled", True, "serial_console")
+def own_proxy_options(base_url: str) -> dict[str, str]:
+    """The options that lead all consoles to the proxy of the cloud in one process at this URL."""
+    return {
+        "vnc.novncproxy_base_url": f"{base_url}{OWN_PATH}/vnc_auto.html",
+        "spice.html5proxy_base_url": f"{base_url}{OWN_PATH}/spice_auto.html",
+        "serial_console.base_url": f"{base_url}{OWN_PATH}/serial.html",
+    }

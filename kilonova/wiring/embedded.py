@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
+from functools import cache
 from pathlib import Path
 from typing import Any
 
 from kilonova.clients import auth as client_auth
-from kilonova.clients.auth import ServiceTokens
+from kilonova.clients.auth import ServiceAccount
 from kilonova.clients.compute import HttpCompute
 from kilonova.clients.identity import HttpIdentity
 from kilonova.clients.images import HttpImages
@@ -23,18 +24,23 @@ from kilonova.core.metrics import OFF, Meters
 from kilonova.embedded.events import AppWithEvents
 from kilonova.embedded.identity import app as identity
 from kilonova.embedded.identity.bootstrap import bootstrap as bootstrap_identity
+from kilonova.embedded.identity.direct import DirectAuth, DirectTokens
 from kilonova.embedded.identity.model import IdentitySettings
+from kilonova.embedded.identity.passwords import Verifier
 from kilonova.embedded.identity.tables import PROJECTS
 from kilonova.embedded.identity.throttle import LoginThrottle
 from kilonova.embedded.images import app as images
 from kilonova.embedded.images.bootstrap import bootstrap as bootstrap_images
 from kilonova.embedded.images.quotas import DEFAULTS as IMAGE_LIMITS
 from kilonova.embedded.network import app as network
+from kilonova.embedded.network import quotas as network_quotas
 from kilonova.embedded.network.host_bandwidth import HostBandwidth
 from kilonova.embedded.network.topology import bootstrap as bootstrap_network
+from kilonova.embedded.resource.project_limits import EVERYBODY, UNLIMITED
 from kilonova.embedded.volumes import app as volumes
+from kilonova.embedded.volumes import quotas as volume_quotas
 from kilonova.http import middleware
-from kilonova.http.auth import Auth
+from kilonova.http.auth import Auth, Authenticates
 from kilonova.http.policy import Policy
 from kilonova.http.router import Router
 from kilonova.sql.engine import Database
@@ -48,7 +54,7 @@ class EmbeddedSettings:
     """URLs, directories and databases of the embedded services, and the resources that the first start creates.
 
     open: opens the database of a service. urls: catalogue endpoints of services that run elsewhere, by type. services:
-    those to serve.
+    those to serve. direct: issue and check the tokens of services without HTTP. cheap_hashes: see `Verifier`.
     """
 
     base_url: str
@@ -61,6 +67,8 @@ class EmbeddedSettings:
     urls: Mapping[str, str] = field(default_factory=dict)
     services: tuple[str, ...] = SERVICES
     meters: Meters = OFF
+    direct: bool = False
+    cheap_hashes: bool = False
 
     @property
     def identity_url(self) -> str:
@@ -77,17 +85,24 @@ class EmbeddedSettings:
         }
 
 
+@cache
+def streamed_operations(*prefixes: str) -> Router:
+    """The operations that read their request body as a stream, by their whole path below each prefix."""
+    return Router(replace(op, path=f"{prefix}/image{op.path}") for prefix in prefixes for op in images.OPS if op.stream)
+
+
 class _EmbeddedIdentity:
     """The embedded identity service. It works once this object exists, because the other services need its tokens."""
 
-    def __init__(self, settings: EmbeddedSettings, conf: Any, transport: Transport) -> None:
+    def __init__(self, settings: EmbeddedSettings, database: Database, conf: Any, transport: Transport) -> None:
         self._settings, self._conf, self._transport, self.url = settings, conf, transport, settings.identity_url
         secrets = settings.secrets
-        self._context = identity.make_identity(
-            settings.open("identity"),
+        context = identity.make_identity(
+            database,
             IdentitySettings(application_credentials=conf.application_credential.user_limit),
             LoginThrottle(conf.embedded.lockout_failure_attempts, conf.embedded.lockout_duration),
         )
+        self._context = replace(context, verifier=Verifier(cheap=settings.cheap_hashes))
         bootstrap_identity(
             self._context,
             admin_password=secrets.admin_password,
@@ -99,20 +114,22 @@ class _EmbeddedIdentity:
             urls=settings.urls,
             limits={"image": IMAGE_LIMITS},
         )
-        self.auth = Auth(
-            conf,
-            transport,
-            settings.login("nova")
-            | {
-                "auth_type": "password",
-                "user_domain_id": "default",
-                "project_domain_id": "default",
-                "www_authenticate_uri": self.url,
-            },
-        )
-        self._context.on_revoke(lambda gone: self.auth.forget(gone.secret) if gone.secret else self.auth.forget_all())
+        self.auth: Authenticates = DirectAuth(self._context) if settings.direct else self._auth_over_http()
 
-    def tokens(self, username: str) -> ServiceTokens:
+    def _auth_over_http(self) -> Auth:
+        options = {
+            "auth_type": "password",
+            "user_domain_id": "default",
+            "project_domain_id": "default",
+            "www_authenticate_uri": self.url,
+        }
+        auth = Auth(self._conf, self._transport, self._settings.login("nova") | options)
+        self._context.on_revoke(lambda gone: auth.forget(gone.secret) if gone.secret else auth.forget_all())
+        return auth
+
+    def tokens(self, username: str) -> ServiceAccount:
+        if self._settings.direct:
+            return DirectTokens(self._context, username)
         return client_auth.password_tokens(self._transport, **self._settings.login(username))
 
     def owners(self) -> tuple[str, str]:
@@ -133,7 +150,7 @@ class _ExternalIdentity:
         self.auth, self.url = Auth(conf), auth_uri(conf)
         self._tokens = client_auth.service_tokens(conf, CREDENTIALS, transport)
 
-    def tokens(self, _username: str) -> ServiceTokens:
+    def tokens(self, _username: str) -> ServiceAccount:
         return self._tokens
 
     def owners(self) -> tuple[str, str]:
@@ -152,14 +169,16 @@ class Embedded:
 
     def __init__(self, settings: EmbeddedSettings, conf: Any, transport: Transport, policy: Policy) -> None:
         self.settings, self._conf, self._transport, self._policy = settings, conf, transport, policy
-        own = "identity" in settings.services
-        self._identity = _EmbeddedIdentity(settings, conf, transport) if own else _ExternalIdentity(conf, transport)
-        self.auth = self._identity.auth
-        streaming = images.OPS if "images" in settings.services else ()
-        self.streamed = Router(replace(op, path=f"/image{op.path}") for op in streaming if op.stream)
+        self.databases = {service: settings.open(service) for service in settings.services}
+        own = self.databases.get("identity")
+        self._identity = (
+            _EmbeddedIdentity(settings, own, conf, transport) if own else _ExternalIdentity(conf, transport)
+        )
+        self.auth: Authenticates = self._identity.auth
+        self.streamed = streamed_operations("") if "images" in settings.services else Router(())
         """Operations that read their request body themselves, as a stream."""
 
-    def tokens(self, username: str) -> ServiceTokens:
+    def tokens(self, username: str) -> ServiceAccount:
         """Tokens of a service user."""
         return self._identity.tokens(username)
 
@@ -193,10 +212,22 @@ class Embedded:
             parts.append(disks)
         return apps, parts
 
+    def lift_quotas(self) -> None:
+        """Remove the quotas of volumes, and the quotas of the network service for the projects that exist."""
+        with self.databases["identity"].read() as connection:
+            projects = PROJECTS.find(connection)
+        with self.databases["network"].write() as connection:
+            for project in projects:
+                network_quotas.LIMITS.change(
+                    connection, project["id"], dict.fromkeys(network_quotas.DEFAULTS, UNLIMITED)
+                )
+        with self.databases["volumes"].write() as connection:
+            volume_quotas.LIMITS.change_class(connection, EVERYBODY, dict.fromkeys(volume_quotas.DEFAULTS, UNLIMITED))
+
     def _images(self, owner: str, identity: HttpIdentity) -> WsgiApp:
         region = self._conf.keystone.region_name
         context = images.make_context(
-            self.settings.open("images"),
+            self.databases["images"],
             self.settings.image_dir,
             # With the caller's token: Keystone shows the limits of a project to its members only.
             lambda ctx, project: identity.as_user(ctx).limits(project, region),
@@ -206,7 +237,7 @@ class Embedded:
         return app
 
     def _network(self, clients: Clients, compute_url: str, admin: str, demo: str) -> tuple[Any, HostBandwidth]:
-        database, options = self.settings.open("network"), self._conf.embedded
+        database, options = self.databases["network"], self._conf.embedded
         bandwidth = HostBandwidth(
             database, clients.placement, bandwidth=options.host_bandwidth, packet_rate=options.host_packet_rate
         )
@@ -227,7 +258,7 @@ class Embedded:
 
     def _volumes(self, image_client: HttpImages, compute_url: str) -> AppWithEvents:
         return volumes.make_app(
-            self.settings.open("volumes"),
+            self.databases["volumes"],
             images=lambda ctx, image: image_client.as_user(ctx).show(image),
             compute=self._compute(compute_url, "cinder"),
             auth_uri=self._identity.url,

@@ -18,6 +18,7 @@ from kilonova.http.noauth import is_loopback
 from kilonova.http.request_log import with_request_log
 from kilonova.lab.app import make_app
 from kilonova.lab.calls.recorder import Recorder
+from kilonova.lab.controls import Controls
 from kilonova.lab.faults.injector import FaultInjector
 from kilonova.lab.faults.operations import Operations, with_faults
 from kilonova.lab.lab_context import LabContext
@@ -36,11 +37,13 @@ _OPERATIONS: Final[Operations] = {
 }
 
 
-def laboratory(settings: AllInOne, api: ApiContext, agent: Agent, directory: AgentDirectory) -> LabContext | None:
+def laboratory(
+    settings: AllInOne, api: ApiContext, agent: Agent, directory: AgentDirectory, controls: Controls
+) -> LabContext | None:
     """The laboratory of a cloud that has not started yet; None if other machines can reach the cloud."""
     if not is_loopback(settings.host):
         return None
-    return LabContext(FaultInjector(api, agent, directory, _OPERATIONS), Recorder(api, settings.base_url))
+    return LabContext(FaultInjector(api, agent, directory, _OPERATIONS), Recorder(api, settings.base_url), controls)
 
 
 def lab_apps(lab: LabContext | None, embedded: Embedded) -> dict[str, WsgiApp]:

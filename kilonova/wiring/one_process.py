@@ -1,4 +1,4 @@
-"""A whole cloud in one process: a bus of threads, embedded services, simulated hypervisors, and one port.
+"""A whole cloud in one process: a bus of threads, embedded services, and simulated hypervisors.
 
 Databases are SQLite files unless the configuration names others. Services of the process call each other through the
 production clients, but without a socket.
@@ -7,10 +7,7 @@ production clients, but without a socket.
 from __future__ import annotations
 
 import logging
-import socket
-from collections.abc import Iterable
-from dataclasses import replace
-from pathlib import Path
+from dataclasses import dataclass, replace
 from typing import Any
 
 from kilonova.agent.service import Agent
@@ -19,7 +16,6 @@ from kilonova.agent.sources import AgentSources
 from kilonova.agent.state import agent_identity
 from kilonova.api.compute.app import make_app as compute_app
 from kilonova.api.scheduler import app as scheduler_api
-from kilonova.api.scheduler.policy import make_policy as make_scheduler_policy
 from kilonova.bus import notifications
 from kilonova.bus.local import LocalBus
 from kilonova.cells.cells import Cells
@@ -38,40 +34,38 @@ from kilonova.conductor.usage_audit import UsageAuditor
 from kilonova.conductor.volume_usage import VolumeUsage
 from kilonova.conf import databases
 from kilonova.conf.all_in_one import AllInOne
-from kilonova.conf.load import ConfigError, load, warn_without_effect
-from kilonova.core import liveness, log
+from kilonova.conf.load import ConfigError
+from kilonova.consoleproxy.app import ConsoleProxy
+from kilonova.core import clock, liveness
 from kilonova.core.metrics import Meters
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries.hosts import AgentDirectory
 from kilonova.http import middleware
 from kilonova.http.noauth import NOAUTH
-from kilonova.http.policy import Policy, compute_rules
-from kilonova.http.server import HttpServer
-from kilonova.http.server_settings import ServerSettings, server_settings
-from kilonova.http.task_waits import TaskWaits
+from kilonova.http.policy import Policy
 from kilonova.http.transport import RoutedTransport, SocketTransport, WsgiTransport
-from kilonova.metadata import config_drive, openstack
+from kilonova.lab.controls import Controls
+from kilonova.metadata import config_drive
 from kilonova.metadata import settings as metadata_settings
 from kilonova.metadata.app import MetadataApp
 from kilonova.placement import app as placement
 from kilonova.placement.placement_context import settings as placement_settings
-from kilonova.placement.policy import make_policy
 from kilonova.placement.store.prepare import prepare as prepare_placement
 from kilonova.scheduler.request_context import ExternalServices
 from kilonova.scheduler.resource_request import resource_amounts
 from kilonova.sql import connectivity
-from kilonova.sql.engine import Database
 from kilonova.sql.migrate import prepare
 from kilonova.virt.driver import Driver
-from kilonova.wiring.consoleproxy import console_proxy, use_own_proxy
+from kilonova.wiring.consoleproxy import console_proxy
 from kilonova.wiring.drivers import open_driver
 from kilonova.wiring.embedded import Embedded, EmbeddedSettings
 from kilonova.wiring.lab import instrumented, lab_apps, laboratory
 from kilonova.wiring.metrics import meters
 from kilonova.wiring.own_databases import Databases
 from kilonova.wiring.page import with_page
-from kilonova.wiring.parts import Clients, Cloud, LateApp, Part, WsgiApp, clients_over, mounted
+from kilonova.wiring.parts import Clients, Cloud, LateApp, Part, WsgiApp, below, clients_over, mounted
 from kilonova.wiring.scheduler_core import make_scheduler
+from kilonova.wiring.shared import Shared
 from kilonova.workflows.action_notifications import ActionNotifications
 from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine_settings import EngineSettings
@@ -83,31 +77,29 @@ _STEP_THREADS = 3
 """Threads for workflow steps. Steps wait for nothing outside this process, so more threads would only slow down API
 requests: with eight clients that create servers, by a third.
 """
-_LOG_ROTATION = {"log_rotation_type": "size", "max_logfile_size_mb": 20, "max_logfile_count": 4}
-"""Default log rotation. It limits logs to 100 MB, because nobody watches the disk of such a cloud."""
-_CONSOLES = "/console"
-"""The path of the console proxy."""
 _READY_TIMEOUT = 30.0  # seconds that the start waits for the simulated hosts to be registered
 
 
-def all_in_one(settings: AllInOne) -> Cloud:
-    """Assemble the cloud of `kilonova up` without starting it. Raises ConfigError for an invalid configuration."""
-    conf = load(settings.config_files, _overrides(settings), warn=False)
-    if conf.http.cert_file and not settings.certificate:
-        raise ConfigError("[http] cert_file is for services that run alone: name the certificate with --tls-cert.")
-    for name, value in _LOG_ROTATION.items():
-        conf.set_default(name, value)
-    conf.set_default("default_floating_pool", "public", "neutron")  # the external network that the first start creates
-    conf.set_default("wait_for_tasks", True, "http")
-    use_own_proxy(conf, f"{settings.base_url}{_CONSOLES}")
-    dbs = Databases(settings, conf)
-    dbs.check()
-    settings.checked()
-    log.setup(conf, "kilonova")
-    warn_without_effect(settings.config_files)
+@dataclass(frozen=True)
+class Assembly:
+    """The parts of one cloud. cloud: starts and stops them. app: all its services, for paths without its prefix."""
+
+    cloud: Cloud
+    app: WsgiApp
+    consoles: ConsoleProxy
+    api: ApiContext
+    embedded: Embedded
+    databases: Databases
+
+
+def assemble(settings: AllInOne, conf: Any, dbs: Databases, shared: Shared, controls: Controls) -> Assembly:
+    """Assemble a cloud without starting it. Raises ConfigError for an invalid configuration.
+
+    This runs at each reset and for each lab cloud, so what is expensive to build belongs in `Shared`.
+    """
     root = LateApp()
-    transport = RoutedTransport({settings.base_url: WsgiTransport(root)}, SocketTransport())
-    policy = Policy(compute_rules(), conf)
+    transport = RoutedTransport({settings.base_url: WsgiTransport(below(settings.prefix, root))}, SocketTransport())
+    policy = shared.compute_policy
     process_meters = meters(conf)
     embedded = Embedded(_embedded_settings(settings, dbs, process_meters), conf, transport, policy)
     tokens = embedded.tokens("nova")
@@ -116,47 +108,28 @@ def all_in_one(settings: AllInOne) -> Cloud:
     api, cell1, directory = _api_context(conf, dbs, clients, seal)
     apps, embedded_parts = embedded.build(clients, f"{settings.base_url}/compute/v2.1")
     auth_uri = embedded.settings.identity_url
-    apps["placement"] = _placement(dbs, embedded, auth_uri)
+    apps["placement"] = _placement(dbs, embedded, auth_uri, shared.placement_policy)
     apps["compute"] = compute_app(
         api, policy, auth_uri=auth_uri, behind=embedded.behind("compute"), link_prefix=conf.api.compute_link_prefix
     )
-    apps["scheduler"] = _scheduler_api(conf, api, embedded)
+    apps["scheduler"] = _scheduler_api(shared.scheduler_policy, api, embedded)
     apps["metadata"] = _metadata(conf, api, settings.secrets.metadata_secret, process_meters)
-    agent, hypervisors = _hypervisors(conf, settings.state_dir, api)
-    lab = laboratory(settings, api, agent, directory)
+    agent, hypervisors = _hypervisors(conf, settings, api)
+    lab = laboratory(settings, api, agent, directory, controls)
     apps |= lab_apps(lab, embedded)
     consoles = console_proxy(conf, api)
+    step_threads = _STEP_THREADS if settings.seed is None else 1  # one thread keeps the steps in order
     parts = [
-        *_control_plane(conf, api, cell1, directory, [*embedded_parts, hypervisors]),
+        *_control_plane(conf, api, cell1, directory, [*embedded_parts, hypervisors], step_threads),
         Part(lambda: None, consoles.close),
         dbs,
     ]
-    limits = server_settings(conf)
-    server = HttpServer(
-        root,
-        settings.host,
-        settings.port,
-        limits,
-        streamed=embedded.streamed,
-        mounted={_CONSOLES: consoles},
-        waits=_task_waits(limits, dbs.opened) if conf.http.wait_for_tasks else None,
-        waits_for_others=openstack.waits_for_others,
-    )
-    cloud = Cloud(settings.base_url, parts, dbs.opened, server)
+    for database in dbs.opened:
+        database.on_announced = shared.waits.task_ended if shared.waits else None
+    cloud = Cloud(settings.base_url, parts, dbs.opened, None)
     root.app = mounted(apps, lambda: cloud.ready, meters=process_meters, base_url=settings.base_url)
     root.app = with_page(instrumented(root.app, lab), apps, conf, settings)
-    return cloud
-
-
-def _task_waits(limits: ServerSettings, opened: Iterable[Database]) -> TaskWaits:
-    """The requests that wait for tasks, whose ends the databases announce.
-
-    They use a tenth of the connections of one address, so that a client that waits much can still ask other things.
-    """
-    waits = TaskWaits(min(limits.connections, limits.connections_per_address) // 10)
-    for database in opened:
-        database.on_announced = waits.task_ended
-    return waits
+    return Assembly(cloud, root.app, consoles, api, embedded, dbs)
 
 
 def _embedded_settings(settings: AllInOne, dbs: Databases, process_meters: Meters) -> EmbeddedSettings:
@@ -169,6 +142,8 @@ def _embedded_settings(settings: AllInOne, dbs: Databases, process_meters: Meter
         open=dbs.open_embedded,
         reset_admin=settings.reset_admin,
         meters=process_meters,
+        direct=True,
+        cheap_hashes=settings.temporary,
     )
 
 
@@ -198,20 +173,18 @@ def _api_context(
     return api, cell1, directory
 
 
-def _placement(dbs: Databases, embedded: Embedded, auth_uri: str) -> WsgiApp:
+def _placement(dbs: Databases, embedded: Embedded, auth_uri: str, policy: Policy) -> WsgiApp:
     database, conf = dbs.open_placement()
     if conf.api.auth_strategy == NOAUTH:
         raise ConfigError(f"[api] auth_strategy = {NOAUTH} is for a Placement of its own: compute's calls have tokens.")
     prepare_placement(database)
-    policy = make_policy(placement.OPS, conf)
     app = placement.make_app(
         database, placement_settings(conf.placement), policy=policy, auth_uri=auth_uri, meters=embedded.settings.meters
     )
     return embedded.behind("placement", policy)(app)
 
 
-def _scheduler_api(conf: Any, api: ApiContext, embedded: Embedded) -> WsgiApp:
-    policy = make_scheduler_policy(scheduler_api.OPS, conf)
+def _scheduler_api(policy: Policy, api: ApiContext, embedded: Embedded) -> WsgiApp:
     behind = embedded.behind("scheduler", policy)
     return scheduler_api.make_app(api, policy, auth_uri=embedded.settings.identity_url, behind=behind)
 
@@ -225,7 +198,9 @@ def _metadata(conf: Any, api: ApiContext, secret: str, process_meters: Meters) -
     return middleware.pipeline(app, service="metadata", settings=middleware.settings(conf, meters=process_meters))
 
 
-def _control_plane(conf: Any, api: ApiContext, cell1: str, directory: AgentDirectory, used: list[Any]) -> list[Any]:
+def _control_plane(
+    conf: Any, api: ApiContext, cell1: str, directory: AgentDirectory, used: list[Any], step_threads: int
+) -> list[Any]:
     """The scheduler and the conductor of the only cell, and then `used`, the parts that workflows call."""
     cells, bus = api.cells, api.bus
     others = ExternalServices(api.identity, api.network, api.placement)
@@ -238,7 +213,7 @@ def _control_plane(conf: Any, api: ApiContext, cell1: str, directory: AgentDirec
         me=conf.host,
         host=conf.host,
         on_events=NetworkCache(api).handle_events,
-        settings=EngineSettings(threads=_STEP_THREADS),
+        settings=EngineSettings(threads=step_threads),
     )
     reports = AgentReports(
         cells.database(cell1),
@@ -268,18 +243,23 @@ def _control_plane(conf: Any, api: ApiContext, cell1: str, directory: AgentDirec
     ]
 
 
-def _hypervisors(conf: Any, directory: Path, api: ApiContext) -> tuple[Agent, Part]:
+def _hypervisors(conf: Any, settings: AllInOne, api: ApiContext) -> tuple[Agent, Part]:
     """An agent for the simulated hypervisors, and the part that runs it."""
+    directory, all_hosts = settings.state_dir, settings.seed is not None or settings.temporary
     driver = open_driver(conf, directory, AgentSources(api.bus, api.images))
     identity = agent_identity(directory, "all-in-one")
     agent = Agent(identity, api.bus, driver, api.placement, AgentSettings.from_conf(conf), directory)
-    return agent, Part(lambda: _start_agent(agent), lambda: _stop_agent(agent, driver))
+    return agent, Part(lambda: _start_agent(agent, all_hosts), lambda: _stop_agent(agent, driver))
 
 
-def _start_agent(agent: Agent) -> None:
+def _start_agent(agent: Agent, all_hosts: bool) -> None:
+    """all_hosts: wait until Placement has all hosts, and not only the first ones."""
+    deadline = clock.monotonic() + _READY_TIMEOUT
     agent.start()
     if not agent.wait_ready(_READY_TIMEOUT):
         LOG.warning("The simulated hypervisors are not all known after %s seconds", _READY_TIMEOUT)
+    while all_hosts and not agent.settled and clock.monotonic() < deadline:
+        clock.sleep(0.01)
 
 
 def _stop_agent(agent: Agent, driver: Driver) -> None:
@@ -289,19 +269,6 @@ def _stop_agent(agent: Agent, driver: Driver) -> None:
 
 def _down_after(conf: Any) -> float:
     return liveness.down_after(conf.report_interval, conf.service_down_time)
-
-
-def _overrides(settings: AllInOne) -> dict[str, Any]:
-    certificate = settings.certificate
-    files = {"http.cert_file": str(certificate.file), "http.key_file": str(certificate.key)} if certificate else {}
-    return {
-        **files,
-        "log_file": str(settings.log_file),
-        "simulated.hosts": settings.hosts,
-        "host": socket.gethostname(),
-        "my_ip": "127.0.0.1",
-        "state_path": str(settings.database_dir),
-    }
 
 
 def _cells(dbs: Databases) -> tuple[Cells, str]:

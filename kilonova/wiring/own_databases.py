@@ -13,13 +13,13 @@ from typing import Any, Final
 from kilonova.conf import databases
 from kilonova.conf.all_in_one import AllInOne
 from kilonova.conf.embedded import SERVICES
-from kilonova.conf.load import load
 from kilonova.core import ids, threads
 from kilonova.core.errors import Conflict, Unavailable
 from kilonova.sql import connectivity, file_integrity
-from kilonova.sql.address import parse
+from kilonova.sql.address import masked, parse
 from kilonova.sql.engine import Database
 from kilonova.sql.file_integrity import DatabaseFileDamaged
+from kilonova.wiring import templates
 
 LOG = logging.getLogger(__name__)
 
@@ -39,10 +39,8 @@ class DirectoryUnusable(Conflict):
 class Databases:
     """Databases at the URLs in the configuration, or else in files of the state directory. Each is opened once."""
 
-    def __init__(self, settings: AllInOne, conf: Any) -> None:
-        self.conf, self._settings = conf, settings
-        path = {"state_path": str(settings.database_dir)}
-        self._placement_conf = load(settings.config_files, path, application="placement", warn=False)
+    def __init__(self, settings: AllInOne, conf: Any, placement_conf: Any) -> None:
+        self.conf, self._settings, self._placement_conf = conf, settings, placement_conf
         self.opened: list[Database] = []
         self._cloud_id = 0
         self._thread: threading.Thread | None = None
@@ -72,7 +70,7 @@ class Databases:
 
     def start(self) -> None:
         """Mark new files with the id of this cloud, and check large ones in a thread, which logs damage."""
-        files = self._files()
+        files = [] if self._settings.temporary else self._files()
         file_integrity.set_cloud_id(files, self._cloud_id)
         large = [path for path in files if path.stat().st_size > file_integrity.SMALL_FILE]
         if large:
@@ -80,6 +78,16 @@ class Databases:
 
     def stop(self) -> None:
         """Does nothing: a check that still runs changes nothing."""
+
+    def retire(self) -> None:
+        """Close the databases for good, because their files are about to be replaced or deleted."""
+        for database in self.opened:
+            database.retire()
+
+    def elsewhere(self) -> list[str]:
+        """The addresses of the databases that are not files in the cloud's own directory of databases."""
+        own = set(self._settings.database_dir.absolute().glob("*.db"))
+        return [masked(one.url) for one in self.opened if Path(one.url.database or "") not in own]
 
     def _files(self) -> list[Path]:
         """All SQLite files of the cloud. The last one is that which a first start creates last."""
@@ -113,35 +121,39 @@ class Databases:
 
     def open_embedded(self, service: str) -> Database:
         """Open the database of an embedded service."""
-        return self.at(databases.embedded_address(self.conf, service))
+        return self._open(databases.embedded_address(self.conf, service), service, self.conf, "database")
 
     def open_placement(self) -> tuple[Database, Any]:
         """Open Placement's database; returns it with Placement's configuration, which is separate."""
         conf = self._placement_conf
-        return self._open(databases.address(conf, "placement_database"), conf, "placement_database"), conf
+        return self._open(databases.address(conf, "placement_database"), "placement", conf, "placement_database"), conf
 
     def open_api(self) -> Database:
         """Open the API database."""
-        return self._open(databases.address(self.conf, "api_database"), self.conf, "api_database")
-
-    def at(self, url: str) -> Database:
-        """Open the database at a URL, with the pool options of cells. Raises DatabaseUnreachable."""
-        return self._open(url, self.conf, "database")
+        return self._open(databases.address(self.conf, "api_database"), "api", self.conf, "api_database")
 
     def of_cell(self, url: str) -> Database:
-        """The same for a cell, which may be down."""
-        return self._open(url, self.conf, "database", may_be_down=True)
+        """Open the database of a cell, which may be down."""
+        return self._open(url, "cell", self.conf, "database")
 
-    def _open(self, url: str, conf: Any, group: str, *, may_be_down: bool = False) -> Database:
+    def _open(self, url: str, schema: str, conf: Any, group: str) -> Database:
         """Pool options apply to database servers only. Connections to files are cheap, so more of them stay open."""
         if url.startswith("sqlite"):
-            self._settings.database_dir.mkdir(parents=True, exist_ok=True)
-            self.opened.append(Database(url, synchronous=self.conf.sqlite_synchronous))
+            self.opened.append(self._open_file(url, schema))
         else:
             self.opened.append(databases.opener(conf, group)(url))
-            if not may_be_down:
+            if schema != "cell":
                 connectivity.wait(self.opened[-1])
         return self.opened[-1]
+
+    def _open_file(self, url: str, schema: str) -> Database:
+        directory, temporary = self._settings.database_dir.absolute(), self._settings.temporary
+        directory.mkdir(parents=True, exist_ok=True)
+        database = Database(url, synchronous=self.conf.sqlite_synchronous)
+        path = Path(database.url.database or "")
+        if path.parent == directory:
+            templates.create_missing(path, schema, durable=not temporary)
+        return database
 
 
 def _check_files(paths: list[Path]) -> None:

@@ -17,8 +17,10 @@ from kilonova.clients.rest import RestClient
 from kilonova.clients.shares import HttpShares
 from kilonova.clients.volumes import HttpVolumes
 from kilonova.core import json
+from kilonova.core.errors import KilonovaError
 from kilonova.core.metrics import OFF, Meters
 from kilonova.http.app import mount
+from kilonova.http.error_format import REASONS
 from kilonova.http.links import link_base, with_link_prefix
 from kilonova.http.server import HttpServer
 from kilonova.sql.engine import Database
@@ -180,6 +182,24 @@ def mounted(
         )
 
     return with_link_prefix(mount(dict(apps), fallback), base_url)
+
+
+def below(prefix: str, app: WsgiApp) -> WsgiApp:
+    """Remove a prefix from the path of each request. The application's links have it from its base URL."""
+    if not prefix:
+        return app
+
+    def without_prefix(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
+        environ["PATH_INFO"] = environ["PATH_INFO"].removeprefix(prefix)
+        return app(environ, start_response)
+
+    return without_prefix
+
+
+def refuse(start_response: Callable[..., Any], error: KilonovaError) -> Iterable[bytes]:
+    """The response to a request that reaches no service."""
+    shown = {"code": error.status, "title": REASONS[error.status], "message": error.text}
+    return answer(start_response, f"{error.status} {shown['title']}", {"error": shown})
 
 
 def answer(start_response: Callable[..., Any], status: str, document: dict[str, Any]) -> Iterable[bytes]:

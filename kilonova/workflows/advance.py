@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from kilonova.core import seeds
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.db.queries import journal as sql
 from kilonova.sql.shortage import shortage
@@ -57,6 +58,12 @@ class Services:
 
 def run_step(services: Services, run: ActiveRun) -> bool:
     """Advance a run by one step, undo, or closing hook."""
+    run.entry.source = run.entry.source or seeds.source_for("workflow", run.id)
+    with seeds.use(run.entry.source):
+        return _run_step(services, run)
+
+
+def _run_step(services: Services, run: ActiveRun) -> bool:
     if run.checkpoint.log.end:
         return _run_closing_hook(services, run)
     if machine.needs_candidate(run.checkpoint):

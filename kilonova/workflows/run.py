@@ -14,7 +14,7 @@ import msgspec
 
 from kilonova.bus.call import Call
 from kilonova.bus.guest_commands import Ticket
-from kilonova.core import clock, json
+from kilonova.core import clock, json, seeds
 from kilonova.core.context import Context, from_message
 from kilonova.db.queries import journal as sql
 from kilonova.db.queries.new_workflow import Order
@@ -38,7 +38,7 @@ class Entry:
     may hold events that the run has not read. expired: the deadline of the last `Parked` has passed. waits: the events
     that a parked run waits for. inbox: agents' reports, kept in memory only, because agents repeat them. failures:
     errors of the database or the machine in a row. lapses: how often the conductor's lease had lapsed at the claim.
-    project: that of the request which woke it first, if it is known.
+    project: that of the request which woke it first, if it is known. source: its random numbers, if there is a seed.
     """
 
     database: str
@@ -56,6 +56,7 @@ class Entry:
     failures: int = 0
     lapses: int = 0
     project: str = ""
+    source: seeds.Source | None = None
 
     @property
     def key(self) -> tuple[str, str]:

@@ -16,6 +16,7 @@ import sqlalchemy as sa
 
 from kilonova.conductor import reconciler_loop, reconcilers
 from kilonova.conductor.reconciler_loop import RECONCILERS, ReconcilerLoop
+from kilonova.wiring.up import AllClouds
 from tests.databases import CLOUD, Places
 from tests.deploy.servers import SERVERS, databases
 from tests.http.compute.cloud import until
@@ -155,7 +156,8 @@ def test_a_cloud_on_a_database_server_is_restored_without_contradictions(
     follow("restore files")
     follow(f"restore {kind}")
     with stage(tmp_path / "state", places, config=config) as after:
-        repairs = next(part for part in after.cloud._parts if isinstance(part, ReconcilerLoop))
+        assert isinstance(after.cloud.app, AllClouds)
+        repairs = next(part for part in after.cloud.app.main.current.cloud._parts if isinstance(part, ReconcilerLoop))
         # A server that was copied while its cell took it over stays in BUILD until this reconciler has run.
         until(lambda: repairs.run("stuck_boots") == 0 and at_rest(after), 60)
         for _ in range(4):

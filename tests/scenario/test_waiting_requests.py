@@ -12,7 +12,7 @@ import pytest
 
 from kilonova.http.task_waits import TaskWaits
 from kilonova.http.transport import SocketTransport
-from kilonova.wiring import all_in_one, one_process
+from kilonova.wiring import all_in_one, up
 from tests.http.compute.cloud import BASE, Client, login
 from tests.scenario import stage as at
 from tests.suites.test_placement_gabbi import free_port
@@ -37,7 +37,7 @@ def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[at.Stage]:
     directory = tmp_path_factory.mktemp("waits") / "state"
     config = "[simulated]\n" + "".join(f"{name}_delay = 0.1\n" for name in ("spawn", "destroy", "power", "disk"))
     with pytest.MonkeyPatch.context() as patched:
-        patched.setattr(one_process, "TaskWaits", partial(TaskWaits, longest=_LONGEST))
+        patched.setattr(up, "TaskWaits", partial(TaskWaits, longest=_LONGEST))
         cloud = all_in_one(at.settings(directory, port=free_port(), config=config))
     try:
         cloud.start()

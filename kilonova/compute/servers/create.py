@@ -337,7 +337,7 @@ def _store(
 
 def _password(api: ApiContext, new: NewServers) -> str | None:
     """The requested password, or a generated one. None if there is no key to encrypt a generated one."""
-    return new.admin_password or (ids.new_password(api.settings.password_length) if api.passwords else None)
+    return new.admin_password or (ids.new_server_password(api.settings.password_length) if api.passwords else None)
 
 
 def _numbered(server: Server, index: int, count: int, hostname: str | None) -> Server:

@@ -48,7 +48,7 @@ def evacuate(
         cure = f"When it is switched off, say so: openstack compute service set --down {server.host} nova-compute"
         raise EvacuationInvalid(server=server.uuid, why=f"the compute service of {server.host} is still in use. {cure}")
     if password is None and api.passwords and not shared_storage:
-        password = ids.new_password(api.settings.password_length)
+        password = ids.new_server_password(api.settings.password_length)
     move = Move(
         ids.new_uuid(),
         host,

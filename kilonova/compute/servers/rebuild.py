@@ -86,7 +86,7 @@ def rebuild(
         attributes["auto_disk_config"] = images.auto_disk_config(image.properties) is not False
     password = asked.get("adminPass")
     if password is None and api.passwords:
-        password = ids.new_password(api.settings.password_length)
+        password = ids.new_server_password(api.settings.password_length)
     params = Rebuild(
         image,
         other,

@@ -65,7 +65,7 @@ def rescue(
         _check_volume_backed(api, server, allowed=volume_backed_allowed and bool(device and bus))
     volume_status.check_in_use(api, ctx, server, devices, "rescued")
     if password is None and api.passwords:
-        password = ids.new_password(api.settings.password_length)
+        password = ids.new_server_password(api.settings.password_length)
     sealed = None if password is None else api.passwords.seal(password)
     begin(api, ctx, found, "rescue", Rescue(record["id"], images.properties(record), device, bus, sealed))
     return password

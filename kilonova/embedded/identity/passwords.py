@@ -15,21 +15,24 @@ from kilonova.core import clock, ids
 
 # About 10 ms and 4 MiB a hash: dear enough for a guesser, cheap enough for a suite of thousands of accounts.
 _COST, _BLOCK, _PARALLEL = 4096, 8, 1
+_CHEAP_COST = 16
 _MEMORY_SECONDS = 300.0
 _MEMORY_SIZE = 4096
 
 
-def hash_secret(secret: str) -> str:
+def hash_secret(secret: str, cost: int = _COST) -> str:
     """`scrypt$n$r$p$salt$hash`, with a fresh salt."""
     salt = ids.secret_bytes(16)
-    digest = _scrypt(secret, salt, _COST, _BLOCK, _PARALLEL)
-    return "$".join(("scrypt", str(_COST), str(_BLOCK), str(_PARALLEL), _text(salt), _text(digest)))
+    digest = _scrypt(secret, salt, cost, _BLOCK, _PARALLEL)
+    return "$".join(("scrypt", str(cost), str(_BLOCK), str(_PARALLEL), _text(salt), _text(digest)))
 
 
 class Verifier:
     """Checks secrets against their hashes. A right secret is cached for five minutes, a wrong one never."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, cheap: bool = False) -> None:
+        """cheap: new hashes take next to no time, for a cloud whose files are deleted after a test."""
+        self._cost = _CHEAP_COST if cheap else _COST
         self._key = ids.secret_bytes(32)
         self._seen: OrderedDict[bytes, float] = OrderedDict()
         self._lock = threading.Lock()
@@ -37,7 +40,7 @@ class Verifier:
 
     def hash(self, secret: str) -> str:
         """`hash_secret`, with the result cached: a login mostly follows the creation of an account."""
-        hashed = hash_secret(secret)
+        hashed = hash_secret(secret, self._cost)
         self._remember(self._mark(secret, hashed))
         return hashed
 
@@ -67,7 +70,7 @@ class Verifier:
 
     def _decoy(self) -> str:
         if self._nobody is None:
-            self._nobody = hash_secret(ids.new_password())
+            self._nobody = hash_secret(ids.new_password(), self._cost)
         return self._nobody
 
 

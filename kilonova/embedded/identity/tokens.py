@@ -7,6 +7,7 @@ account, project or grant that it was issued for. Knows nothing of passwords or 
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Iterable
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -19,6 +20,7 @@ from kilonova.embedded.identity.model import Identity, Revocation, Scope, Token
 from kilonova.embedded.identity.tables import CREDENTIALS, DOMAINS, PROJECTS, TOKENS, USERS
 from kilonova.embedded.store import Row
 from kilonova.sql.connection import Connection
+from kilonova.sql.engine import Database
 
 _SECRET_BYTES = 32
 _T = TOKENS.table.c
@@ -30,6 +32,8 @@ _OLDEST = (
     .order_by(_T.issued_at)
     .limit(sa.bindparam("most", type_=sa.Integer))
 )
+_UNEXPIRED = _T.expires_at > sa.bindparam("now")
+_DELETE_ALL = sa.delete(TOKENS.table)
 _PURGE_SECONDS = 300.0
 _AT_ONCE = 500  # tokens that one login removes, while others wait to write
 
@@ -74,7 +78,7 @@ def issue(
         "is_system": scope.system,
         "credential_id": credential_id,
         "methods": list(methods),
-        "audit_id": ids.new_hex(),
+        "audit_id": ids.secret_bytes(16).hex(),
         "issued_at": now,
         "expires_at": min(expires, until or expires),
     }
@@ -134,6 +138,25 @@ def revoke_all(connection: Connection, **of: Any) -> None:
 def has_any(connection: Connection, user_id: str) -> bool:
     """Whether a token of the user is kept."""
     return bool(connection.execute(_COUNT, {"user": user_id}).scalar_one())
+
+
+def export(database: Database) -> list[Row]:
+    """The tokens that have not expired, for `adopt`."""
+    with database.read() as connection:
+        return TOKENS.find(connection, None, _UNEXPIRED, now=clock.utcnow())
+
+
+def adopt(database: Database, exported: Iterable[Row]) -> None:
+    """Replace all tokens by those of another state of the same cloud, as far as their users exist in this one.
+
+    So clients stay logged in when a snapshot is restored, and revoked tokens stay revoked.
+    """
+    with database.write() as connection:
+        users = {user["id"] for user in USERS.find(connection)}
+        connection.execute(_DELETE_ALL)
+        for row in exported:
+            if row["user_id"] in users:
+                TOKENS.insert(connection, row)
 
 
 def _assemble(connection: Connection, row: Row) -> Token | None:

@@ -6,6 +6,7 @@ from kilonova.placement.store import changes, names
 from kilonova.placement.store.schema import metadata, resource_classes, traits
 from kilonova.placement.store.transactions import Transaction, Writer
 from kilonova.sql import migrate
+from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
 REVISIONS = "kilonova.placement.store.migrations"
@@ -20,9 +21,18 @@ def prepare(database: Database) -> None:
     Writer(database).run(sync_names)
 
 
+def first_rows(connection: Connection) -> None:
+    """Insert the rows of a new database, for `sql.migrate.template`."""
+    changes.create_counters(connection)
+    _add_standard_names(connection)
+
+
 def sync_names(transaction: Transaction) -> None:
     """Add the standard resource classes and traits that the database lacks."""
-    added = names.add_missing(transaction.connection, resource_classes, names.standard_classes())
-    added += names.add_missing(transaction.connection, traits, names.standard_traits())
-    if added:
+    if _add_standard_names(transaction.connection):
         transaction.touch_names()
+
+
+def _add_standard_names(connection: Connection) -> int:
+    added = names.add_missing(connection, resource_classes, names.standard_classes())
+    return added + names.add_missing(connection, traits, names.standard_traits())

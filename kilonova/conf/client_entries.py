@@ -1,0 +1,27 @@
+"""The entries for `clouds.yaml` with which clients log in as the first users of a cloud in one process."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any, Final
+
+from kilonova.conf.all_in_one import Secrets
+
+REGION: Final = "RegionOne"
+
+
+def client_entries(base_url: str, secrets: Secrets, authority: Path | None) -> dict[str, dict[str, Any]]:
+    """The entries demo, alt_demo, admin and system_admin. authority: the certificate that clients must trust."""
+    auth_url, trusted = f"{base_url}/identity", {"cacert": str(authority)} if authority else {}
+
+    def entry(username: str, password: str, **scope: str) -> dict[str, Any]:
+        auth = {"auth_url": auth_url, "username": username, "password": password, "user_domain_id": "default"}
+        scope = scope or {"project_name": username, "project_domain_id": "default"}
+        return {"auth": auth | scope, "region_name": REGION, "identity_api_version": "3", **trusted}
+
+    return {
+        "demo": entry("demo", secrets.demo_password),
+        "alt_demo": entry("alt_demo", secrets.alt_demo_password),
+        "admin": entry("admin", secrets.admin_password),
+        "system_admin": entry("admin", secrets.admin_password, system_scope="all"),
+    }

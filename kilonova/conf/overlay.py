@@ -1,0 +1,28 @@
+"""A view of a loaded configuration in which some options have other values.
+
+The clouds of one process share one configuration, because to load it takes longer than to assemble a cloud.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+
+class Overlay:
+    """Is read like the configuration below it. values: `"group.name"` or `"name"` to value; they are not validated."""
+
+    def __init__(self, below: Any, values: Mapping[str, Any]) -> None:
+        self._below = below
+        self._values: dict[str, Any] = {}
+        groups: dict[str, dict[str, Any]] = {}
+        for key, value in values.items():
+            group, _, name = key.rpartition(".")
+            (groups.setdefault(group, {}) if group else self._values)[name] = value
+        self._values |= {group: Overlay(below[group], options) for group, options in groups.items()}
+
+    def __getattr__(self, name: str) -> Any:
+        return self._values[name] if name in self._values else getattr(self._below, name)
+
+    def __getitem__(self, name: str) -> Any:
+        return getattr(self, name)

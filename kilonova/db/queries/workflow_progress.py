@@ -1,0 +1,22 @@
+"""How far the unfinished workflows of a database have come."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Any
+
+import sqlalchemy as sa
+
+from kilonova.db.queries.journal import LIVE, JournalTables
+from kilonova.sql.engine import Database
+
+
+def unfinished(database: Database, tables: JournalTables) -> set[tuple[str, int]]:
+    """The id of each unfinished workflow, with the number of its current step."""
+    with database.read() as connection:
+        return {(row.id, row.step) for row in connection.execute(_unfinished(tables.workflows))}
+
+
+@cache
+def _unfinished(workflows: sa.Table) -> sa.Select[Any]:
+    return sa.select(workflows.c.id, workflows.c.step).where(workflows.c.state.in_(LIVE))

@@ -1,0 +1,115 @@
+"""Tokens for services that run in the process of identity: they are issued and checked without HTTP.
+
+keystoneauth1 and keystonemiddleware, which do this between processes, take longer to set up than a whole cloud.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from kilonova.clients.rest import EndpointNotFound, RemoteUnavailable
+from kilonova.core import clock
+from kilonova.embedded.identity import tokens
+from kilonova.embedded.identity.bootstrap import DOMAIN
+from kilonova.embedded.identity.model import Identity, Scope, Token
+from kilonova.embedded.identity.tables import ENDPOINTS, PROJECTS, SERVICES, USERS
+from kilonova.http.auth import IDENTITY_HEADERS
+from kilonova.sql.shortage import shortage
+
+
+class DirectAuth:
+    """Authenticates requests by the rules of keystonemiddleware: see `http.auth.Authenticates`."""
+
+    def __init__(self, identity: Identity) -> None:
+        self._identity = identity
+
+    def authenticate(self, environ: dict[str, Any]) -> None:
+        """Replace the identity headers of a request by those of its tokens. Without valid tokens none are left.
+
+        A service token needs the role `service`. With it, the user's token may have expired.
+        """
+        for name in IDENTITY_HEADERS:
+            environ.pop(name, None)
+        secret = environ.get("HTTP_X_AUTH_TOKEN") or environ.get("HTTP_X_STORAGE_TOKEN")
+        if not secret:
+            return
+        of_service: dict[str, str] = {}
+        if service_secret := environ.get("HTTP_X_SERVICE_TOKEN"):
+            service = tokens.find(self._identity, service_secret.strip())
+            if service is None or not service.has_role("service"):
+                return
+            of_service = _headers(service, "HTTP_X_SERVICE")
+        token = tokens.find(self._identity, secret.strip(), allow_expired=bool(of_service))
+        if token is not None:
+            environ.update(_headers(token, "HTTP_X"), **of_service)
+            if token.system:
+                environ["HTTP_OPENSTACK_SYSTEM_SCOPE"] = "all"
+
+
+def _headers(token: Token, prefix: str) -> dict[str, str]:
+    headers = {
+        f"{prefix}_IDENTITY_STATUS": "Confirmed",
+        f"{prefix}_ROLES": ",".join([role["name"] for role in token.roles]),
+    }
+    for name, row in (
+        ("USER", token.user),
+        ("USER_DOMAIN", token.user_domain),
+        ("PROJECT", token.project),
+        ("PROJECT_DOMAIN", token.project_domain),
+        ("DOMAIN", token.domain),
+    ):
+        if row is not None:
+            headers[f"{prefix}_{name}_ID"], headers[f"{prefix}_{name}_NAME"] = row["id"], row["name"]
+    return headers
+
+
+class DirectTokens:
+    """The tokens of a service user, renewed after half of their life: see `clients.auth.ServiceAccount`."""
+
+    def __init__(self, identity: Identity, username: str) -> None:
+        self._identity, self._username = identity, username
+        self._lock = threading.Lock()
+        self._headers: Mapping[str, str] = {}
+        self._until = float("-inf")
+
+    def headers(self) -> Mapping[str, str]:
+        """The `X-Auth-Token` header with a valid token. Raises RemoteUnavailable if identity issues none."""
+        if clock.monotonic() >= self._until:
+            self.renew(self._headers)
+        return self._headers
+
+    def renew(self, stale: Mapping[str, str]) -> bool:
+        """Replace a token, unless another thread has done so. Returns True: the request can be repeated."""
+        with self._lock:
+            if stale.get("X-Auth-Token") == self._headers.get("X-Auth-Token"):
+                try:
+                    self._headers = {"X-Auth-Token": self._issue()}
+                except Exception as error:
+                    known = error if isinstance(error, tokens.BadCredentials) else shortage(error)
+                    if known is None:
+                        raise
+                    raise RemoteUnavailable(service="identity", reason=known.text) from error
+                self._until = clock.monotonic() + self._identity.settings.token_expiration / 2
+        return True
+
+    def endpoint(self, types: Sequence[str], interfaces: Sequence[str], region: str | None, name: str | None) -> str:
+        """The URL of a service. Earlier types and interfaces are preferred. Raises EndpointNotFound."""
+        with self._identity.database.read() as connection:
+            for kind in types:
+                for service in SERVICES.find(connection, {"type": kind} | ({"name": name} if name else {})):
+                    where = {"service_id": service["id"]} | ({"region_id": region} if region else {})
+                    urls = {row["interface"]: str(row["url"]) for row in ENDPOINTS.find(connection, where)}
+                    for interface in interfaces:
+                        if url := urls.get(interface.removesuffix("URL")):
+                            return url
+        raise EndpointNotFound(service=types[0])
+
+    def _issue(self) -> str:
+        with self._identity.database.read() as connection:
+            users = USERS.find(connection, {"name": self._username, "domain_id": DOMAIN})
+            projects = PROJECTS.find(connection, {"name": "service", "domain_id": DOMAIN})
+        if not users or not projects:
+            raise tokens.BadCredentials
+        return tokens.issue(self._identity, users[0]["id"], Scope(projects[0]["id"]), ("password",))[0]

@@ -1,0 +1,70 @@
+"""`/lab/clouds`: temporary clouds in the same process, for example one for each test."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from kilonova.conf.all_in_one import DEFAULT_HOSTS, MAX_SEED
+from kilonova.conf.client_entries import client_entries
+from kilonova.core import clock
+from kilonova.core.errors import Conflict
+from kilonova.http.fields import Arr, Field, Int, Obj, Raw, Str, wrap
+from kilonova.http.op import Op
+from kilonova.lab.controls import Clouds, LabCloud
+from kilonova.lab.lab_context import LabRequest
+
+
+class NotMainCloud(Conflict):
+    code, message = "not_main_cloud", "This is a lab cloud. Only the main cloud creates, lists and deletes lab clouds."
+
+
+def create(req: LabRequest) -> dict[str, Any]:
+    asked = (req.body or {}).get("cloud", {})
+    return {"cloud": _view(_clouds(req).create(asked.get("hosts", DEFAULT_HOSTS), asked.get("seed")))}
+
+
+def index(req: LabRequest) -> dict[str, Any]:
+    return {"clouds": [_view(one) for one in _clouds(req).all()]}
+
+
+def show(req: LabRequest) -> dict[str, Any]:
+    return {"cloud": _view(_clouds(req).get(req.path["id"]))}
+
+
+def delete(req: LabRequest) -> None:
+    _clouds(req).delete(req.path["id"])
+
+
+def _clouds(req: LabRequest) -> Clouds:
+    if req.api.controls.clouds is None:
+        raise NotMainCloud
+    return req.api.controls.clouds
+
+
+def _view(cloud: LabCloud) -> dict[str, Any]:
+    settings = cloud.settings
+    authority = settings.certificate.authority if settings.certificate else None
+    return {
+        "id": cloud.id,
+        "url": settings.base_url,
+        "hosts": settings.hosts,
+        "seed": settings.seed,
+        "created_at": clock.iso_z(cloud.created_at),
+        "credentials": client_entries(settings.base_url, settings.secrets, authority),
+    }
+
+
+_OPTIONS: Final = (Field("hosts", Int(1, 1000)), Field("seed", Int(0, MAX_SEED, null=True)))
+_SHOWN: Final = Obj(
+    *(Field(name, Str()) for name in ("id", "url", "created_at")),
+    *_OPTIONS,
+    Field("credentials", Raw({"type": "object", "description": "An entry for clouds.yaml by the name of each user"})),
+)
+
+OPS: Final = (
+    Op("POST", "/clouds", create, body=Obj(Field("cloud", Obj(*_OPTIONS))), response=wrap("cloud", _SHOWN), ok=201,
+       errors=(409, 503), summary="Create a lab cloud"),
+    Op("GET", "/clouds", index, response=wrap("clouds", Arr(_SHOWN)), errors=(409,), summary="List the lab clouds"),
+    Op("GET", "/clouds/{id}", show, response=wrap("cloud", _SHOWN), errors=(409,), summary="Show a lab cloud"),
+    Op("DELETE", "/clouds/{id}", delete, ok=204, errors=(409,), summary="Delete a lab cloud with everything in it"),
+)  # fmt: skip

@@ -1,0 +1,53 @@
+"""What the laboratory's API can do with whole clouds. `kilonova.wiring` implements it, because it assembles them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Protocol
+
+from kilonova.conf.all_in_one import AllInOne
+from kilonova.lab.state_files import Snapshot
+
+
+class CloudState(Protocol):
+    """The whole state of the cloud that a request was sent to. `reset` and `restore` return when it runs again."""
+
+    def reset(self) -> None: ...
+
+    def snapshots(self) -> list[Snapshot]: ...
+
+    def save(self, name: str, *, replace: bool) -> Snapshot: ...
+
+    def restore(self, name: str) -> None: ...
+
+    def delete_snapshot(self, name: str) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class LabCloud:
+    """A temporary cloud in the process of the main cloud."""
+
+    id: str
+    created_at: datetime
+    settings: AllInOne
+
+
+class Clouds(Protocol):
+    """The lab clouds of the process."""
+
+    def create(self, hosts: int, seed: int | None) -> LabCloud: ...
+
+    def all(self) -> list[LabCloud]: ...
+
+    def get(self, cloud_id: str) -> LabCloud: ...
+
+    def delete(self, cloud_id: str) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Controls:
+    """The controls of one cloud. clouds: None in a lab cloud, whose administrator must not reach the others."""
+
+    state: CloudState
+    clouds: Clouds | None

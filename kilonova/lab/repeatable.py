@@ -1,0 +1,54 @@
+"""Makes the requests to a cloud with a seed repeatable.
+
+Each request gets its own random numbers (`core.seeds`). That is not enough for hosts and addresses, which depend on how
+far earlier builds have come. So a request that changes something first waits for the running workflows.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Any, Final
+
+from kilonova.compute.api_context import ApiContext
+from kilonova.core import clock, seeds, turns
+from kilonova.db.queries import workflow_progress
+from kilonova.http.middleware import WsgiApp
+
+_STALLED: Final = 1.0  # seconds without a step after which workflows count as delayed on purpose
+_LONGEST_WAIT: Final = 10.0  # seconds
+_LOOK_EACH: Final = 0.005  # seconds
+_NEVER_WAIT: Final = ("/identity/", "/lab/", "/scheduler/")
+
+
+class Repeatable:
+    """A WSGI application around that of a cloud, for the requests of its clients."""
+
+    def __init__(self, app: WsgiApp, seed: seeds.Seed, api: ApiContext) -> None:
+        self._app, self._seed, self._api = app, seed, api
+        self._stalled: set[tuple[str, int]] = set()
+
+    def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
+        method, path = environ["REQUEST_METHOD"], environ.get("PATH_INFO", "")
+        reads = method in ("GET", "HEAD")
+        source = self._seed.source("read" if reads else "write", f"{method} {path}")
+        if not reads and not path.startswith(_NEVER_WAIT):
+            with turns.interrupted():
+                self._wait_for_workflows()
+        with seeds.use(source):
+            return self._app(environ, start_response)
+
+    def _wait_for_workflows(self) -> None:
+        began = moved = clock.monotonic()
+        before: set[tuple[str, int]] = set()
+        while (steps := self._steps()) - self._stalled:
+            now = clock.monotonic()
+            if steps != before:
+                before, moved = steps, now
+            if now - moved > _STALLED or now - began > _LONGEST_WAIT:
+                self._stalled = steps
+                return
+            clock.sleep(_LOOK_EACH)
+
+    def _steps(self) -> set[tuple[str, int]]:
+        api = self._api
+        return {step for name in api.databases() for step in workflow_progress.unfinished(*api.database(name))}

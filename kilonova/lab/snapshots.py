@@ -1,0 +1,49 @@
+"""`/lab/reset` and `/lab/snapshots`: return the cloud to its first start, or to a saved state."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from kilonova.http.fields import BOOL, Arr, Field, Int, Obj, Str, wrap
+from kilonova.http.op import Op
+from kilonova.lab.lab_context import LabRequest
+from kilonova.lab.state_files import Snapshot
+
+
+def reset(req: LabRequest) -> None:
+    req.api.controls.state.reset()
+
+
+def index(req: LabRequest) -> dict[str, Any]:
+    return {"snapshots": [_view(one) for one in req.api.controls.state.snapshots()]}
+
+
+def save(req: LabRequest) -> dict[str, Any]:
+    asked = req.body["snapshot"]
+    return {"snapshot": _view(req.api.controls.state.save(asked["name"], replace=asked.get("replace", False)))}
+
+
+def restore(req: LabRequest) -> None:
+    req.api.controls.state.restore(req.path["name"])
+
+
+def delete(req: LabRequest) -> None:
+    req.api.controls.state.delete_snapshot(req.path["name"])
+
+
+def _view(snapshot: Snapshot) -> dict[str, Any]:
+    return {"name": snapshot.name, "created_at": snapshot.created_at, "size": sum(snapshot.files.values())}
+
+
+_NEW: Final = Obj(Field("name", Str(), required=True), Field("replace", BOOL))
+_SHOWN: Final = Obj(Field("name", Str()), Field("created_at", Str()), Field("size", Int(strict=True)))
+
+OPS: Final = (
+    Op("POST", "/reset", reset, ok=204, errors=(409, 503), summary="Return the cloud to the state of its first start"),
+    Op("GET", "/snapshots", index, response=wrap("snapshots", Arr(_SHOWN)), summary="List the snapshots"),
+    Op("POST", "/snapshots", save, body=wrap("snapshot", _NEW), response=wrap("snapshot", _SHOWN), ok=201,
+       errors=(409, 503), summary="Save the whole state of the cloud"),
+    Op("POST", "/snapshots/{name}/restore", restore, ok=204, errors=(409, 503),
+       summary="Return the cloud to the state of a snapshot"),
+    Op("DELETE", "/snapshots/{name}", delete, ok=204, summary="Delete a snapshot"),
+)  # fmt: skip

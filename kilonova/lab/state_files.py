@@ -1,0 +1,268 @@
+"""The files that hold the state of a cloud: its snapshots, and their exchange for other files.
+
+    databases/ images/ guests.db agent.db starts.json      the state
+    snapshots/NAME/                                        the same files, and snapshot.json
+
+A directory is written under a draft's name and renamed when it is complete. So a killed process or a full disk leaves
+a whole snapshot or none, and the old state or the new one. Callers run one change at a time.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from kilonova import __version__
+from kilonova.core import clock, ids
+from kilonova.core.errors import Conflict, Invalid, NotFound, Unavailable
+from kilonova.sql import file_integrity
+from kilonova.sql.sqlite_backup import copy_together
+
+_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
+_STARTS, _MANIFEST, _IMAGES, _DATABASES = "starts.json", "snapshot.json", "images", "databases"
+_STATE: Final = (_DATABASES, _IMAGES, _STARTS, "guests.db*", "agent.db*")
+_DRAFT: Final = ".draft"
+_NEXT: Final = ".next"  # the complete new state, while the old one is deleted
+_ARRIVING: Final = ".arriving"  # the same, while its files are moved to their places
+_REPLACED: Final = ".replaced"  # a snapshot, until its successor has its name
+_ROOM: Final = 16 * 1024**2  # bytes that must be free for a cloud to start and work
+
+
+class SnapshotNameInvalid(Invalid):
+    code = "snapshot_name_invalid"
+    message = "A snapshot's name has up to 64 letters, digits, '.', '_' and '-', and begins with a letter or digit."
+
+
+class NoSuchSnapshot(NotFound):
+    code, message = "no_such_snapshot", "There is no snapshot {name}. `kilonova snapshot list` shows the saved ones."
+
+
+class SnapshotExists(Conflict):
+    code, message = "snapshot_exists", "The snapshot {name} exists already. Choose another name, or use --replace."
+
+
+class SnapshotUnusable(Conflict):
+    code, message = "snapshot_unusable", "The snapshot {name} cannot be restored: {reason}. The cloud is unchanged."
+
+
+class StateNotWritten(Unavailable):
+    code, message = "state_not_written", "Kilonova cannot write to {path}: {reason}. Nothing was changed."
+
+
+class Snapshot(msgspec.Struct, frozen=True):
+    """The content of snapshot.json. program: the version that saved it. files: bytes by relative path."""
+
+    name: str
+    created_at: str
+    program: str
+    files: dict[str, int]
+
+
+class Starts(msgspec.Struct, frozen=True):
+    """The content of starts.json.
+
+    origin: the seed of the ids of the first users, images and networks, which are the same after a reset. count: starts
+    that have used a seed; each has other numbers, so that no id is made twice.
+    """
+
+    origin: str
+    count: int = 0
+
+
+class StateFiles:
+    """The state and the snapshots in the directory of one cloud. durable: changes must survive a power failure."""
+
+    def __init__(self, directory: Path, *, durable: bool = True) -> None:
+        self._directory, self._snapshots, self._durable = directory, directory / "snapshots", durable
+
+    def starts(self) -> Starts:
+        """The record of earlier starts, or a new one."""
+        try:
+            return msgspec.json.decode((self._directory / _STARTS).read_bytes(), type=Starts)
+        except (OSError, msgspec.DecodeError):
+            return Starts(ids.new_hex())
+
+    def count_start(self, before: Starts) -> None:
+        """Record one more start. Raises OSError."""
+        draft = self._directory / f".{_STARTS}.new"
+        draft.write_bytes(msgspec.json.encode(Starts(before.origin, before.count + 1)))
+        self._sync(draft)
+        draft.replace(self._directory / _STARTS)
+
+    # -- snapshots
+
+    def snapshots(self) -> list[Snapshot]:
+        """The snapshots, oldest first."""
+        found = []
+        for path in self._snapshots.glob("*"):
+            with suppress(NoSuchSnapshot, SnapshotUnusable):
+                found.append(self._manifest(path.name))
+        return sorted(found, key=lambda one: (one.created_at, one.name))
+
+    def save(self, name: str, *, replace: bool) -> Snapshot:
+        """Copy the state of one moment, while the cloud runs.
+
+        Raises SnapshotNameInvalid, SnapshotExists, StateNotWritten and the errors of `sql.sqlite_backup`.
+        """
+        if not _NAME.fullmatch(name):
+            raise SnapshotNameInvalid
+        target = self._snapshots / name
+        if target.exists() and not replace:
+            raise SnapshotExists(name=name)
+        with self._draft() as draft:
+            self._copy_state(draft)
+            files = {str(path.relative_to(draft)): path.stat().st_size for path in draft.rglob("*") if path.is_file()}
+            snapshot = Snapshot(name, str(clock.iso_z(clock.utcnow())), __version__, files)
+            (draft / _MANIFEST).write_bytes(msgspec.json.encode(snapshot))
+            self._sync(*draft.rglob("*"), draft)
+            (self._snapshots / _REPLACED).mkdir(mode=0o700, parents=True, exist_ok=True)
+            if target.exists():
+                target.rename(self._snapshots / _REPLACED / name)
+            draft.rename(target)
+            self._sync(self._snapshots)
+        return snapshot
+
+    def delete(self, name: str) -> None:
+        """Delete a snapshot. That needs no room on the disk. Raises NoSuchSnapshot."""
+        self._folder(name).rename(self._directory / _DRAFT)
+        self._tidy()
+
+    def _copy_state(self, draft: Path) -> None:
+        here = self._directory
+
+        def link_images() -> None:
+            for image in (here / _IMAGES).iterdir():
+                if image.is_file() and not image.suffix:
+                    with suppress(FileNotFoundError):  # its record is deleted already
+                        _link(image, draft / _IMAGES / image.name)
+
+        databases = (*(here / _DATABASES).glob("*.db"), here / "guests.db", here / "agent.db")
+        copy_together({path: draft / path.relative_to(here) for path in databases}, link_images)
+        (draft / _STARTS).write_bytes(msgspec.json.encode(self.starts()))
+
+    def _folder(self, name: str) -> Path:
+        if not _NAME.fullmatch(name) or not (self._snapshots / name).is_dir():
+            raise NoSuchSnapshot(name=name)
+        return self._snapshots / name
+
+    def _manifest(self, name: str) -> Snapshot:
+        try:
+            found = msgspec.json.decode((self._folder(name) / _MANIFEST).read_bytes(), type=Snapshot)
+        except (OSError, msgspec.DecodeError) as error:
+            raise SnapshotUnusable(name=name, reason=f"its file {_MANIFEST} cannot be read") from error
+        return msgspec.structs.replace(found, name=name)
+
+    # -- the exchange
+
+    def prepare(self, name: str | None) -> None:
+        """Write the next state beside the present one: that of a snapshot, or with None that before the first start.
+
+        From then on `exchange` puts it in place. Raises NoSuchSnapshot, SnapshotUnusable and StateNotWritten.
+        """
+        with self._draft() as draft:
+            if name is None:
+                (draft / _STARTS).write_bytes(msgspec.json.encode(Starts(self.starts().origin)))
+            else:
+                self._copy_snapshot(self._manifest(name), draft)
+            if shutil.disk_usage(draft).free < _ROOM:
+                raise StateNotWritten(path=str(self._directory), reason=f"less than {_ROOM >> 20} MB are free")
+            self._sync(*draft.rglob("*"), draft)
+            draft.rename(self._directory / _NEXT)
+
+    def exchange(self) -> None:
+        """Put a prepared state in place, if there is one, and finish what a killed process has left.
+
+        The cloud must not run. Raises OSError, and can be repeated then.
+        """
+        here = self._directory
+        if (here / _NEXT).exists():
+            self._sync(here)
+            for path in [path for pattern in _STATE for path in here.glob(pattern)]:
+                _remove(path)
+            (here / _NEXT).rename(here / _ARRIVING)
+        if (here / _ARRIVING).exists():
+            for path in list((here / _ARRIVING).iterdir()):
+                path.rename(here / path.name)
+            (here / _ARRIVING).rmdir()
+            self._sync(here)
+        self._tidy()
+
+    def _copy_snapshot(self, snapshot: Snapshot, draft: Path) -> None:
+        name, folder = snapshot.name, self._folder(snapshot.name)
+        if _numbers(snapshot.program) > _numbers(__version__):
+            raise SnapshotUnusable(name=name, reason=f"it is from the newer Kilonova {snapshot.program}")
+        present = {str(path.relative_to(folder)): path.stat().st_size for path in folder.rglob("*")}
+        for file, size in snapshot.files.items():
+            if present.get(file) != size or not _is_sound(folder / file):
+                raise SnapshotUnusable(name=name, reason=f"its file {file} is missing or damaged")
+            if Path(file).parent.name == _IMAGES:
+                _link(folder / file, draft / file)
+            else:
+                shutil.copyfile(folder / file, draft / file)
+
+    # -- drafts
+
+    @contextmanager
+    def _draft(self) -> Iterator[Path]:
+        """An empty state that the block fills and renames. Raises StateNotWritten in the place of an OSError."""
+        draft = self._directory / _DRAFT
+        try:
+            for path in (draft, draft / _DATABASES, draft / _IMAGES):
+                path.mkdir(mode=0o700)
+            yield draft
+        except OSError as error:
+            raise StateNotWritten(path=str(self._directory), reason=(error.strerror or str(error)).lower()) from error
+        finally:
+            self._tidy()
+
+    def _tidy(self) -> None:
+        """Delete the draft. A snapshot that was to be replaced gets its name back if it has no successor."""
+        draft = self._directory / _DRAFT
+        shutil.rmtree(draft, ignore_errors=True)
+        for old in list((self._snapshots / _REPLACED).glob("*")):
+            place = self._snapshots / old.name
+            old.rename(draft if place.exists() else place)
+            shutil.rmtree(draft, ignore_errors=True)
+
+    def _sync(self, *paths: Path) -> None:
+        for path in paths if self._durable else ():
+            descriptor = os.open(path, os.O_RDONLY)
+            try:
+                os.fsync(descriptor)
+            finally:
+                os.close(descriptor)
+
+
+def _link(image: Path, target: Path) -> None:
+    """The data of an image never changes, so a hard link is as good as a copy, where the file system has them."""
+    try:
+        os.link(image, target)
+    except OSError:
+        shutil.copyfile(image, target)
+
+
+def _remove(path: Path) -> None:
+    if path.is_dir() and not path.is_symlink():
+        shutil.rmtree(path)
+    else:
+        path.unlink()
+
+
+def _is_sound(path: Path) -> bool:
+    try:
+        if path.suffix == ".db":
+            file_integrity.check(path)
+    except file_integrity.DatabaseFileDamaged:
+        return False
+    return True
+
+
+def _numbers(version: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d+", version)[:3]]

@@ -1,0 +1,42 @@
+"""What all clouds of one process share, because it is expensive to build and holds no state of a cloud."""
+
+from __future__ import annotations
+
+import gc
+from functools import cached_property
+from itertools import count
+from typing import Any, Final
+
+from kilonova.api.scheduler import app as scheduler_api
+from kilonova.api.scheduler import policy as scheduler_policy
+from kilonova.http.policy import Policy, compute_rules
+from kilonova.http.task_waits import TaskWaits
+from kilonova.placement import app as placement
+from kilonova.placement import policy as placement_policy
+
+_COLLECT_AFTER: Final = 8  # clouds
+
+
+class Shared:
+    """The configurations of the process and its policies. waits: the requests of its HTTP server that wait."""
+
+    def __init__(self, conf: Any, placement_conf: Any, waits: TaskWaits | None) -> None:
+        self.conf, self.placement_conf, self.waits = conf, placement_conf, waits
+        self._discarded = count(1)
+
+    @cached_property
+    def compute_policy(self) -> Policy:
+        return Policy(compute_rules(), self.conf)
+
+    @cached_property
+    def placement_policy(self) -> Policy:
+        return placement_policy.make_policy(placement.OPS, self.placement_conf)
+
+    @cached_property
+    def scheduler_policy(self) -> Policy:
+        return scheduler_policy.make_policy(scheduler_api.OPS, self.conf)
+
+    def cloud_discarded(self) -> None:
+        """Free the memory of stopped clouds now and then. They are old cycles, which Python looks for very rarely."""
+        if next(self._discarded) % _COLLECT_AFTER == 0:
+            gc.collect()
