@@ -106,7 +106,7 @@ fi
 title "4 Which filter zeroed the list?"
 lines "$server" "Filter " || note "no filter ran: go one step back"
 { [ -n "$request" ] && lines "$request" "Weighed ["; } || note "nothing was weighed, or debug = True is not set"
-check explain kilonova explain "$server" ${STATE_DIR:+--state-dir "$STATE_DIR"}
+check explain kilonova explain --all "$server" ${STATE_DIR:+--state-dir "$STATE_DIR"}
 
 title "5 Is it claimed?"
 ask "resource provider allocation show $server"

@@ -37,7 +37,7 @@ class AddressMissing(Invalid):
 
 class TransportInvalid(Invalid):
     code = "cell_transport_invalid"
-    message = "{address} is no address of a message broker, such as rabbit://USER:PASSWORD@HOST/."
+    message = "{address} is not a message broker URL such as rabbit://USER:PASSWORD@HOST/."
 
 
 class CellZeroStays(Conflict):

@@ -71,9 +71,7 @@ class NotAdministrator(Forbidden):
 
 class NoPassword(Invalid):
     code = "no_service_password"
-    message = (
-        "The user {user} is to be made and needs a password: give --service-password, or set KILONOVA_SERVICE_PASSWORD."
-    )
+    message = "The new user {user} needs a password: give --service-password, or set KILONOVA_SERVICE_PASSWORD."
 
 
 class Accounts:
@@ -215,7 +213,7 @@ class Accounts:
     def _make(self, nouns: str, body: Mapping[str, Any]) -> Doc:
         noun = nouns[:-1]
         name = body.get("name") or body.get("url") or body.get("id")
-        answer = self._send("POST", f"/{nouns}", {noun: body}, what=f"making the {noun} {name}") or {}
+        answer = self._send("POST", f"/{nouns}", {noun: body}, what=f"creating the {noun} {name}") or {}
         return dict(answer[noun])
 
     def _send(self, method: str, path: str, body: Any = None, *, what: str, missing: bool = False) -> Doc | None:

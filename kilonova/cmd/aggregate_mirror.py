@@ -59,7 +59,7 @@ def sync(
         for host in sorted(aggregate["hosts"]):
             found = nodes.get(host, [])
             if not found:
-                text = "has no node: let it report, or remove it."
+                text = "has no compute node: start its agent, or remove the host from the aggregate."
                 yield Step(NO_NODE, f"{host} of aggregate {aggregate['name']} {text}")
             elif len(found) > 1:
                 yield Step(SEVERAL_NODES, f"{host} of aggregate {aggregate['name']} has {len(found)} nodes.")
@@ -83,13 +83,13 @@ def _join(placement: Placement, provider: str, aggregate: Doc, host: str, *, dry
                 continue
             yield Step(DONE, f"Put {where}.")
             return
-        yield Step(NOT_CHANGED, f"{where} could not be put: its provider changes all the time. Try again.")
+        yield Step(NOT_CHANGED, f"Putting {where} failed: its resource provider keeps changing. Try again.")
     except ProviderNotFound:
-        yield Step(NO_PROVIDER, f"{where} could not be put: Placement has no resource provider {provider}.")
+        yield Step(NO_PROVIDER, f"Putting {where} failed: Placement has no resource provider {provider}.")
     except KilonovaError as error:
-        yield Step(NOT_CHANGED, f"{where} could not be put: {error.text}")
+        yield Step(NOT_CHANGED, f"Putting {where} failed: {error.text}")
 
 
 def _failed(text: str) -> int:
-    print(f"kilonova: The aggregates could not be looked at: {text}", file=sys.stderr)
+    print(f"kilonova: The aggregates could not be read: {text}", file=sys.stderr)
     return COULD_NOT

@@ -20,9 +20,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """Add the actions."""
     configuration.options(parser)
     actions = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
-    audit = _action(actions, "audit", "say what is wrong with the aggregates of a cloud")
-    sync = _action(actions, "sync", "make Placement's aggregates have the hosts that the cloud's have")
-    sync.add_argument("--dry-run", action="store_true", help="only say what would be done")
+    audit = _action(actions, "audit", "check the metadata of host aggregates for mistakes")
+    sync = _action(actions, "sync", "add the hosts of each host aggregate to its aggregate in Placement")
+    sync.add_argument("--dry-run", action="store_true", help="show what would be done, and change nothing")
     add = audit.add_argument
     add("--ignore", choices=_KINDS, action="append", default=[], help="leave out findings of this kind, repeatable")
     tables.options(audit)
@@ -32,7 +32,7 @@ def _action(actions: Any, name: str, text: str) -> argparse.ArgumentParser:
     made: argparse.ArgumentParser = actions.add_parser(name, help=text, description=text[0].upper() + text[1:] + ".")
     configuration.options(made, inner=True)
     state_dir.configure(made)
-    made.add_argument("--os-cloud", metavar="NAME", help="the cloud of clouds.yaml as whose administrator is asked")
+    made.add_argument("--os-cloud", metavar="NAME", help="an entry of clouds.yaml with an administrator's credentials")
     made.add_argument("--region", metavar="NAME", help="region of the catalogue (default: that of the cloud, or any)")
     return made
 
@@ -71,7 +71,7 @@ def _audit(arguments: argparse.Namespace) -> int:
 
 
 def _failed(text: str) -> int:
-    print(f"kilonova: The aggregates could not be looked at: {text}", file=sys.stderr)
+    print(f"kilonova: The aggregates could not be read: {text}", file=sys.stderr)
     return 2
 
 

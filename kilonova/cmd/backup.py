@@ -43,7 +43,7 @@ class DatabasesOnServer(errors.Conflict):
 
 
 class BackupExists(errors.Conflict):
-    code, message = "backup_exists", "{path} is there already and is not an empty directory: name another one."
+    code, message = "backup_exists", "{path} exists and is not an empty directory: choose another path."
 
 
 class BackupFailed(errors.Unavailable):
@@ -65,7 +65,7 @@ class Copied:
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     parser.add_argument("directory", type=Path, metavar="DIRECTORY", help="a new directory for the backup")
-    text = "copy what is in files, of a cloud whose databases are on a server and are backed up there"
+    text = "copy only the files; for a cloud whose database server is backed up separately"
     parser.add_argument("--files-only", action="store_true", help=text)
     state_dir.configure(parser)
 

@@ -38,14 +38,14 @@ def configure(parser: argparse.ArgumentParser) -> None:
     text = "an administrator's cloud in clouds.yaml (default: OS_CLOUD, or the OS_* variables)"
     add("--os-cloud", metavar="NAME", help=text)
     for service, (_, example) in _SERVICES.items():
-        text = f"its endpoints, such as {example}; with INTERFACE= only the public, internal or admin one; repeatable"
+        text = f"endpoint, such as {example}; with INTERFACE= only the public, internal or admin one; repeatable"
         add(f"--{service}-url", type=_address, action="append", default=[], metavar="[INTERFACE=]URL", help=text)
     add("--region", help="region of the endpoints (default: that of the credentials, or RegionOne)")
     add("--domain", default="default", help="domain of the service users, by id or name (default %(default)s)")
     add(
         "--service-password",
         metavar="TEXT",
-        help=f"password of nova and placement; shows in the list of processes, {PASSWORD} does not",
+        help=f"password of nova and placement; visible in `ps`, so prefer the variable {PASSWORD}",
     )
     configuration.patience(parser, "an identity service")
 
@@ -96,8 +96,8 @@ def _address(text: str) -> tuple[str, str]:
     if not separator or "/" in interface:
         interface, url = "", text
     if interface and interface not in _INTERFACES:
-        raise argparse.ArgumentTypeError(f"{interface} is none of {', '.join(_INTERFACES)}")
+        raise argparse.ArgumentTypeError(f"{interface} is not one of {', '.join(_INTERFACES)}")
     parts = urlsplit(url)
     if parts.scheme not in ("http", "https") or not parts.hostname:
-        raise argparse.ArgumentTypeError(f"{url} is not an address such as http://HOST:PORT/PATH")
+        raise argparse.ArgumentTypeError(f"{url} is not a URL such as http://HOST:PORT/PATH")
     return interface, url.rstrip("/")

@@ -167,7 +167,7 @@ def _discover(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
             print(f"Cell {cell.name or cell.uuid}: {cell.hosts} hosts report, {len(cell.mapped)} of them are new")
             print(*(f"  {host} mapped to {cell.uuid}" for host in cell.mapped), sep="\n", end="\n" * bool(cell.mapped))
         for host, other in cell.elsewhere.items():
-            text = f"Host {host} reports in cell {cell.uuid} and is mapped to cell {other}: one of them must go."
+            text = f"Host {host} reports in cell {cell.uuid} and is mapped to cell {other}: remove one of the two."
             print(f"kilonova: {text}", file=sys.stderr)
     if any(cell.elsewhere for cell in found):
         return 2
@@ -209,29 +209,29 @@ def _database(arguments: argparse.Namespace, conf: Any) -> str:
 
 
 ACTIONS: Final[Mapping[str, Action]] = {
-    "map_cell0": Action("register cell0, where servers are that never found a host", _map_cell0, (
+    "map_cell0": Action("register cell0, which stores the servers that found no host", _map_cell0, (
         (DATABASE[0], {**DATABASE[1], "help": "its database (default [database]connection, ending in _cell0)"}),
     )),
     "create_cell": Action("register a cell", _create, (
-        NAME, TRANSPORT, DATABASE, _flag("--disabled", "get no new servers"),
+        NAME, TRANSPORT, DATABASE, _flag("--disabled", "do not schedule new servers to the cell"),
         _flag("--verbose", "print the new cell's uuid"),
     ), {"cell_exists": 2}),
-    "list_cells": Action("show the cells", _list, (_flag("--verbose", "show passwords in addresses"),), table=True),
+    "list_cells": Action("show the cells", _list, (_flag("--verbose", "show the passwords in URLs"),), table=True),
     "update_cell": Action(
-        "change a cell; with nothing to change, its addresses become those of the configuration", _update, (
-            _uuid(required=True), NAME, TRANSPORT, DATABASE, _flag("--disable", "get no new servers"),
-            _flag("--enable", "get new servers again"),
+        "change a cell; by default to the URLs in the configuration", _update, (
+            _uuid(required=True), NAME, TRANSPORT, DATABASE, _flag("--disable", "do not schedule new servers to the cell"),
+            _flag("--enable", "schedule new servers to the cell again"),
         ), {"no_such_cell": 1, "cell_exists": 3, "cell0_stays": 5, "database_address_unusable": 2,
             "cell_transport_invalid": 2}),
     "delete_cell": Action("remove a cell from the registry", _delete, (
-        _uuid(required=True), _flag("--force", "also with hosts, and with records of deleted servers"),
+        _uuid(required=True), _flag("--force", "even if it has hosts or deleted servers"),
     ), {"no_such_cell": 1, "cell_has_hosts": 2, "cell_has_servers": 3, "cell_has_deleted_servers": 4}),
-    "discover_hosts": Action("take hosts that report and are in no cell yet into their cells", _discover, (
-        _uuid(required=False), _flag("--strict", "exit code 1 when there are none"),
-        _flag("--by-service", "go by services rather than compute nodes"), VERBOSE,
+    "discover_hosts": Action("map new compute hosts to their cells", _discover, (
+        _uuid(required=False), _flag("--strict", "exit with 1 if none is new"),
+        _flag("--by-service", "search services, not compute nodes"), VERBOSE,
     )),
     "list_hosts": Action("show the hosts", _hosts, (_uuid(required=False),), table=True),
-    "delete_host": Action("take a host without servers out of its cell", _delete_host, (
+    "delete_host": Action("remove a host that has no servers from its cell", _delete_host, (
         _uuid(required=True), (("--host",), {"required": True, "help": "name of the host"}),
     ), {"no_such_cell": 1, "no_such_host": 2, "host_elsewhere": 3, "host_has_servers": 4}),
 }  # fmt: skip

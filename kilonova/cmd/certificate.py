@@ -19,7 +19,7 @@ _RENEWED: Final = timedelta(days=30)  # before it expires
 
 
 class KeyWithoutCertificate(errors.Invalid):
-    code, message = "key_without_certificate", "--tls-key belongs to a certificate: name it with --tls-cert."
+    code, message = "key_without_certificate", "--tls-key requires --tls-cert."
 
 
 class CertificateUnusable(errors.Invalid):
@@ -29,10 +29,12 @@ class CertificateUnusable(errors.Invalid):
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     choice = parser.add_mutually_exclusive_group()
-    choice.add_argument("--tls", action="store_true", help="serve HTTPS, with a certificate made here")
-    text = "serve HTTPS with this certificate (PEM, with those between it and its authority)"
+    choice.add_argument("--tls", action="store_true", help="serve HTTPS with a generated certificate")
+    text = "serve HTTPS with this certificate (PEM, including intermediate certificates)"
     choice.add_argument("--tls-cert", type=Path, metavar="FILE", help=text)
-    parser.add_argument("--tls-key", type=Path, metavar="FILE", help="its private key, where that is another file")
+    parser.add_argument(
+        "--tls-key", type=Path, metavar="FILE", help="the private key, if it is not in the certificate's file"
+    )
 
 
 def given(arguments: argparse.Namespace) -> Certificate | None:

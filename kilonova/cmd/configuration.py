@@ -14,7 +14,7 @@ DEFAULT_FILE = Path("/etc/kilonova/kilonova.conf")
 
 def options(parser: argparse.ArgumentParser, *, inner: bool = False) -> None:
     """Add options that can stand before the name of the action or, with `inner`, after it."""
-    text = f"a kilonova.conf, repeatable (default {DEFAULT_FILE}, where it is there)"
+    text = f"a configuration file; repeatable (default {DEFAULT_FILE} if it exists)"
     place: dict[str, Any] = {"dest": "inner_config_file"} if inner else {}
     parser.add_argument("--config-file", type=Path, action="append", default=[], metavar="FILE", help=text, **place)
     patience(parser, "a database", default=argparse.SUPPRESS if inner else 0.0)
@@ -22,7 +22,7 @@ def options(parser: argparse.ArgumentParser, *, inner: bool = False) -> None:
 
 def patience(parser: argparse.ArgumentParser, what: str, default: float | str = 0.0) -> None:
     """Add the option --wait. what: the thing to wait for."""
-    text = f"wait so long for {what} that does not answer yet (default 0)"
+    text = f"seconds to wait for {what} to answer (default 0)"
     parser.add_argument("--wait", type=seconds, default=default, metavar="SECONDS", help=text)
 
 

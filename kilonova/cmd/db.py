@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 GROUPS: Final = {"api": "api_database", "cell": "database", "placement": "placement_database"}
 LOCAL: Final = "local"
 ACTIONS: Final = {
-    "sync": "make the tables, or bring them up to date; may be repeated",
-    "version": "show the revision that each database is at",
+    "sync": "create or upgrade the tables; safe to repeat",
+    "version": "show the schema revision of each database",
 }
 
 
@@ -167,15 +167,15 @@ def _synced(target: DatabaseTarget, patience: float) -> str:
     if before == after:
         return f"{where} is at revision {after} already"
     if before in (None, migrate.INCOMPLETE):
-        return f"{where} made at revision {after}"
-    return f"{where} brought from revision {before} to {after}"
+        return f"{where} created at revision {after}"
+    return f"{where} upgraded from revision {before} to {after}"
 
 
 def _state(revision: str | None, known: list[str]) -> str:
     from kilonova.sql.migrate import INCOMPLETE
 
     if revision == INCOMPLETE:
-        return "being made, or left half made: run `kilonova db sync`"
+        return "incomplete: run `kilonova db sync`"
     if revision is None:
         return "no tables: run `kilonova db sync`"
     if revision == known[-1]:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 ARCHIVE: Final = "archive_deleted_rows"
 PURGE: Final = "purge"
 _TEXTS: Final = {
-    ARCHIVE: "move deleted servers to the archive of their cell, where nobody sees them any more",
+    ARCHIVE: "move deleted servers to the archive tables, which the API does not read",
     PURGE: "delete archived servers",
 }
 
@@ -33,15 +33,15 @@ def configure(actions: Any) -> None:
         add = parser.add_argument
         add("--before", type=_moment, metavar="DATE", help="only servers that were deleted before this time (UTC)")
         add("--exit-codes", choices=("kilonova", "nova"), default="kilonova", help="default: %(default)s")
-        add("--verbose", action="store_true", help="say how many there were")
-        add("--all-cells", action="store_true", help="has no effect, because all cells are always meant")
+        add("--verbose", action="store_true", help="print the number of servers or rows")
+        add("--all-cells", action="store_true", help="accepted for compatibility; all cells are always included")
         if name == PURGE:
             add("--all", action="store_true", help="all archived servers")
             continue
         text = "number of servers to archive (default %(default)s)"
         add("--max_rows", "--max-rows", type=_number, default=1000, metavar="N", help=text)
-        add("--until-complete", action="store_true", help="go on until no deleted server is left")
-        text = "pause between each N servers with --until-complete (default %(default)g)"
+        add("--until-complete", action="store_true", help="repeat until all deleted servers are archived")
+        text = "seconds between the batches of --until-complete (default %(default)g)"
         add("--sleep", type=configuration.seconds, default=0.0, metavar="SECONDS", help=text)
         add("--purge", action="store_true", help="empty the archive afterwards")
 
@@ -76,7 +76,7 @@ def _purge(arguments: argparse.Namespace, cells: Cells) -> int:
     from kilonova.core import clock
 
     if arguments.before is None and not arguments.all:
-        configuration.say("kilonova: Say which archived servers are to be deleted: --before DATE or --all.")
+        configuration.say("kilonova: Choose the archived servers to delete with --before DATE or --all.")
         return 1
     rows = archive.purge(cells, arguments.before or clock.utcnow())
     if arguments.verbose:
@@ -118,10 +118,10 @@ def _moment(text: str) -> datetime:
     try:
         return clock.from_iso(text)
     except ValueError:
-        raise argparse.ArgumentTypeError(f"{text} is no date like 2026-01-31 or 2026-01-31T12:00:00") from None
+        raise argparse.ArgumentTypeError(f"{text} is not a date such as 2026-01-31 or 2026-01-31T12:00:00") from None
 
 
 def _number(text: str) -> int:
     if not (text.isascii() and text.isdigit() and int(text)):
-        raise argparse.ArgumentTypeError(f"{text} is no number above 0")
+        raise argparse.ArgumentTypeError(f"{text} is not a number above 0")
     return int(text)

@@ -11,7 +11,7 @@ from kilonova.core import clock, errors
 
 class DoesNotStop(errors.Conflict):
     code = "does_not_stop"
-    message = "Process {pid} has not stopped in {seconds:g} seconds; `kill -9 {pid}` is safe, the next start repairs."
+    message = "Process {pid} has not stopped in {seconds:g} seconds. You can safely end it with `kill -9 {pid}`."
 
 
 class StillStarting(errors.Conflict):

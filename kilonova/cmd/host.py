@@ -27,9 +27,9 @@ _STARTS: Final = {
 }
 _OTHERS: Final = {
     "status": "show the host's last drain or restore",
-    "pause": "start no more moves until `resume`; those under way go on",
-    "resume": "go on with a paused drain or restore",
-    "cancel": "end a drain or restore when the moves under way have ended",
+    "pause": "start no more moves until `resume`; running moves finish",
+    "resume": "continue a paused drain or restore",
+    "cancel": "end a drain or restore after the running moves have finished",
 }
 _POLL_S: Final = 0.5
 
@@ -41,14 +41,16 @@ def configure(parser: argparse.ArgumentParser) -> None:
     commands = parser.add_subparsers(dest="do", metavar="COMMAND", required=True)
     for name, text in (_STARTS | _OTHERS).items():
         child = commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
-        child.add_argument("host", metavar="HOST", help="as in `openstack compute service list`")
+        child.add_argument("host", metavar="HOST", help="the host's name in `openstack compute service list`")
         child.set_defaults(plan=False, wait=name not in ("status", "pause"))
         if name == "drain":
-            child.add_argument("--plan", action="store_true", help="only show who would go where, and who cannot")
+            child.add_argument("--plan", action="store_true", help="show where each server would go, and move nothing")
         if name in _STARTS:
-            child.add_argument("--parallel", type=int, metavar="N", help="moves under way at once (default: 2)")
+            child.add_argument("--parallel", type=int, metavar="N", help="number of simultaneous moves (default: 2)")
         if name != "pause":
-            child.add_argument("--wait", action=argparse.BooleanOptionalAction, help="follow it to its end")
+            child.add_argument(
+                "--wait", action=argparse.BooleanOptionalAction, help="show the progress until it has finished"
+            )
         scheduler_api.options(child)
 
 
@@ -64,7 +66,10 @@ def run(arguments: argparse.Namespace) -> int:
         if arguments.wait:
             batch = _follow(batch, lambda: call("GET", f"{path}/batch")["batch"])
     except KeyboardInterrupt:
-        print(f"\nThe {batch['kind']} goes on. To end it: kilonova host cancel {arguments.host}", file=sys.stderr)
+        print(
+            f"\nThe {batch['kind']} continues in the background. To stop it: kilonova host cancel {arguments.host}",
+            file=sys.stderr,
+        )
         return 130
     _show(batch, arguments.format)
     incomplete = batch["status"] in ("failed", "cancelled") or any(one["status"] == "stays" for one in batch["servers"])

@@ -32,7 +32,7 @@ def run(arguments: Sequence[str]) -> int:
         return 0 if arguments else 2
     category, rest = words[0], words[1:]
     if category not in CATEGORIES:
-        print(f"nova-manage: There is no {category} here; there are {', '.join(CATEGORIES)}.", file=sys.stderr)
+        print(f"nova-manage: Unknown category {category}. Choose from {', '.join(CATEGORIES)}.", file=sys.stderr)
         return 2
     try:
         return main.main(CATEGORIES[category](options, rest))
@@ -80,8 +80,8 @@ _UNUSABLE: Final = 127
 _AUDIT: Final = {"--delete": ("--fix", "--check", "orphan"), "--resource_provider": ("--provider",)}
 _HEAL: Final = {"--instance": ("--consumer",), "--skip-port-allocations": ()}
 _NOT_HERE: Final = {
-    "--cell": "--cell is not there: servers are asked of the API, which knows them of all cells",
-    "--force": "--force is not there: what a server holds already, only its administrator can say is wrong",
+    "--cell": "--cell is not supported: the servers of all cells are read from the API",
+    "--force": "--force is not supported: existing allocations are never overwritten",
 }
 
 
@@ -117,7 +117,7 @@ def _check_heal(words: list[str]) -> None:
         at = names.index("--max-count")
         value = words[at].partition("=")[2] or (words[at + 1] if at + 1 < len(words) else "")
         if not (value.isascii() and value.isdigit() and int(value)):
-            raise Unusable(f"--max-count takes a number above 0, and {value or 'nothing'} is none.")
+            raise Unusable(f"--max-count takes a number above 0, but got {value or 'nothing'}.")
 
 
 CATEGORIES: Final[dict[str, Callable[[list[str], list[str]], list[str]]]] = {
@@ -130,7 +130,7 @@ CATEGORIES: Final[dict[str, Callable[[list[str], list[str]], list[str]]]] = {
 
 def _usage() -> str:
     return "usage: nova-manage [--config-file FILE] {cell_v2,db,api_db,placement} ACTION [options]\n\n" + (
-        "`nova-manage CATEGORY --help` shows a category's actions. More is in the `kilonova` command."
+        "`nova-manage CATEGORY --help` shows a category's actions. See also `kilonova --help`."
     )
 
 

@@ -36,7 +36,7 @@ class CloudFileUnusable(errors.Invalid):
 
 class NoCredentials(errors.Invalid):
     code = "no_credentials"
-    message = "Say who is asking: --os-cloud NAME for a cloud of clouds.yaml, or OS_AUTH_URL, OS_USERNAME and so on."
+    message = "No cloud is selected. Start one with `kilonova up`, or use --os-cloud NAME or the OS_* variables."
 
 
 class CredentialsIncomplete(errors.Invalid):
@@ -104,7 +104,7 @@ def _login(whose: str, settings: Mapping[str, Any]) -> Login:
     except exceptions.ClientException as error:
         raise CredentialsIncomplete(cloud=whose, reason=" ".join(str(error).split()).rstrip(".")) from error
     if not auth.get("auth_url"):
-        raise CredentialsIncomplete(cloud=whose, reason="they name no auth_url")
+        raise CredentialsIncomplete(cloud=whose, reason="auth_url is missing")
     verify: Any = settings.get("verify", True)
     if verify and settings.get("cacert"):
         verify = str(Path(settings["cacert"]).expanduser())
@@ -139,7 +139,7 @@ def _cloud(name: str, environ: Mapping[str, str]) -> dict[str, Any]:
     if found is None:
         raise NoSuchCloud(cloud=name, files=str(path))
     if "profile" in found or "cloud" in found:
-        reason = f"the cloud {name} leans on a vendor's profile, which is not read here: write its auth_url out"
+        reason = f"the cloud {name} uses a vendor profile, which is not supported: set its auth_url instead"
         raise CloudFileUnusable(path=str(path), reason=reason)
     secret = path.with_name("secure.yaml")
     return _merged(found, _clouds(secret).get(name) or {}) if secret.exists() else dict(found)
@@ -153,10 +153,10 @@ def _clouds(path: Path) -> dict[str, Any]:
     except OSError as error:
         raise CloudFileUnusable(path=str(path), reason=(error.strerror or str(error)).lower()) from error
     except (yaml.YAMLError, UnicodeError) as error:
-        raise CloudFileUnusable(path=str(path), reason="it is no YAML") from error
+        raise CloudFileUnusable(path=str(path), reason="it is not valid YAML") from error
     clouds = document.get("clouds") if isinstance(document, dict) else None
     if not isinstance(clouds, dict) or not all(isinstance(cloud, dict) for cloud in clouds.values()):
-        raise CloudFileUnusable(path=str(path), reason="it has no `clouds` with settings by name")
+        raise CloudFileUnusable(path=str(path), reason="it has no valid `clouds` section")
     return clouds
 
 

@@ -16,17 +16,17 @@ COULD_NOT: Final = 2
 """Exit code of an action that could not finish."""
 
 ACTIONS: Final = {
-    "db": "make Placement's tables, or bring them up to date",
-    "status": "say whether the database is fit for an upgrade",
-    "audit": "look for what is wrong; 1 when something is found",
-    "heal": "look for what is wrong, and put right what can be",
+    "db": "create or upgrade Placement's tables",
+    "status": "check whether the database is ready for an upgrade",
+    "audit": "check for inconsistencies; exit with 1 if there are any",
+    "heal": "check for inconsistencies, and repair them where possible",
     "import": "copy the database of an OpenStack Placement",
 }
 """Actions with their help texts. Their modules are `kilonova.cmd.placement_<action>`."""
 
 
 class NoCloudThere(NotFound):
-    code, message = "no_cloud_there", "There is no database of Placement in {path}: run `kilonova up` there first."
+    code, message = "no_cloud_there", "There is no Placement database in {path}: run `kilonova up` there first."
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -41,7 +41,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
             continue
         configuration.options(child, inner=True)
         tables.options(child)
-        text = "use the database and clouds.yaml of a cloud that `kilonova up` made there"
+        text = "use the database and clouds.yaml in this state directory of `kilonova up`"
         child.add_argument("--state-dir", type=Path, metavar="DIR", help=text)
         _module(name).configure(child, **({"fix": name == "heal"} if name in ("audit", "heal") else {}))
 

@@ -29,31 +29,31 @@ COLUMNS: Final = ("Check", "Result", "Subject", "Found", "Done")
 _AGE: Final = 600.0
 _PAUSE: Final = 5.0
 _DONE, _WOULD = "repaired", "would be repaired"
-_ENOUGH: Final = "as many are repaired as were asked for"
+_ENOUGH: Final = "--max-count is reached"
 
 
 def configure(parser: argparse.ArgumentParser, *, fix: bool) -> None:
     """Add the options. fix: for `heal`, which repairs by default."""
     add = parser.add_argument
     if fix:
-        add("--dry-run", action="store_true", help="only say what would be repaired")
+        add("--dry-run", action="store_true", help="show what would be repaired, and change nothing")
         parser.set_defaults(fix=True)
     else:
-        add("--fix", action="store_true", help="put right what can be, as heal does")
+        add("--fix", action="store_true", help="also repair, like `placement heal`")
         parser.set_defaults(dry_run=False)
-    text = "look at this check only, repeatable; only these are repaired"
+    text = "run only this check and its repairs; repeatable"
     add("--check", action="append", default=[], metavar="CHECK", help=text)
-    add("--consumer", metavar="UUID", help="look at this server or consumer only")
-    add("--provider", metavar="UUID", help="look at consumers only that hold something of this provider")
-    add("--max-count", type=_count, metavar="N", help="repair so many at most")
-    text = "the exit codes of `nova-manage placement` audit or heal_allocations (default %(default)s)"
+    add("--consumer", metavar="UUID", help="check only this server or consumer")
+    add("--provider", metavar="UUID", help="check only consumers with allocations on this provider")
+    add("--max-count", type=_count, metavar="N", help="maximum number of repairs")
+    text = "use the exit codes of `nova-manage placement` audit or heal_allocations (default %(default)s)"
     add("--exit-codes", choices=tuple(CODES), default="kilonova", help=text)
     add("--only-database", action="store_true", help="do not compare with servers")
-    add("--os-cloud", metavar="NAME", help="the cloud of clouds.yaml as whose administrator servers are listed")
+    add("--os-cloud", metavar="NAME", help="an administrator's entry of clouds.yaml, to list servers")
     add("--region", metavar="NAME", help="region of the catalogue (default: that of the cloud, or any)")
-    text = "leave consumers and servers alone that are younger (default %(default)g)"
+    text = "skip consumers and servers younger than this many seconds (default %(default)g)"
     add("--age", type=configuration.seconds, default=_AGE, metavar="SECONDS", help=text)
-    text = "time between the two looks at what seems wrong with servers (default %(default)g)"
+    text = "seconds before a suspected problem is checked again (default %(default)g)"
     add("--pause", type=configuration.seconds, default=_PAUSE, metavar="SECONDS", help=text)
 
 
@@ -139,7 +139,7 @@ class Report:
 
     def _summary(self) -> str:
         if not self.wrong:
-            return "All is well."
+            return "No problems found."
         return f"{self.wrong} wrong, {self.repaired} repaired." if self.fix else f"{self.wrong} wrong."
 
 
@@ -232,9 +232,9 @@ def _confirmed(cloud: Cloud, looked: FirstPass, pause: float) -> Iterator[Any]:
 def _skipped(looked: FirstPass, age: float) -> list[str]:
     notes = [f"Consumers were compared with {looked.servers} servers."]
     if looked.others:
-        notes.append(f"{looked.others} consumers of other types than INSTANCE and MIGRATION were left alone.")
+        notes.append(f"{looked.others} consumers of other types than INSTANCE and MIGRATION were skipped.")
     if looked.too_new:
-        notes.append(f"{looked.too_new} consumers and servers younger than {age:g} seconds were left alone.")
+        notes.append(f"{looked.too_new} consumers and servers younger than {age:g} seconds were skipped.")
     return notes
 
 

@@ -21,12 +21,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     add = parser.add_argument
     where = parser.add_mutually_exclusive_group(required=True)
-    where.add_argument("--from", dest="source", metavar="URL", help="address of the database to copy")
-    text = "a placement.conf or nova.conf that has the address, which then is on no command line"
+    where.add_argument("--from", dest="source", metavar="URL", help="URL of the database to copy")
+    text = "read the URL from a placement.conf or nova.conf, to keep its password off the command line"
     where.add_argument("--from-config", dest="source_config", type=Path, metavar="FILE", help=text)
-    add("--merge", action="store_true", help="keep providers that were made here and are not at the source")
-    add("--overwrite", action="store_true", help="make all equal to the source, whatever was made or changed here")
-    add("--dry-run", action="store_true", help="do all of it and undo it: what would be changed is shown")
+    add("--merge", action="store_true", help="keep providers that exist only in this database")
+    add("--overwrite", action="store_true", help="discard local changes and copy the source exactly")
+    add("--dry-run", action="store_true", help="show what would change, and write nothing")
 
 
 def run(arguments: argparse.Namespace, conf: Any) -> int:
@@ -62,7 +62,9 @@ def _say(outcome: Any, *, dry_run: bool) -> None:
         configuration.say(f"At the source: {note}.")
     done = ", ".join(f"{count} {what} {how}" for (what, how), count in sorted(outcome.done.items())) or "nothing to do"
     if not outcome.equal:
-        configuration.say("The two would differ, so nothing was written: report this with the table.")
+        configuration.say(
+            "The copy would differ from the source, so nothing was written. Please report this bug with the table."
+        )
     elif dry_run:
         configuration.say(f"Would be done: {done}. Nothing was written.")
     else:

@@ -33,7 +33,9 @@ class AddressUnusable(errors.Conflict):
 def options(parser: argparse.ArgumentParser, *, port: int | None = None, instances: bool = False) -> None:
     """Add the options. port: default port, if the service listens. instances: allow several processes on one host."""
     add = parser.add_argument
-    add("--config-file", type=Path, action="append", default=[], metavar="FILE", help="a kilonova.conf, repeatable")
+    add(
+        "--config-file", type=Path, action="append", default=[], metavar="FILE", help="a configuration file; repeatable"
+    )
     if port is not None:
         add("--host", default="127.0.0.1", metavar="ADDRESS", help="address to listen on (default %(default)s)")
         add("--port", type=int, default=port, help="port to listen on (default %(default)s)")
@@ -87,9 +89,9 @@ def reloading(reload: Callable[[], None], reload_requested: threading.Event) -> 
         try:
             reload()
         except Exception:
-            LOG.exception("What was read at the start could not be read again")
+            LOG.exception("Reloading after SIGHUP failed")
         else:
-            LOG.info("Read again what was read at the start: SIGHUP")
+            LOG.info("Reloaded after SIGHUP")
 
 
 def _started(name: str, conf: Any, build: Callable[[Any], Cloud], stopped: threading.Event) -> Cloud | None:

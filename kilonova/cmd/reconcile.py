@@ -16,7 +16,7 @@ from kilonova.cmd import scheduler_api, tables
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     parser.add_argument("name", nargs="?", metavar="NAME", help="the reconciler to run (default: list all)")
-    parser.add_argument("--dry-run", action="store_true", help="only say what it would do")
+    parser.add_argument("--dry-run", action="store_true", help="show what it would do, and change nothing")
     scheduler_api.options(parser)
 
 
@@ -41,7 +41,7 @@ def run(arguments: argparse.Namespace) -> int:
 def _lines(found: dict[str, Any], *, dry_run: bool) -> list[str]:
     lines = [f"done: {text}" for text in found["done"]]
     for left in found["left"]:
-        when = f" in {left['seconds']:.0f} seconds, if it is still so" if left["seconds"] else ""
+        when = f" in {left['seconds']:.0f} seconds, if the problem persists" if left["seconds"] else ""
         state = f"to do{when}" if dry_run or when else "not done, because it has changed"
-        lines.append(f"{state if left['repairable'] else 'for you to decide'}: {left['text']}")
+        lines.append(f"{state if left['repairable'] else 'needs an operator'}: {left['text']}")
     return lines or ["nothing to do"]

@@ -11,8 +11,10 @@ from kilonova.cmd.scheduler_api import FileUnusable
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
-    parser.add_argument("file", metavar="FILE", type=Path, help="is written over when it is there")
-    parser.add_argument("--last", type=int, default=1000, metavar="N", help="requests (default %(default)s)")
+    parser.add_argument("file", metavar="FILE", type=Path, help="the file to write; an existing one is replaced")
+    parser.add_argument(
+        "--last", type=int, default=1000, metavar="N", help="number of recent requests (default %(default)s)"
+    )
     scheduler_api.cloud_options(parser)
 
 

@@ -36,22 +36,25 @@ class OptionUnusable(Invalid):
 
 
 class RatioUnusable(Invalid):
-    code, message = "ratio_unusable", "--ratio {ratio} cannot be used: it is cpu, ram or disk, and a number above zero."
+    code, message = (
+        "ratio_unusable",
+        "--ratio {ratio} cannot be used: expected cpu, ram or disk with a positive number, as in cpu=8.",
+    )
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     add = parser.add_argument
-    add("file", metavar="FILE", type=Path, help="what `kilonova record` wrote")
-    text = "the configuration that both runs begin from (default: the defaults)"
+    add("file", metavar="FILE", type=Path, help="a file written by `kilonova record`")
+    text = "the configuration of both runs (default: built-in settings)"
     add("--config-file", metavar="FILE", type=Path, action="append", default=[], help=text)
     text = "an option of the scheduler, for the second run: enabled_filters=A,B or ram_weight_multiplier=-1; repeatable"
     add("--set", metavar="OPTION=VALUE", action="append", default=[], dest="changes", help=text)
     text = "allocation ratio of all hosts, for the second run; repeatable"
     add("--ratio", metavar="cpu|ram|disk=NUMBER", action="append", default=[], help=text)
-    add("--empty", action="store_true", help="the hosts begin without servers")
-    add("--seed", type=int, default=0, metavar="N", help="what randomness is drawn from (default %(default)s)")
-    add("-f", "--format", choices=("table", "json"), default="table", help="default: %(default)s")
+    add("--empty", action="store_true", help="start with empty hosts")
+    add("--seed", type=int, default=0, metavar="N", help="seed for random choices (default %(default)s)")
+    add("-f", "--format", choices=("table", "json"), default="table", help="output format (default: table)")
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -79,12 +82,12 @@ def _changed(base: SchedulerSettings, changes: list[str]) -> SchedulerSettings:
     for change in changes:
         name, separator, text = change.partition("=")
         if not separator or name not in known:
-            raise OptionUnusable(option=change, reason="it is not OPTION=VALUE with an option of the scheduler")
+            raise OptionUnusable(option=change, reason="expected OPTION=VALUE with a scheduler option")
         try:
             given[name] = _read(text, getattr(base, name))
         except ValueError:
             kind = type(getattr(base, name)).__name__
-            raise OptionUnusable(option=change, reason=f"the value is no {kind}") from None
+            raise OptionUnusable(option=change, reason=f"the value must be of type {kind}") from None
     return replace(base, **given)
 
 

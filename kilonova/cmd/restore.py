@@ -16,7 +16,7 @@ _LAST: Final = "state.json"  # copied last, because a directory with it counts a
 
 
 class NoBackup(errors.NotFound):
-    code, message = "no_backup", "{path} is no backup: it has no readable {name}."
+    code, message = "no_backup", "{path} is not a backup: it has no readable {name}."
 
 
 class BackupNewer(errors.Conflict):
@@ -60,7 +60,7 @@ def _manifest(backup: Path) -> dict[str, Any]:
         raise BackupNewer(path=str(backup), program=known["program"])
     for name in files:
         if name.is_absolute() or ".." in name.parts:
-            raise BackupDamaged(path=str(backup), file=str(name), what="leads out of the directory")
+            raise BackupDamaged(path=str(backup), file=str(name), what="points outside the directory")
     if Path(_LAST) not in files:
         raise BackupDamaged(path=str(backup), file=_LAST, what="is missing")
     return known | {"files": files}
@@ -87,4 +87,4 @@ def _copy_one(backup: Path, target: Path, name: Path, expected: str) -> None:
     with state_dir.private_file(target / name) as copy:
         found = digest(backup / name, copy.write)
     if found != expected:
-        raise BackupDamaged(path=str(backup), file=str(name), what="is not as it was written")
+        raise BackupDamaged(path=str(backup), file=str(name), what="does not match its checksum")

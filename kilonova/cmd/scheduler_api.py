@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 class NoServerDescribed(Invalid):
     """The command does not say which server is to be scheduled."""
 
-    code, message = "no_server_described", "Say what is to be scheduled with --flavor, --server or --spec."
+    code, message = "no_server_described", "Describe the server with --flavor, --server or --spec."
 
 
 class HintMalformed(Invalid):
@@ -45,7 +45,9 @@ class NotAdministrator(Forbidden):
 def options(parser: argparse.ArgumentParser) -> None:
     """Add the options that select the cloud and the output format."""
     cloud_options(parser)
-    parser.add_argument("-f", "--format", choices=("table", "json"), default="table", help="default: %(default)s")
+    parser.add_argument(
+        "-f", "--format", choices=("table", "json"), default="table", help="output format (default: table)"
+    )
 
 
 def cloud_options(parser: argparse.ArgumentParser) -> None:
@@ -72,11 +74,11 @@ def server_options(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--flavor", metavar="FLAVOR", help="id or name")
     add("--image", metavar="IMAGE", help="id or name")
-    add("--az", metavar="ZONE[:HOST[:NODE]]", help="availability zone, or a host that is forced")
+    add("--az", metavar="ZONE[:HOST[:NODE]]", help="availability zone, optionally with a host to force")
     add("--hint", metavar="KEY=VALUE", action="append", default=[], help="scheduler hint; repeatable")
-    add("--project", metavar="ID", help="whose servers (default: the caller's own project)")
-    add("--server", metavar="UUID", help="take the stored request of this server, with what else is given in its place")
-    add("--spec", metavar="FILE", type=Path, help="take the request spec in this file, as JSON")
+    add("--project", metavar="ID", help="the project that would own the server (default: yours)")
+    add("--server", metavar="UUID", help="start from this server's request; other options override it")
+    add("--spec", metavar="FILE", type=Path, help="start from the request spec in this JSON file")
     for verb in ("enable", "disable"):
         text = f"{verb} a filter or request filter for this command only; repeatable"
         add(f"--{verb}-filter", metavar="NAME", action="append", default=[], help=text)
@@ -119,7 +121,7 @@ def read_json(path: Path) -> Any:
     except OSError as error:
         raise FileUnusable(path=str(path), reason=(error.strerror or str(error)).lower()) from error
     except ValueError as error:
-        raise FileUnusable(path=str(path), reason="it is no JSON") from error
+        raise FileUnusable(path=str(path), reason="it is not valid JSON") from error
 
 
 def client(arguments: argparse.Namespace, environ: Mapping[str, str] = os.environ) -> RestClient:

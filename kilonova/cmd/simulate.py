@@ -14,7 +14,7 @@ from kilonova.cmd import scheduler_api
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     scheduler_api.server_options(parser)
-    parser.add_argument("--count", type=int, default=1, metavar="N", help="servers at once (default %(default)s)")
+    parser.add_argument("--count", type=int, default=1, metavar="N", help="number of servers (default %(default)s)")
     scheduler_api.decision_options(parser)
     scheduler_api.options(parser)
 

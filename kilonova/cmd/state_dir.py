@@ -45,7 +45,7 @@ class StateDirUnusable(errors.Unavailable):
 
 class StateDirDamaged(errors.Conflict):
     code = "state_dir_damaged"
-    message = "The file {path} is damaged ({reason}): put that of a backup in its place, or start anew with --fresh."
+    message = "The file {path} is damaged ({reason}): restore it from a backup, or erase the cloud with --fresh."
 
 
 class StateDirInUse(errors.Conflict):

@@ -15,7 +15,9 @@ from kilonova.cmd.cloud_process import CloudProcess, read_state
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     state_dir.configure(parser)
-    parser.add_argument("-f", "--format", choices=("table", "json"), default="table", help="default: %(default)s")
+    parser.add_argument(
+        "-f", "--format", choices=("table", "json"), default="table", help="output format (default: table)"
+    )
 
 
 def run(arguments: argparse.Namespace) -> int:

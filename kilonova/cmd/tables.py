@@ -13,7 +13,9 @@ from typing import Any
 
 def options(parser: argparse.ArgumentParser) -> None:
     """Add the option --format."""
-    parser.add_argument("-f", "--format", choices=("table", "json"), default="table", help="default: %(default)s")
+    parser.add_argument(
+        "-f", "--format", choices=("table", "json"), default="table", help="output format (default: table)"
+    )
 
 
 def show(columns: Sequence[str], rows: Iterable[Sequence[Any]], form: str = "table") -> None:

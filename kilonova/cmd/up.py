@@ -57,7 +57,7 @@ class AddressUnusable(errors.Invalid):
 
 class FixedAtFirstStart(errors.Conflict):
     code = "fixed_at_first_start"
-    message = "The cloud in {path} was made with {option} {known}: leave the option out, or start anew with --fresh."
+    message = "The cloud in {path} was created with {option} {known}: omit the option, or erase the cloud with --fresh."
 
 
 class OverlappingNetworks(errors.Invalid):
@@ -74,7 +74,7 @@ class CannotStart(errors.Unavailable):
 
 class TooFewFiles(errors.Unavailable):
     code = "too_few_files"
-    message = "A cloud opens {needed} files and more, and this process may open {limit}: raise the limit (ulimit -n)."
+    message = "A cloud needs at least {needed} open files, but the limit is {limit}: raise it with `ulimit -n`."
 
 
 class BadConfiguration(errors.Invalid):
@@ -88,15 +88,17 @@ def configure(parser: argparse.ArgumentParser) -> None:
     add("--port", type=_port, default=DEFAULT_PORT, help="port to listen on; 0 takes a free one (default %(default)s)")
     certificate.configure(parser)
     state_dir.configure(parser)
-    add("--hosts", type=_hosts, metavar="N", help=f"simulated hypervisors (default {DEFAULT_HOSTS}, later as before)")
+    add("--hosts", type=_hosts, metavar="N", help=f"simulated hypervisors (default: as last time, or {DEFAULT_HOSTS})")
     for name, default in (("private", DEFAULT_PRIVATE_CIDR), ("public", DEFAULT_PUBLIC_CIDR)):
-        text = f"addresses of the network {name}, at the first start (default {default})"
+        text = f"address range of the {name} network; first start only (default {default})"
         add(f"--{name}-cidr", type=_network, metavar="CIDR", help=text)
-    add("--admin-password", type=_password, metavar="TEXT", help="password of admin from now on (default: generated)")
+    add("--admin-password", type=_password, metavar="TEXT", help="set the password of admin (default: generated)")
     add("--seed", type=_seed, metavar="N", help="let the same requests give the same ids, server passwords and hosts")
-    add("--fresh", action="store_true", help="delete what the state directory holds and start anew")
-    add("--detach", action="store_true", help="return when the cloud is ready and leave it running")
-    add("--config-file", type=Path, action="append", default=[], metavar="FILE", help="a kilonova.conf, repeatable")
+    add("--fresh", action="store_true", help="erase the cloud in the state directory and start a new one")
+    add("--detach", action="store_true", help="run in the background; return when the cloud is ready")
+    add(
+        "--config-file", type=Path, action="append", default=[], metavar="FILE", help="a configuration file; repeatable"
+    )
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -164,7 +166,7 @@ def _readable_errors(settings: AllInOne) -> Iterator[None]:
             raise
         name = f" ({error.filename})" if isinstance(error, OSError) and error.filename else ""
         lacks = isinstance(error, MemoryError | RuntimeError | ImportError)
-        why = "the system gives it no more memory or threads" if lacks else f"{reason(error).lower()}{name}"
+        why = "the system is out of memory or threads" if lacks else f"{reason(error).lower()}{name}"
         raise CannotStart(path=str(settings.state_dir), reason=why) from error
 
 
@@ -263,7 +265,7 @@ def _free_port(host: str, port: int) -> int:
             probe.listen(1)  # with SO_REUSEADDR, `bind` succeeds on a port in use, and `listen` fails
             return int(probe.getsockname()[1])
     except UnicodeError as error:  # a label of the name is empty or too long
-        raise AddressUnusable(host=host, port=port, reason="that is no host name") from error
+        raise AddressUnusable(host=host, port=port, reason="that is not a valid host name") from error
     except OSError as error:
         if error.errno == errno.EADDRINUSE:
             raise AddressTaken(host=host, port=port) from None

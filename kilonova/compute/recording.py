@@ -80,7 +80,7 @@ def _without_agent(row: HostRow, seen: Mapping[str, datetime]) -> HostRow:
 def read(document: Any) -> Recording:
     """Read a recording from its JSON document. Raises RecordingUnreadable."""
     if not isinstance(document, dict) or document.get("format") != FORMAT:
-        raise RecordingUnreadable(reason="it is none that `kilonova record` of this version writes")
+        raise RecordingUnreadable(reason="it was not written by this version of `kilonova record`")
     try:
         return msgspec.convert(document, Recording)
     except msgspec.ValidationError as error:

@@ -142,7 +142,9 @@ def _unread_properties(state: CloudState) -> Iterator[Finding]:
 def _hosts_without_aggregate(state: CloudState) -> Iterator[Finding]:
     grouped = {host for row in state.aggregates for host in row.hosts}
     for host in sorted(state.hosts - grouped):
-        yield Finding(LONELY, host, "it is in no aggregate: every subject that nothing confines may land on it.")
+        yield Finding(
+            LONELY, host, "it is in no aggregate: any server that is not confined to an aggregate may land on it."
+        )
 
 
 # -- wrong keys and values --------------------------------------------------------------------------------------------
@@ -172,7 +174,7 @@ def _key_error(state: CloudState, key: str, value: str) -> str:
     if key == _ZONE and "," in value:
         return f"{key} is {value!r}: a host is in one zone, and a zone's name has no comma."
     if key.startswith(_TRAIT) and value != "required":
-        return f"{key} is {value!r}: only `required` keeps an aggregate for a trait."
+        return f"{key} is {value!r}: only `required` reserves an aggregate for a trait."
     if key.startswith(_SCOPE):
         return f"{key} has the scope that belongs in a flavor: the aggregate's key is {key.removeprefix(_SCOPE)}."
     return ""
@@ -196,13 +198,13 @@ def _flavor_lock(state: CloudState, row: Aggregate) -> Iterator[str]:
     admitted = _list(row.metadata.get(_TYPE, "")) if "AggregateTypeAffinityFilter" in active else set()
     if confined and not admitted:
         yield (
-            f"flavors {_names(confined)} go nowhere else, but every other flavor may come too: list them under {_TYPE} "
+            f"flavors {_names(confined)} go nowhere else, but other flavors are not kept out: list them in {_TYPE} "
             "and enable AggregateTypeAffinityFilter."
         )
     if free := admitted - confined:
         yield (
-            f"only flavors {_names(admitted)} may come, but {_names(free)} may go elsewhere too: give them an extra "
-            f"spec {_SCOPE}KEY that this aggregate answers, and enable AggregateInstanceExtraSpecsFilter."
+            f"only flavors {_names(admitted)} are admitted, but {_names(free)} may go elsewhere too: add an extra "
+            f"spec {_SCOPE}KEY that matches this aggregate, and enable AggregateInstanceExtraSpecsFilter."
         )
 
 
@@ -216,16 +218,16 @@ def _project_lock(state: CloudState, row: Aggregate) -> Iterator[str]:
         reserved = reserved | _list(row.metadata.get(_NECTAR, ""))
     if confined and not reserved:
         yield (
-            f"projects {_names(confined)} go nowhere else, but every other project may come too: enable "
+            f"projects {_names(confined)} go nowhere else, but other projects are not kept out: enable "
             f"NectarAggregateMultiTenancyIsolation with {_NECTAR}, or AggregateMultiTenancyIsolation."
         )
     if free := reserved - confined:
         yield (
-            f"projects {_names(free)} may come, but may go elsewhere too: give each a key {_TENANT}N and set "
+            f"projects {_names(free)} are admitted, but may go elsewhere too: give each a key {_TENANT}N and set "
             "[scheduler]limit_tenants_to_placement_aggregate."
         )
     if row.metadata.get(_TAGS) and "ProjectTagsFilter" in active and not reserved:
-        yield "projects with its tags go nowhere else, but every other project may come too."
+        yield "projects with its tags go nowhere else, but other projects are not kept out."
 
 
 def _image_lock(state: CloudState, row: Aggregate) -> Iterator[str]:
@@ -233,7 +235,7 @@ def _image_lock(state: CloudState, row: Aggregate) -> Iterator[str]:
         return
     for key in sorted(key for key in row.metadata if _image_property(state.settings, key)):
         yield (
-            f"{key} keeps out only images that say otherwise: images without it may come, and those with it may go "
+            f"{key} keeps out only images with another value: images without it are admitted, and those with it may go "
             "elsewhere. Only traits lock images both ways (trait:T=required)."
         )
 
@@ -246,9 +248,9 @@ def _trait_lock(state: CloudState, row: Aggregate) -> Iterator[str]:
         having = state.traits.get(trait, frozenset())
         kept = {host for other in state.aggregates if other.metadata.get(key) == "required" for host in other.hosts}
         if lacking := row.hosts - having:
-            yield f"hosts {_names(lacking)} take nobody: they lack the trait {trait} that their aggregate is kept for."
+            yield f"hosts {_names(lacking)} accept no server: they lack the trait {trait} of their aggregate."
         if loose := having - kept:
-            yield f"who asks for {trait} may go to {_names(loose)} too, which are in no aggregate that is kept for it."
+            yield f"servers with {trait} may go to {_names(loose)} too, which are in no aggregate reserved for it."
 
 
 def _list(text: str) -> set[str]:

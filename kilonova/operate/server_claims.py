@@ -128,7 +128,7 @@ class Cloud:
         """Repair a problem. Returns an empty string, or the reason why it was not repaired."""
         action = {ORPHAN: self._release, MISSING: self._claim}.get(suspect.check)
         if action is None:
-            return "only its administrator can say which is right"
+            return "an administrator must decide which is right"
         try:
             return action(suspect)
         except ConsumerConflict:
@@ -187,7 +187,7 @@ class Cloud:
             return "its flavor asks for more than a host's plain resources: migrate or rebuild it"
         found = [row for row in self.placement.list_providers(name=server.node) if not row["parent_provider_uuid"]]
         if not found:
-            return f"there is no provider of the name {server.node}"
+            return f"there is no resource provider named {server.node}"
         body: Doc = {
             "allocations": {found[0]["uuid"]: {"resources": wanted}},
             "project_id": server.project_id,
@@ -233,7 +233,7 @@ def _amounts(text: str) -> Iterator[tuple[str, int]]:
 
 
 def _missing(server: Server) -> Suspect:
-    return Suspect(MISSING, server.id, f"on {server.node} and holds nothing", server=server)
+    return Suspect(MISSING, server.id, f"on {server.node} but has no allocations", server=server)
 
 
 def _mismatches(server: Server, allocations: ConsumerAllocations) -> Iterator[Suspect]:
@@ -242,7 +242,7 @@ def _mismatches(server: Server, allocations: ConsumerAllocations) -> Iterator[Su
         return
     other = sorted({amount.root for amount in allocations.amounts if amount.root != server.node and not amount.shared})
     if other:
-        text = f"on {server.node} and holds something of {', '.join(other)}"
+        text = f"on {server.node} but has allocations on {', '.join(other)}"
         yield Suspect(HOST, server.id, text, allocations, server)
         return
     wanted = expected_amounts(server)
@@ -250,7 +250,7 @@ def _mismatches(server: Server, allocations: ConsumerAllocations) -> Iterator[Su
         return
     held, wanted = _sum_cpus(allocations.by_class()), _sum_cpus(wanted)
     pairs = {name: (held.get(name, 0), wanted.get(name, 0)) for name in sorted({*wanted, *_ALWAYS})}
-    differ = [f"{has} {name} and its flavor asks {asked}" for name, (has, asked) in pairs.items() if has != asked]
+    differ = [f"{has} {name} but its flavor requires {asked}" for name, (has, asked) in pairs.items() if has != asked]
     if differ:
         yield Suspect(AMOUNT, server.id, f"holds {', '.join(differ)}", allocations, server)
 

@@ -63,7 +63,7 @@ class DatabaseEmpty(Unavailable):
 
 class DatabaseForeign(Conflict):
     code = "database_foreign"
-    message = "The database {database} has a table {table} that Kilonova did not make: give it a database of its own."
+    message = "The database {database} has a table {table} that Kilonova did not create: give it a database of its own."
 
 
 class DatabaseBusy(Conflict):

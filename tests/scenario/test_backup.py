@@ -162,14 +162,14 @@ def test_a_damaged_backup_is_refused_and_leaves_nothing(stopped: Path, tmp_path:
     with (tmp_path / "copy/databases/cell1.db").open("r+b") as file:
         file.seek(5000)
         file.write(b"damaged")
-    assert "databases/cell1.db is not as it was written" in refused(
+    assert "databases/cell1.db does not match its checksum" in refused(
         "restore", tmp_path / "copy", "--state-dir", tmp_path / "n"
     )
     assert [path.name for path in (tmp_path / "n").iterdir()] == ["lock"]
     (tmp_path / "copy/databases/cell1.db").unlink()
     assert "databases/cell1.db is missing" in refused(*restore)
     (tmp_path / "copy/backup.json").write_text("[]")
-    assert "is no backup" in refused(*restore)
+    assert "is not a backup" in refused(*restore)
 
 
 def test_a_manifest_cannot_name_files_elsewhere(stopped: Path, tmp_path: Path) -> None:
@@ -177,7 +177,7 @@ def test_a_manifest_cannot_name_files_elsewhere(stopped: Path, tmp_path: Path) -
     document = json.loads((tmp_path / "copy/backup.json").read_text())
     document["files"]["../../stolen"] = document["files"]["state.json"]
     (tmp_path / "copy/backup.json").write_text(json.dumps(document))
-    assert "leads out of the directory" in refused("restore", tmp_path / "copy", "--state-dir", tmp_path / "new")
+    assert "points outside the directory" in refused("restore", tmp_path / "copy", "--state-dir", tmp_path / "new")
 
 
 def test_what_cannot_be_backed_up_is_said_in_one_sentence(stopped: Path, tmp_path: Path) -> None:

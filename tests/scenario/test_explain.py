@@ -94,7 +94,7 @@ def test_the_story_of_a_server_is_told_stage_by_stage(here: Stage, command: Comm
         f"winner {host}",
         f"The scheduler chose {host}.",
         "is an alternate",
-        "4  candidates",
+        "4 candidates",
     ):
         assert words in unwrapped((code, text))
     assert max(map(len, text.splitlines())) <= 80

@@ -98,7 +98,7 @@ def test_the_audit_finds_what_is_wrong_with_the_aggregates_and_ends_so(
     code, found = audit(here, capsys)
     assert code == 1
     assert [(row["kind"], row["subject"]) for row in found] == [("dead-property", "gold"), ("one-way-lock", "gold")]
-    assert "hosts sim-0003 take nobody: they lack the trait CUSTOM_GOLD" in found[1]["found"]
+    assert "hosts sim-0003 accept no server: they lack the trait CUSTOM_GOLD" in found[1]["found"]
 
 
 def test_an_audit_that_cannot_ask_ends_with_2(
@@ -108,4 +108,4 @@ def test_an_audit_that_cannot_ask_ends_with_2(
         monkeypatch.delenv(name)
     (tmp_path / "kilonova.conf").write_text("[DEFAULT]\n")
     assert main(["aggregates", "audit", "--config-file", str(tmp_path / "kilonova.conf")]) == 2
-    assert "could not be looked at: there are no credentials" in capsys.readouterr().err
+    assert "could not be read: there are no credentials" in capsys.readouterr().err

@@ -101,7 +101,7 @@ def test_of_a_server_that_runs_every_stage_is_found(cloud: Command) -> None:
         "Weighed [WeighedHost [host:",
         f"winner {host}",
         "'VCPU': 1",
-        "All is well.",
+        "No problems found.",
         "host-in-no-aggregate",
     ):
         assert words in text, f"{words} is not in:\n{text}"

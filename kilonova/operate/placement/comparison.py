@@ -136,9 +136,9 @@ def left_out(source: Source) -> list[str]:
     broken = _one(source.all(_ALL_ALLOCATIONS)) - _one(source.all(_IMPORTABLE_ALLOCATIONS))
     idle, unrecorded = _one(source.all(_IDLE)), _one(source.all(_UNRECORDED))
     sentences = (
-        (broken, "allocations of providers or classes that are not there are left out"),
-        (idle, "consumers that hold nothing are left out"),
-        (unrecorded, "consumers without a record are brought as incomplete ones"),
+        (broken, "allocations of missing providers or resource classes are skipped"),
+        (idle, "consumers without allocations are skipped"),
+        (unrecorded, "consumers without a record are imported as incomplete consumers"),
     )
     return [f"{count} {words}" for count, words in sentences if count]
 

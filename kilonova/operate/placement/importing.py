@@ -44,16 +44,16 @@ Progress = Callable[[str, int, int], None]
 class MadeHere(Conflict):
     code = "providers_made_here"
     message = (
-        "Here are {count} providers that the source does not have and no import brought ({names}):"
-        " keep them with --merge, or make all equal to the source with --overwrite."
+        "This database has {count} providers that did not come from the source ({names}):"
+        " keep them with --merge, or delete them with --overwrite."
     )
 
 
 class ChangedHere(Conflict):
     code = "changed_since_import"
     message = (
-        "Others have written here since the last import ({count} transactions), so this database may be in service:"
-        " bring the source's state over it with --overwrite, or with --merge to keep providers made here."
+        "This database has changed since the last import ({count} transactions), so it may be in service:"
+        " replace its contents with --overwrite, or use --merge to keep the providers that only it has."
     )
 
 

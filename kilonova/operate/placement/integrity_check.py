@@ -119,10 +119,10 @@ def audit(database: Database) -> Iterator[Finding]:
         for row in connection.execute(_OVER):
             yield Finding(OVER, subject(row), f"used is {row.used} of {row.capacity}", warning=True)
         for row in connection.execute(_IDLE):
-            yield Finding(IDLE, f"consumer {row.uuid}", "it holds nothing", key=row.id)
+            yield Finding(IDLE, f"consumer {row.uuid}", "it has no allocations", key=row.id)
         for row in project_usages.differences(connection):
             what = classes.get(row.class_id, "consumers")
-            text = f"the kept sum differs from the allocations by {-int(row.missing)}"
+            text = f"the stored sum differs from the allocations by {-int(row.missing)}"
             yield Finding(PROJECT, f"{what} of project {row.project_id}, user {row.user_id}", text, key=1)
         yield from _trees(providers)
 

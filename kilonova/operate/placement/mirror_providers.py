@@ -22,7 +22,7 @@ from kilonova.placement.store.schema import (
 
 class NameTakenHere(Conflict):
     code = "provider_name_taken"
-    message = "A provider {name} was made here and another of that name is at the source: rename or delete one of them."
+    message = "This database and the source have different providers named {name}: rename or delete one of them."
 
 
 _LOCAL_PROVIDERS = sa.select(resource_providers)

@@ -179,7 +179,7 @@ def roles(session: Any) -> list[dict[str, Any]]:
 
 def test_without_a_password_for_a_new_user_nothing_is_made(identity: str, run: Bootstrap) -> None:
     _, err = run(*URLS, code=1, **variables(identity))
-    assert "nova is to be made and needs a password" in err
+    assert "new user nova needs a password" in err
     assert Directory.of(identity).rows("services", name="nova") == []
 
 
@@ -206,9 +206,9 @@ def test_a_cloud_is_found_where_the_openstack_command_finds_it(identity: str, ru
     [
         (None, "no cloud mine in .*clouds.yaml or .*openstack"),
         ("clouds: {other: {}}", "no cloud mine in clouds.yaml"),
-        ("[", "clouds.yaml cannot be used: it is no YAML"),
-        ("clouds: [mine]", "no `clouds` with settings by name"),
-        ("clouds: {mine: {profile: vendor}}", "vendor's profile"),
+        ("[", "clouds.yaml cannot be used: it is not valid YAML"),
+        ("clouds: [mine]", "no valid `clouds` section"),
+        ("clouds: {mine: {profile: vendor}}", "vendor profile"),
         ("clouds: {mine: {auth: {username: x}}}", "cannot be used: .*auth_url"),
         ("clouds: {mine: {auth_type: magic, auth: {auth_url: 'http://h'}}}", "cannot be used: .*magic"),
     ],

@@ -116,12 +116,12 @@ def synced(site: Site) -> Site:
 def test_sync_makes_every_database_that_is_named_and_may_be_repeated(site: Site) -> None:
     words = site.run("db", "sync").splitlines()
     assert [line.split(":")[0] for line in words] == ["api", "placement", "cell"]
-    assert all("made at revision" in line for line in words)
+    assert all("created at revision" in line for line in words)
     site.run("cell", "map_cell0")
     site.run("cell", "create_cell", "--name", "cell1")
     words = site.run("db", "sync").splitlines()
     assert [line.split(":")[0] for line in words] == ["api", "placement", "cell0", "cell1"]
-    assert [("made" in line, "already" in line) for line in words].count((True, False)) == 1
+    assert [("created" in line, "already" in line) for line in words].count((True, False)) == 1
 
 
 def test_the_whole_of_it_on_a_server(site_on_server: Site) -> None:
@@ -177,10 +177,10 @@ def test_a_database_that_was_left_half_made_is_finished(synced: Site) -> None:
         connection.execute(sa.text("DROP TABLE quotas"))
     api.dispose()
     shown = json.loads(synced.run("db", "version", "--api", "-f", "json"))[0]
-    assert shown["state"].startswith("being made, or left half made")
+    assert shown["state"].startswith("incomplete")
     synced.run("cell", "list_cells", code=1)
     assert "has no tables yet" in synced.err
-    assert "made at revision" in synced.run("db", "sync", "--api")
+    assert "created at revision" in synced.run("db", "sync", "--api")
     assert synced.cells()
 
 
@@ -219,7 +219,7 @@ def test_create_prints_the_uuid_when_asked_and_takes_what_it_is_given(synced: Si
         ((), 2, "already has the database"),
         (("--database_connection", "postgresql://u:p@h/other"), 2, "already has the transport URL rabbit://nova:****@"),
         (("--database_connection", "nonsense"), 1, "cannot be used"),
-        (("--transport-url", "nonsense", "--database_connection", "postgresql://u:p@h/d"), 1, "no address of a mess"),
+        (("--transport-url", "nonsense", "--database_connection", "postgresql://u:p@h/d"), 1, "not a message broker"),
     ],
 )
 def test_create_refuses_what_another_cell_has_and_what_is_no_address(
@@ -398,7 +398,7 @@ def test_nova_manage_is_the_same_under_the_names_that_scripts_know(site: Site) -
 
 def test_nova_manage_says_what_there_is_not(site: Site) -> None:
     site.manage("limits", "migrate_to_unified_limits", code=2)
-    assert "There is no limits here" in site.err
+    assert "Unknown category limits" in site.err
     site.manage("placement", "audit", "--verbose", code=1)  # it is there, its database is not
     assert "has no tables yet" in site.err
     with pytest.raises(SystemExit) as left:

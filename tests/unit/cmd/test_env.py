@@ -76,8 +76,8 @@ def test_the_greeting_and_down_name_the_directory_of_the_cloud(kilonova: Run, tm
 COMPLETE = {
     "bash": 'eval "$(kilonova completion bash)"; COMP_LINE=$LINE COMP_POINT=${#LINE}; '
     "$(complete -p kilonova | sed 's/.*-F //'); echo ${COMPREPLY[@]}",
-    "zsh": "compdef() { completer=$1 }; _describe() { print -l ${${(P)2}%%:*} }; "
-    'eval "$(kilonova completion zsh)"; BUFFER=$LINE CURSOR=${#LINE} words=(${=LINE}); $completer',
+    "zsh": "compdef() { completer=$1 }; _describe() { print -l ${completions%%:*} }; "
+    'eval "$(kilonova completion zsh)"; words=(${=LINE}); CURRENT=$#words PREFIX=$words[-1]; $completer',
     "fish": 'kilonova completion fish | source; complete -C "$LINE" | cut -f1',
 }
 

@@ -89,7 +89,7 @@ def test_without_an_action_it_is_the_service_with_its_options(monkeypatch: pytes
 
 
 def test_db_sync_makes_the_tables_of_placement_alone_and_may_be_repeated(site: Site) -> None:
-    assert "made at revision" in site.run("db", "sync")
+    assert "created at revision" in site.run("db", "sync")
     assert "already" in site.run("db", "sync")
     (row,) = site.rows("db", "version")
     assert (row["database"], row["state"]) == ("placement", "up to date")
@@ -121,7 +121,7 @@ def test_what_could_not_be_done_ends_with_2_and_says_why(site: Site, action: str
 
 def test_audit_reads_and_heal_repairs(site: Site, store: Store) -> None:
     assert site.rows("audit", "--only-database") == []
-    assert "All is well." in site.err
+    assert "No problems found." in site.err
     drift(store)
     (found,) = site.rows("audit", "--only-database", code=1)
     assert found == {

@@ -66,16 +66,16 @@ REFUSED: tuple[tuple[str, Callable[[Path], object], str], ...] = (
         "up --port 0 --state-dir {0} --private-cidr 10.1.0.0/16 --public-cidr 10.1.2.0/24", put,
         "--private-cidr 10.1.0.0/16 and --public-cidr 10.1.2.0/24 overlap.",
     ),
-    ("up --port 0 --state-dir {0} --private-cidr 10.2.0.0/24", cloud, "was made with --private-cidr 10.1.0.0/24"),
+    ("up --port 0 --state-dir {0} --private-cidr 10.2.0.0/24", cloud, "was created with --private-cidr 10.1.0.0/24"),
     ("up --port 0 --state-dir {0}", lambda path: put(path, state={"format": 9, "program": "9"}), "Kilonova 9, which"),
     ("up --port 0 --state-dir {0}", lambda path: put(path, other={}), "has files in it but no Kilonova state"),
     ("up --port 0 --state-dir {0}", lambda path: put(path, state="{"), "state.json is damaged ("),
     ("up --port 0 --state-dir {0}/below", read_only, "cannot be used: not a directory"),
     ("backup --state-dir {0} {0}/new", put, "There is no cloud in "),
     ("backup --state-dir {0} {0}/new", cloud, "are not files): back those up with the server's own tools"),
-    ("backup --state-dir {0} {0} --files-only", cloud, "is there already and is not an empty directory"),
+    ("backup --state-dir {0} {0} --files-only", cloud, "exists and is not an empty directory"),
     ("backup --state-dir {0} {0}/state.json/new --files-only", cloud, "not a directory. Nothing was kept there."),
-    ("restore {0} --state-dir {0}/new", put, "is no backup: it has no readable backup.json."),
+    ("restore {0} --state-dir {0}/new", put, "is not a backup: it has no readable backup.json."),
     ("restore {0} --state-dir {0}/new", lambda path: backup(path, format=9), "newer than this one: use that version."),
     ("restore {0} --state-dir {0}/new", lambda path: backup(path, files={}), "state.json is missing."),
     ("restore {0} --state-dir {0}", backup, "is not empty: choose a new directory"),
@@ -115,7 +115,7 @@ def test_a_cloud_may_open_as_many_files_as_it_needs(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(resource, "getrlimit", lambda _kind: (64, 64))
-    assert "this process may open 64: raise the limit" in refusal(capsys, "up")
+    assert "the limit is 64: raise it" in refusal(capsys, "up")
 
 
 def test_a_cloud_that_cannot_be_built_says_what_is_missing(
@@ -129,7 +129,7 @@ def test_a_cloud_that_cannot_be_built_says_what_is_missing(
         raise MemoryError
 
     monkeypatch.setattr("kilonova.wiring.all_in_one", lacking)
-    assert "cannot start: the system gives it no more memory" in refusal(capsys, command)
+    assert "cannot start: the system is out of memory" in refusal(capsys, command)
 
 
 def test_a_cloud_that_does_not_stop_keeps_its_directory(
@@ -160,7 +160,7 @@ def test_a_backup_that_cannot_be_written_is_not_restored_in_part(
 @pytest.mark.parametrize(
     ("options", "part"),
     [
-        ("--set colour=red", "--set colour=red cannot be used: it is not OPTION=VALUE with an option"),
+        ("--set colour=red", "--set colour=red cannot be used: expected OPTION=VALUE with a scheduler option"),
         ("--ratio gpu=2", "--ratio gpu=2 cannot be used"),
     ],
 )

@@ -135,7 +135,7 @@ def test_a_second_start_keeps_passwords_and_sizes_and_refuses_other_networks(kil
     first = (place / "secrets.json").read_text()
     kilonova("down")
     said = one_sentence(kilonova("up", "--port", "0", "--private-cidr", "127.101.0.0/16"))
-    assert "was made with --private-cidr 127.100.0.0/16" in said
+    assert "was created with --private-cidr 127.100.0.0/16" in said
     assert "7 simulated hypervisors" in kilonova("up", "--port", "0", "--detach").stdout
     assert (place / "secrets.json").read_text() == first
 

@@ -73,7 +73,7 @@ def test_a_property_that_no_enabled_plugin_reads_is_dead(
         ({"nectar:filter_tenant_id2": "p"}, {}, "put a list with commas under nectar:filter_tenant_id"),
         ({"instance_type_1": "m1"}, {}, "put a list with commas under instance_type"),
         ({"availability_zone": "east,west"}, {}, "a host is in one zone"),
-        ({"trait:CUSTOM_T": "forbidden"}, {"enable_isolated_aggregate_filtering": True}, "only `required` keeps"),
+        ({"trait:CUSTOM_T": "forbidden"}, {"enable_isolated_aggregate_filtering": True}, "only `required` reserves"),
     ],
 )
 def test_a_key_or_value_written_in_another_mechanisms_way_is_found(
@@ -96,7 +96,7 @@ def test_a_list_of_projects_never_matches_the_request_filter_and_is_fine_for_the
     ("metadata", "filters", "flavors", "options", "expected"),
     [
         # flavors
-        ({"ssd": "1"}, (EXTRA_SPECS,), {"f": {"ssd": "1"}}, {}, "every other flavor may come too"),
+        ({"ssd": "1"}, (EXTRA_SPECS,), {"f": {"ssd": "1"}}, {}, "other flavors are not kept out"),
         ({"instance_type": "f"}, (TYPES,), {"f": {}}, {}, "f may go elsewhere too"),
         ({"ssd": "1", "instance_type": "f"}, (EXTRA_SPECS, TYPES), {"f": {"ssd": "1"}}, {}, None),
         (
@@ -107,13 +107,13 @@ def test_a_list_of_projects_never_matches_the_request_filter_and_is_fine_for_the
             "g may go elsewhere too",
         ),
         # projects
-        ({"filter_tenant_id": "p"}, (TENANCY,), {}, {}, "projects p may come, but may go elsewhere too"),
+        ({"filter_tenant_id": "p"}, (TENANCY,), {}, {}, "projects p are admitted, but may go elsewhere too"),
         (
             {"filter_tenant_id": "p"},
             (),
             {},
             {"limit_tenants_to_placement_aggregate": True},
-            "every other project may come too",
+            "other projects are not kept out",
         ),
         ({"filter_tenant_id": "p"}, (TENANCY,), {}, {"limit_tenants_to_placement_aggregate": True}, None),
         (
@@ -130,7 +130,7 @@ def test_a_list_of_projects_never_matches_the_request_filter_and_is_fine_for_the
             {"limit_tenants_to_placement_aggregate": True},
             None,
         ),
-        ({"nectar:project-tags": "preemptible"}, ("ProjectTagsFilter",), {}, {}, "every other project may come too"),
+        ({"nectar:project-tags": "preemptible"}, ("ProjectTagsFilter",), {}, {}, "other projects are not kept out"),
         # images
         ({"hw_disk_bus": "ide"}, (IMAGES,), {}, {}, "Only traits lock images both ways"),
     ],
@@ -152,7 +152,7 @@ def test_a_lock_that_shuts_one_way_is_found_and_one_that_shuts_both_ways_is_not(
 
 @pytest.mark.parametrize(
     ("having", "expected"),
-    [(frozenset("a"), None), (frozenset(), "hosts a take nobody"), (frozenset("ab"), "may go to b too")],
+    [(frozenset("a"), None), (frozenset(), "hosts a accept no server"), (frozenset("ab"), "may go to b too")],
 )
 def test_a_trait_locks_both_ways_when_just_the_hosts_of_its_aggregates_have_it(
     having: frozenset[str], expected: str | None

@@ -252,14 +252,14 @@ def test_a_flavor_that_asks_for_more_than_a_host_is_left(scene: Scene, extra: An
 
 def test_a_host_without_a_provider_is_said(scene: Scene) -> None:
     scene.server(node="three")
-    assert scene.mend() == ["there is no provider of the name three"]
+    assert scene.mend() == ["there is no resource provider named three"]
 
 
 def test_a_server_that_holds_something_of_another_host_is_said_and_left(scene: Scene) -> None:
     server = scene.holds(scene.server(node="two"), FITS, host="one")
     (suspect,) = scene.suspects()
-    assert (suspect.check, suspect.text) == ("host", "on two and holds something of one")
-    assert scene.mend() == ["only its administrator can say which is right"]
+    assert (suspect.check, suspect.text) == ("host", "on two but has allocations on one")
+    assert scene.mend() == ["an administrator must decide which is right"]
     assert scene.held(server) == {scene.hosts["one"]: FITS}
 
 
@@ -289,8 +289,8 @@ def test_amounts_that_are_not_the_flavors_are_said_and_left(scene: Scene) -> Non
     server = scene.holds(scene.server(from_volume=True), {"VCPU": 1, "MEMORY_MB": 512, "DISK_GB": 10})
     (suspect,) = scene.suspects()
     assert (suspect.check, suspect.consumer) == ("amount", server)
-    assert suspect.text == "holds 10 DISK_GB and its flavor asks 0, 1 VCPU and its flavor asks 2"
-    assert scene.mend() == ["only its administrator can say which is right"]
+    assert suspect.text == "holds 10 DISK_GB but its flavor requires 0, 1 VCPU but its flavor requires 2"
+    assert scene.mend() == ["an administrator must decide which is right"]
 
 
 def test_dedicated_processors_count_as_processors(scene: Scene) -> None:

@@ -219,9 +219,9 @@ def test_rows_that_refer_to_nothing_are_left_out_and_said(store: Store, there: T
     outcome = bring(store, there)
     assert outcome.equal
     assert [note.split(" ", 1) for note in outcome.notes] == [
-        ["1", "allocations of providers or classes that are not there are left out"],
-        ["1", "consumers that hold nothing are left out"],
-        ["1", "consumers without a record are brought as incomplete ones"],
+        ["1", "allocations of missing providers or resource classes are skipped"],
+        ["1", "consumers without allocations are skipped"],
+        ["1", "consumers without a record are imported as incomplete consumers"],
     ]
     assert store.used(named(store)["host"].uuid) == {"VCPU": 3, "MEMORY_MB": 8}
     owners = dict(rows(store, schema.consumers, "uuid", "project_id"))
