@@ -140,6 +140,7 @@ def _action_body(op: AnyOp, version: Version) -> Schema:
     kind = at(op.body, version)
     return {
         "title": op.action,
+        "description": _words(op.handler.__doc__),
         "type": "object",
         "required": [op.action],
         "properties": {_action(op): {} if kind is None else plain(kind.schema(version))},

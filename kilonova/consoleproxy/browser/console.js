@@ -21,3 +21,14 @@ export function show(text) {
 export function showEnd(wasOpen) {
     show(wasOpen ? "The connection has ended." : REFUSED);
 }
+
+// A console takes all keys, also Tab. Shift+F6 moves the focus out of it, for users without a mouse.
+function leaveConsole(event) {
+    if (event.key !== "F6" || !event.shiftKey) return;
+    event.preventDefault();
+    event.stopPropagation();
+    const status = document.getElementById("status");
+    status.tabIndex = -1;
+    status.focus();
+}
+addEventListener("keydown", leaveConsole, { capture: true });

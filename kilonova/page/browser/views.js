@@ -6,4 +6,9 @@
  */
 export const VIEWS = [
   { path: "scheduler", title: "Scheduler", load: () => import("./scheduler/view.js") },
+  { path: "servers", title: "Servers", load: () => import("./servers/view.js") },
+  { path: "requests", title: "Requests", load: () => import("./requests/view.js") },
+  { path: "laboratory", title: "Laboratory", load: () => import("./laboratory/view.js"),
+    shown: ({ admin, services }) => admin && services.includes("lab") },
+  { path: "docs", title: "API", load: () => import("./docs/view.js"), open: true },
 ];

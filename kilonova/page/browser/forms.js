@@ -1,0 +1,101 @@
+/**
+ * Forms that are declared as rows, inline or in a dialog, and the state of the request that they send.
+ *
+ * A field is {name, label, type, required, initial, help, min, options}. type: "text" (default), "password", "integer"
+ * or "number". options: a list of [value, label], or an async function that returns one.
+ */
+import { loadStyle, usePoll } from "./hooks.js";
+import { html, useEffect, useRef, useState } from "./ui.js";
+import { Problem } from "./widgets.js";
+
+await loadStyle(new URL("forms.css", import.meta.url));
+
+const STEPS = { integer: "1", number: "any" };
+
+/** Runs one async function at a time. A string that it returns becomes the `message`. */
+export function useTask() {
+  const [state, setState] = useState({});
+  async function run(work) {
+    if (state.busy) return;
+    setState({ busy: true });
+    try {
+      setState({ message: await work() });
+    } catch (error) {
+      setState({ error });
+    }
+  }
+  return { ...state, run };
+}
+
+export function TaskResult({ task }) {
+  return html`
+    <p class="task-message good" role="status">${task.message}</p>
+    <${Problem} error=${task.error} />`;
+}
+
+/** onSubmit gets the values of the fields that are not empty, by name. */
+export function Form({ fields = [], verb, danger, onSubmit, onCancel }) {
+  const task = useTask();
+  function submit(event) {
+    event.preventDefault();
+    const values = valuesOf(new FormData(event.currentTarget), fields);
+    task.run(() => onSubmit(values));
+  }
+  return html`
+    <form class="declared" onSubmit=${submit}>
+      <div class="inputs">${fields.map((field) => html`<${Field} key=${field.name} field=${field} />`)}</div>
+      <${TaskResult} task=${task} />
+      <div class="row">
+        ${onCancel && html`<button type="button" onClick=${onCancel}>Cancel</button>`}
+        <button class=${danger ? "danger" : "primary"} aria-disabled=${task.busy}>${verb}</button>
+      </div>
+    </form>`;
+}
+
+/** A modal form. It stays open and shows the error if onSubmit fails. */
+export function FormDialog({ title, text, onSubmit, onClose, ...form }) {
+  const dialog = useRef();
+  const close = () => dialog.current?.close();
+  useEffect(() => dialog.current.showModal(), []);
+  return html`
+    <dialog ref=${dialog} aria-label=${title} onClose=${onClose}>
+      <h2>${title}</h2>
+      ${text && html`<p>${text}</p>`}
+      <${Form} ...${form} onCancel=${close} onSubmit=${(values) => onSubmit(values).then(close)} />
+    </dialog>`;
+}
+
+function valuesOf(data, fields) {
+  const filled = fields.filter(({ name }) => data.get(name));
+  const valueOf = ({ name, type }) => (type in STEPS ? Number(data.get(name)) : data.get(name));
+  return Object.fromEntries(filled.map((field) => [field.name, valueOf(field)]));
+}
+
+function Field({ field }) {
+  const optional = !field.required && field.initial == null;
+  return html`
+    <label>
+      <span>${field.label} ${optional && html`<small>(optional)</small>`}</span>
+      <${field.options ? Select : Input} ...${field} optional=${optional} />
+      ${field.help && html`<small>${field.help}</small>`}
+    </label>`;
+}
+
+function Input({ name, type = "text", required, initial, min }) {
+  return html`
+    <input name=${name} type=${type in STEPS ? "number" : type} step=${STEPS[type]} min=${min}
+      required=${required} defaultValue=${initial ?? ""} autocomplete="off" />`;
+}
+
+function Select({ name, options, optional, initial }) {
+  const { data, error } = usePoll(async () => (Array.isArray(options) ? options : options()), 0, []);
+  const option = ([value, label]) => html`
+    <option key=${value} value=${value} defaultSelected=${value === initial}>${label}</option>`;
+  return html`
+    <select name=${name} required=${!optional}>
+      ${optional && html`<option value="">Not set</option>`}
+      ${data?.map(option)}
+    </select>
+    ${!optional && data?.length === 0 && html`<small>There is none to choose.</small>`}
+    <${Problem} error=${error} />`;
+}

@@ -1,0 +1,51 @@
+/** The facts of a server: flavor, image, place, addresses and volumes. */
+import { usePoll } from "../hooks.js";
+import { html } from "../ui.js";
+import { Problem } from "../widgets.js";
+import { attachedVolumes, flavorSize, HOST, proxied } from "./compute.js";
+
+const NONE = html`<span class="muted">None</span>`;
+const line = (value, note) => html`<div>${value} <small class="muted">${note}</small></div>`;
+
+const FACTS = {
+  Flavor: ({ server: { flavor } }) => line(flavor.original_name, flavorSize(flavor)),
+  Image: ({ server: { image } }) => (image ? html`<${ImageName} id=${image.id} />` : "Boots from a volume"),
+  Place,
+  Addresses,
+  Volumes,
+  Id: ({ server }) => html`<code>${server.id}</code>`,
+};
+
+export function Facts({ server }) {
+  const fact = ([title, Value]) => html`<div><dt>${title}</dt><dd><${Value} server=${server} /></dd></div>`;
+  return html`<dl class="panel server-facts">${Object.entries(FACTS).map(fact)}</dl>`;
+}
+
+function ImageName({ id }) {
+  const { data, error } = usePoll(() => proxied(`images/${id}`), 0, [id]);
+  return error ? id : data?.image.name; // the image may be deleted
+}
+
+function Place({ server }) {
+  const zone = `Zone ${server["OS-EXT-AZ:availability_zone"]}`;
+  if (!server.hostId) return NONE;
+  return server[HOST] ? line(server[HOST], zone) : zone;
+}
+
+function Addresses({ server }) {
+  const lines = Object.entries(server.addresses).flatMap(([network, addresses]) =>
+    addresses.map((address) => line(address.addr, `${network}, ${address["OS-EXT-IPS:type"]}`)));
+  return lines.length ? lines : NONE;
+}
+
+function Volumes({ server }) {
+  const ids = server["os-extended-volumes:volumes_attached"].map(({ id }) => id).join();
+  const { data, error } = usePoll(async () => (ids ? describeVolumes(server) : []), 0, [ids]);
+  if (error) return html`<${Problem} error=${error} />`;
+  return ids ? data?.map(({ id, displayName, device, size }) => line(displayName || id, `${device}, ${size} GB`)) : NONE;
+}
+
+async function describeVolumes(server) {
+  const describe = async ([id, device]) => ({ ...(await proxied(`os-volumes/${id}`)).volume, device });
+  return Promise.all((await attachedVolumes(server)).map(describe));
+}

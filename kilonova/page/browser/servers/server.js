@@ -1,0 +1,62 @@
+/** One server: its facts, its actions, and tabs for its story and its consoles. A deleted server has only its story. */
+import { api } from "../api.js";
+import { usePoll } from "../hooks.js";
+import { html } from "../ui.js";
+import { Problem, Status } from "../widgets.js";
+import { Actions, reasonOf } from "./actions.js";
+import { compute, TASK } from "./compute.js";
+import { ConsoleLog, Screen, SerialConsole } from "./consoles.js";
+import { Facts } from "./facts.js";
+import { Story } from "./story.js";
+
+/** needs: the row of the table of actions that must allow it. */
+const TABS = [
+  { path: "story", title: "Story", content: Story },
+  { path: "log", title: "Console log", content: ConsoleLog, needs: "console-output" },
+  { path: "serial", title: "Serial console", content: SerialConsole, needs: "console" },
+  { path: "screen", title: "Screen", content: Screen, needs: "console" },
+];
+
+export function Server({ id, tab }) {
+  const { data, error, reload } = usePoll(() => load(id), 1000, [id]);
+  const { story, server, verdicts } = data ?? {};
+  return html`
+    <div class="stack server">
+      <div class="row">
+        <a href="#/servers">← All servers</a>
+        ${story && html`<h2>${story.name}</h2><${Status} status=${(server ?? story).status} />`}
+        ${server?.locked && html`<span class="badge warn">locked</span>`}
+        <span class="muted" role="status">${server?.[TASK]}</span>
+      </div>
+      <${Problem} error=${error ?? server?.fault} />
+      ${story && !server && html`<section class="panel"><${Story} story=${story} /></section>`}
+      ${server && html`
+        <${Facts} server=${server} />
+        <div class="server-columns">
+          <${Tabs} ...${data} current=${TABS.find(({ path }) => path === tab) ?? TABS[0]} />
+          <${Actions} server=${server} verdicts=${verdicts} onSent=${reload} />
+        </div>`}
+    </div>`;
+}
+
+async function load(id) {
+  const { story } = await api(`scheduler/servers/${id}/story`);
+  if (story.status === "DELETED") return { story };
+  try {
+    const [{ server }, { actions }] = await Promise.all([compute(`servers/${id}`), api(`scheduler/servers/${id}/actions`)]);
+    return { story, server, verdicts: Object.fromEntries(actions.map((action) => [action.name, action])) };
+  } catch (error) {
+    if (error.status === 404) return { story }; // deleted since the first request
+    throw error;
+  }
+}
+
+function Tabs({ server, story, verdicts, current }) {
+  const refusal = current.needs && reasonOf(verdicts[current.needs], server);
+  const link = (tab) => html`<a href="#/servers/${server.id}/${tab.path}" aria-current=${tab === current}>${tab.title}</a>`;
+  return html`
+    <section class="panel stack">
+      <nav class="tabs" aria-label="Story and consoles">${TABS.map(link)}</nav>
+      ${refusal ? html`<p class="empty">${refusal}</p>` : html`<${current.content} server=${server} story=${story} />`}
+    </section>`;
+}

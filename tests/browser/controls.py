@@ -1,0 +1,33 @@
+"""Operates links, buttons and dialogs by the names that users see."""
+
+from __future__ import annotations
+
+import re
+
+from playwright.sync_api import Locator, Page, expect
+
+
+def follow(page: Page, link: str) -> None:
+    page.get_by_role("link", name=link, exact=True).click()
+
+
+def button(within: Page | Locator, name: str) -> Locator:
+    return within.get_by_role("button", name=name, exact=True)
+
+
+def fill(within: Locator, **values: str) -> None:
+    """Fill in fields, named by the beginning of their labels. An option is named by a part of its text."""
+    for label, value in values.items():
+        field = within.get_by_label(re.compile(f"^{label}", re.IGNORECASE))
+        if field.evaluate("field => field.tagName") == "SELECT":
+            field.select_option(field.locator("option", has_text=value).first.get_attribute("value"))
+        else:
+            field.fill(value)
+
+
+def submit_dialog(page: Page, **values: str) -> None:
+    """Fill in the open dialog, send it, and see it close."""
+    dialog = page.get_by_role("dialog")
+    fill(dialog, **values)
+    dialog.get_by_role("button").last.click()
+    expect(dialog).to_be_hidden()
