@@ -93,7 +93,7 @@ def test_a_server_without_a_host_has_the_failed_decision(here: Stage) -> None:
     becomes(here.demo, server, "ERROR")
     created = creation(here.demo, server)
     assert created["result"] == "failed"
-    assert created["summary"].startswith("Scheduling failed: ")
+    assert created["summary"].startswith("No host was found: ")
 
 
 def test_a_step_is_shown_while_it_runs_and_with_each_try(here: Stage, monkeypatch: pytest.MonkeyPatch) -> None:

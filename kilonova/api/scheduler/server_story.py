@@ -12,6 +12,7 @@ from datetime import UTC, datetime
 from itertools import pairwise
 from typing import Any, Final
 
+from kilonova.api.scheduler.answers import answer, owner_answer
 from kilonova.core import clock
 from kilonova.core.decision import Decision, Outcome
 from kilonova.workflows.plan import CANCELLED
@@ -133,9 +134,7 @@ def _decision(story: ActionStory, number: int, server: str, internals: bool) -> 
 def _refusal(decision: Decision, internals: bool) -> str | None:
     if decision.outcome == Outcome.PLACED:
         return None
-    if decision.outcome == Outcome.OUTDATED:
-        return "Other members of the server group got hosts meanwhile."
-    return (decision.explanation or decision.failure) if internals else "No valid host was found."
+    return answer(decision) if internals else owner_answer(decision)
 
 
 def _place_of(decision: Entry, entries: list[Entry]) -> int:
@@ -154,9 +153,10 @@ def _failures(story: ActionStory, entries: list[Entry], internals: bool) -> Iter
     elif failed:
         last = next((entry for entry in reversed(failed) if entry.result == "failed"), failed[-1])
         alike = [entry for entry in failed if entry.name == last.name]
-        subject = "Scheduling" if last.kind == "decision" else f"The step '{last.name}'"
         times = f" {len(alike)} times" if len(alike) > 1 else ""
-        yield f"{subject} failed{times}{_on_hosts(alike)}: {str(last.text).rstrip('.')}."
+        if last.kind != "decision":
+            yield f"The step '{last.name}' failed{times}{_on_hosts(alike)}:"
+        yield f"{str(last.text).rstrip('.')}."
         if story.result == "done":
             later = [entry for entry in entries if entry.attempt > last.attempt]
             yield f"It then succeeded{_on_hosts(later) or (' on another host' if later else '')}."

@@ -23,10 +23,10 @@ export function Server({ id, tab }) {
   return html`
     <div class="stack server">
       <div class="row">
-        <a href="#/servers">← All servers</a>
         ${story && html`<h2>${story.name}</h2><${Status} status=${(server ?? story).status} />`}
         ${server?.locked && html`<span class="badge warn">locked</span>`}
         <span class="muted" role="status">${server?.[TASK]}</span>
+        <a href="#/servers">← All servers</a>
       </div>
       <${Problem} error=${error ?? server?.fault} />
       ${story && !server && html`<section class="panel"><${Story} story=${story} /></section>`}
