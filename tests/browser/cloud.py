@@ -86,7 +86,7 @@ class Cloud:
 def running(directory: Path, hosts: int, configuration: str = "") -> Iterator[Cloud]:
     """Start a cloud, and stop it afterwards."""
     cloud, file = Cloud(directory / "state"), directory / "kilonova.conf"
-    file.write_text(f"[quota]\ninstances = -1\ncores = -1\nram = -1\n{configuration}")
+    file.write_text(f"[quota]\ninstances = -1\ncores = -1\nram = -1\nserver_group_members = -1\n{configuration}")
     cloud.run("up", "--detach", "--port", "0", "--hosts", str(hosts), "--config-file", str(file))
     try:
         yield cloud

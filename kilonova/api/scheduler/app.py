@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from functools import cache
 from typing import Any
 
-from kilonova.api.scheduler import board, decisions, hosts, questions, reconcilers, request_log, servers
+from kilonova.api.scheduler import board, decisions, host_map, hosts, questions, reconcilers, request_log, servers
 from kilonova.api.scheduler.versions import VERSIONS
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import json
@@ -25,6 +25,7 @@ OPS: tuple[Op[ApiContext, Any], ...] = (
     *reconcilers.OPS,
     *request_log.OPS,
     *hosts.OPS,
+    *host_map.OPS,
     *servers.OPS,
 )
 

@@ -8,12 +8,12 @@ from typing import Any, Final
 from kilonova.api.scheduler.answers import owner_answer
 from kilonova.api.scheduler.policy import LIST, SHOW, SUMMARY
 from kilonova.api.scheduler.requests import SchedulerRequest
-from kilonova.api.scheduler.story import fate, story
+from kilonova.api.scheduler.story import fate, host_names, story
 from kilonova.compute import decisions
 from kilonova.compute.decisions import DecisionFilter
 from kilonova.core import clock, ids
 from kilonova.core.decision import Outcome
-from kilonova.http.fields import UUID, Enum, Param, Query, Str
+from kilonova.http.fields import UUID, Bool, Enum, Param, Query, Str
 from kilonova.http.op import Op
 from kilonova.http.paging import LIMIT, MARKER, next_link, page_size, with_links
 from kilonova.http.views import Out, View
@@ -29,7 +29,7 @@ INDEX = Query(
     ),
     strict=True,
 )  # fmt: skip
-ONE = Query((Param("host", _TEXT),), strict=True)
+ONE = Query((Param("host", _TEXT), Param("with_hosts", Bool())), strict=True)
 
 LISTED = View(
     "decision",
@@ -73,11 +73,13 @@ def _moment(text: str | None) -> datetime | None:
 
 
 def show(req: SchedulerRequest) -> dict[str, Any]:
-    """Show a decision with all its stages; `host` adds the result for that host."""
+    """Show a decision with all its stages; `host` adds the result for that host, `with_hosts` for all."""
     found = decisions.find(req.api, req.path["reference"])
     document = {"id": found.number, **story(found.decision, req.path["reference"].lower()), "older": list(found.older)}
     if "host" in req.query:
         document["fate"] = fate(found.decision, req.query["host"])
+    if req.query.get("with_hosts"):
+        document["hosts"] = host_names(found.decision)
     return {"decision": document}
 
 

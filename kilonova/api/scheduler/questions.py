@@ -12,7 +12,7 @@ import msgspec
 from kilonova.api.compute.servers import hints_as_lists
 from kilonova.api.scheduler.policy import CAPACITY, RECORD, SIMULATE
 from kilonova.api.scheduler.requests import SchedulerRequest
-from kilonova.api.scheduler.story import fate, story
+from kilonova.api.scheduler.story import fate, host_names, story
 from kilonova.compute import dry_run, recording
 from kilonova.compute.dry_run import DryRunRequest
 from kilonova.http.fields import UUID, Bool, Field, Int, Map, Obj, Param, Query, Raw, Str, wrap
@@ -33,7 +33,9 @@ _ASKED = (
     Field("spec", Raw({"type": "object"})),
     Field("server", UUID),
 )
-SIMULATION = wrap("simulate", Obj(*_ASKED, Field("count", Int(1, _MOST_SERVERS)), Field("host", _TEXT)))
+SIMULATION = wrap(
+    "simulate", Obj(*_ASKED, Field("count", Int(1, _MOST_SERVERS)), Field("host", _TEXT), Field("with_hosts", Bool()))
+)
 MEASURE = wrap("capacity", Obj(*_ASKED))
 
 RECORDING = Query((Param("decisions", Int(1, _MOST_RECORDED)),), strict=True)
@@ -55,6 +57,8 @@ def simulate(req: SchedulerRequest) -> dict[str, Any]:
     document = story(decision)
     if "host" in body:
         document["fate"] = fate(decision, body["host"])
+    if body.get("with_hosts"):
+        document["hosts"] = host_names(decision)
     return {"decision": document}
 
 

@@ -98,6 +98,18 @@ def _ranking(decision: Decision) -> list[Doc]:
     ]
 
 
+def host_names(decision: Decision) -> Doc:
+    """The hosts that entered the filters, and for each round those that each filter dropped."""
+    dropped = [
+        {
+            each.name: [host for host, by in zip(decision.hosts, row.dropped_by, strict=False) if by == number]
+            for number, each in enumerate(row.filters, 1)
+        }
+        for row in decision.rounds
+    ]
+    return {"candidates": decision.hosts, "dropped": dropped}
+
+
 def fate(decision: Decision, host: str) -> Doc:
     """The result for one host: chosen, alternate, dropped by a filter, or no candidate."""
     what, text = _fate(decision, host)

@@ -68,8 +68,8 @@ class ComputeNode:
         return liveness.is_up(self.last_seen_up, now, down_time, forced_down=self.forced_down)
 
 
-_SEEN = sa.func.coalesce(agents.c.last_seen_up, services.c.last_seen_up)
-_JOINED = compute_nodes.join(
+LAST_SEEN = sa.func.coalesce(agents.c.last_seen_up, services.c.last_seen_up)
+WITH_SERVICES = compute_nodes.join(
     services,
     sa.and_(services.c.host == compute_nodes.c.host, services.c.binary == COMPUTE, services.c.deleted.is_(False)),
 ).outerjoin(agents, agents.c.id == services.c.agent)
@@ -82,9 +82,9 @@ _SELECT = (
         services.c.disabled,
         services.c.disabled_reason,
         services.c.forced_down,
-        sa.type_coerce(_SEEN, services.c.last_seen_up.type).label("last_seen_up"),
+        sa.type_coerce(LAST_SEEN, services.c.last_seen_up.type).label("last_seen_up"),
     )
-    .select_from(_JOINED)
+    .select_from(WITH_SERVICES)
     .order_by(compute_nodes.c.id)
 )
 _PAGE = _SELECT.where(compute_nodes.c.id > sa.bindparam("after")).limit(sa.bindparam("count", type_=sa.Integer))
@@ -139,7 +139,7 @@ _SUMS = (
         sa.func.count().label("nodes"),
         *(sa.func.coalesce(sa.func.sum(compute_nodes.c[name]), 0).label(name) for name in _SUMMED),
     )
-    .select_from(_JOINED)
+    .select_from(WITH_SERVICES)
     .where(services.c.disabled.is_(False))
 )
 

@@ -1,9 +1,11 @@
-/** The view Scheduler: the latest decisions. */
-import { api } from "../api.js";
-import { usePoll } from "../hooks.js";
+/** The view Scheduler. Administrators see the cloud, other users their project. */
+import { session } from "../api.js";
+import { loadStyle } from "../hooks.js";
 import { html } from "../ui.js";
+import { CloudView } from "./cloud.js";
+import { ProjectView } from "./project.js";
 
-export default function Scheduler() {
-  const { data } = usePoll(() => api("scheduler/decisions?limit=20"), 1000);
-  return html`<ul>${data?.decisions.map((row) => html`<li>${row.flavor}: ${row.host ?? "no host"}</li>`)}</ul>`;
-}
+await loadStyle(new URL("view.css", import.meta.url));
+
+/** The rest of the address names the unfolded decision, by its number or by its server. */
+export default ({ path: [chosen] }) => html`<${session.admin ? CloudView : ProjectView} chosen=${chosen} />`;

@@ -1,0 +1,28 @@
+"""/map: zones, hosts and their servers in one document, for clients that draw the cloud."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from kilonova.api.scheduler.requests import SchedulerRequest
+from kilonova.compute import host_map
+from kilonova.http.fields import Int, Param, Query, Str
+from kilonova.http.op import Op
+
+_TEXTS = (Param(name, Str(0, 255)) for name in ("known", "zone", "search"))
+_QUERY = Query((*_TEXTS, Param("offset", Int(0, 10**6)), Param("hosts", Str(0, 8000))), strict=True)
+
+
+def show(req: SchedulerRequest) -> dict[str, Any]:
+    """Show zones, hosts and their servers. The map is null if `known` is its current version."""
+    version = host_map.version(req.api)
+    unchanged = req.query.get("known") == version
+    return {"version": version, "map": None if unchanged else host_map.read(req.api, _wanted(req.query))}
+
+
+def _wanted(query: dict[str, Any]) -> host_map.Excerpt:
+    named = query.get("hosts", "").split(",")
+    return host_map.Excerpt(query.get("zone", ""), query.get("search", ""), int(query.get("offset", 0)), named)
+
+
+OPS: Final = (Op("GET", "/map", show, policy="scheduler:map", query=_QUERY),)

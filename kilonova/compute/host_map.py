@@ -1,0 +1,121 @@
+"""The map of the cloud that the web page draws: zones, hosts with their fill, and the servers on them.
+
+Clients poll it. A cheap `version` tells them whether it has changed, so no request waits and no process keeps state.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final
+
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.cell_fanout import read_each
+from kilonova.core import clock, liveness, states
+from kilonova.db.queries import host_map, zones
+from kilonova.db.queries.host_map import HostRow
+
+Doc = dict[str, Any]
+
+MOST_HOSTS: Final = 1000
+_MOST_SERVERS: Final = 20_000  # of each cell
+_RESOURCES: Final = ("vcpus", "memory_mb", "disk_gb")
+_VERSION_SECONDS: Final = 15
+"""The longest life of a version. Some changes leave no newer time in the tables, for example a missing heartbeat."""
+
+
+@dataclass(frozen=True, slots=True)
+class Excerpt:
+    """The hosts to list: those in a zone, with a text in their names, from an offset on.
+
+    A cloud of more than MOST_HOSTS hosts is grouped if neither zone nor text is given: only `named` are listed then.
+    """
+
+    zone: str = ""
+    search: str = ""
+    offset: int = 0
+    named: Sequence[str] = ()
+
+
+def version(api: ApiContext) -> str:
+    """A text that changes when the map may have changed."""
+    changes = [found for _, found in read_each(api, host_map.last_changes)]
+    period = clock.utcnow().timestamp() // _VERSION_SECONDS
+    return hashlib.sha256(repr((changes, period)).encode()).hexdigest()[:16]
+
+
+def read(api: ApiContext, wanted: Excerpt) -> Doc:
+    """The sums of all zones, and the wanted hosts by zone and name. Cells that are down are left out, and named."""
+    zone_of = defaultdict(lambda: api.settings.default_availability_zone, zones.by_host(api.cells.api))
+    cells = list(read_each(api, host_map.hosts))
+    hosts = sorted((row for _, rows in cells for row in rows or ()), key=lambda row: (zone_of[row.name], row.name))
+    by_zone: dict[str, list[HostRow]] = defaultdict(list)
+    for row in hosts:
+        by_zone[zone_of[row.name]].append(row)
+    grouped = len(hosts) > MOST_HOSTS and not wanted.zone and not wanted.search
+    if grouped:
+        named = frozenset(wanted.named)
+        matching = [row for row in hosts if row.name in named]
+    else:
+        within = by_zone.get(wanted.zone, []) if wanted.zone else hosts
+        matching = [row for row in within if wanted.search.lower() in row.name.lower()]
+    listed = matching[wanted.offset : wanted.offset + MOST_HOSTS]
+    state_of, servers = _states(api, hosts), _servers(api, listed)
+    return {
+        "grouped": grouped,
+        "matching": len(matching),
+        "limit": MOST_HOSTS,
+        "cells_down": [cell.name for cell, rows in cells if rows is None],
+        "zones": [_zone(name, rows, state_of) for name, rows in by_zone.items()],
+        "hosts": [_host(row, zone_of[row.name], state_of[row.name], servers[row.name]) for row in listed],
+    }
+
+
+def _states(api: ApiContext, hosts: list[HostRow]) -> dict[str, str]:
+    now, down_time = clock.utcnow(), api.settings.service_down_time
+    alive = {seen: liveness.is_up(seen, now, down_time) for seen in {row.last_seen for row in hosts}}
+    return {
+        row.name: "down" if row.forced_down or not alive[row.last_seen] else "disabled" if row.disabled else "up"
+        for row in hosts
+    }
+
+
+def _servers(api: ApiContext, hosts: list[HostRow]) -> dict[str, list[Doc]]:
+    found: dict[str, list[Doc]] = defaultdict(list)
+    for _, rows in read_each(api, partial(host_map.servers, names=[row.name for row in hosts], limit=_MOST_SERVERS)):
+        for row in rows or ():
+            status = states.status_of(row.vm_state, row.task_state)
+            found[row.host].append({"id": row.id, "name": row.name, "status": status})
+    return found
+
+
+def _host(row: HostRow, zone: str, state: str, servers: list[Doc]) -> Doc:
+    return {"name": row.name, "zone": zone, "state": state, "servers": servers, **_use([row])}
+
+
+def _zone(name: str, hosts: list[HostRow], state_of: dict[str, str]) -> Doc:
+    """hosts_by_fill: the numbers of hosts that are less than a tenth full, less than two tenths, and so on."""
+    tenths = Counter(min(int(10 * _fill(row)), 9) for row in hosts)
+    return {
+        "name": name,
+        "host_count": len(hosts),
+        "unavailable": sum(state_of[row.name] != "up" for row in hosts),
+        "hosts_by_fill": [tenths[tenth] for tenth in range(10)],
+        **_use(hosts),
+    }
+
+
+def _use(hosts: list[HostRow]) -> Doc:
+    """The number of servers, and each resource as [used, total]."""
+    column = dict(zip(HostRow._fields, zip(*hosts, strict=True), strict=True))
+    amounts = {name: [sum(column[f"{name}_used"]), int(sum(column[name]))] for name in _RESOURCES}
+    return {"server_count": sum(column["servers"]), **amounts}
+
+
+def _fill(row: HostRow) -> float:
+    """The used share of the host's scarcest resource."""
+    pairs = ((row.vcpus_used, row.vcpus), (row.memory_mb_used, row.memory_mb), (row.disk_gb_used, row.disk_gb))
+    return max(used / total if total else 1.0 for used, total in pairs)

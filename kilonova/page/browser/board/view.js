@@ -1,0 +1,125 @@
+/** The board "who may land where": flavors, images and projects against aggregates, answered by the scheduler. */
+import { api } from "../api.js";
+import { count, number } from "../format.js";
+import { loadStyle, usePoll } from "../hooks.js";
+import { html, useRef, useState } from "../ui.js";
+import { Problem } from "../widgets.js";
+
+await loadStyle(new URL("view.css", import.meta.url));
+
+const KINDS = { flavor: "Flavors", image: "Images", project: "Projects" };
+const NAMED = [...Object.values(KINDS), "Aggregates"];
+const VERDICTS = {
+  allowed: { tone: "good", label: "✓ allowed" },
+  partly: { tone: "warn", label: "◐ partly" },
+  full: { tone: "warn", label: "● no room" },
+  blocked: { tone: "bad", label: "✕ blocked" },
+  empty: { tone: "muted", label: "no hosts" },
+};
+
+export default function Board() {
+  const [switches, setSwitches] = useState({});
+  const [names, setNames] = useState({});
+  const { data: configured } = usePoll((signal) => api("scheduler/filters", { signal }));
+  const { board, error, busy, reload } = useBoard({ ...names, filters: switches });
+  return html`
+    <div class="board">
+      <section class="panel stack" aria-busy=${busy}>
+        <div class="row spread">
+          <h2>Who may land where</h2>
+          <button onClick=${reload}>${busy ? "Asking…" : "Ask again"}</button>
+        </div>
+        <${Problem} error=${error} />
+        ${board && html`<${Notes} board=${board} />`}
+        <${Names} onChange=${setNames} />
+        ${board && html`<${Table} board=${board} />`}
+      </section>
+      <${Switches} filters=${configured?.filters ?? []} ...${{ switches, setSwitches }} />
+    </div>`;
+}
+
+/** The scheduler computes one board at a time, so each request waits for the answer to the one before. */
+function useBoard(request) {
+  const key = JSON.stringify(request);
+  const last = useRef();
+  async function load(signal) {
+    await last.current?.catch(() => {});
+    signal.throwIfAborted();
+    last.current = api("scheduler/board", { body: { board: request } });
+    return { key, ...(await last.current) };
+  }
+  const { data, error, reload } = usePoll(load, 0, [key]);
+  return { board: data?.board, error, reload, busy: !error && data?.key !== key };
+}
+
+const Notes = ({ board: { base, columns, omitted } }) => html`
+  <p class="muted">Each row is a dry run of the scheduler for one ${base.flavor}, with the row's one thing changed.</p>
+  ${columns.every((column) => !column.aggregate) && html`
+    <p class="hint">This cloud has no aggregates yet. Each <code>openstack aggregate create</code> adds a column.</p>`}
+  ${omitted.rows + omitted.columns > 0 && html`
+    <p class="hint">${count(omitted.rows, "row")} and ${count(omitted.columns, "column")} are left out.</p>`}`;
+
+function Names({ onChange }) {
+  function submit(event) {
+    event.preventDefault();
+    const lists = [...new FormData(event.target)].map(([kind, text]) => [kind, text.trim().split(/\s*,\s*/)]);
+    onChange(Object.fromEntries(lists.filter(([, list]) => list[0])));
+  }
+  const field = (label) => html`<label>${label}<input name=${label.toLowerCase()} placeholder="name, name" /></label>`;
+  return html`
+    <details>
+      <summary>Choose rows and columns</summary>
+      <form class="fields" onSubmit=${submit}>${NAMED.map(field)}<button>Show</button></form>
+    </details>`;
+}
+
+function Table({ board: { columns, rows } }) {
+  const heading = ({ aggregate, hosts, metadata }) => html`
+    <th scope="col">
+      <b>${aggregate ?? "In no aggregate"}</b> ${count(hosts, "host")}
+      ${Object.entries(metadata).map((pair) => html`<code>${pair.join("=")}</code>`)}
+    </th>`;
+  const line = (row) => html`
+    <tr key=${row.id}><th scope="row">${row.name}</th>${row.cells.map((found, at) => cell(found, columns[at]))}</tr>`;
+  const group = ([kind, ofKind]) => html`
+    <tbody><tr><th scope="rowgroup" colspan=${columns.length + 1}>${KINDS[kind]}</th></tr>${ofKind.map(line)}</tbody>`;
+  return html`
+    <div class="scroll" role="region" aria-label="Board" tabindex="0">
+      <table>
+        <thead><tr><td />${columns.map(heading)}</tr></thead>
+        ${[...Map.groupBy(rows, (row) => row.kind)].map(group)}
+      </table>
+    </div>`;
+}
+
+function cell({ verdict, passing, text }, column) {
+  const { tone, label } = VERDICTS[verdict];
+  return html`
+    <td class=${tone} title=${text}>
+      <b>${label}</b> ${passing > 0 && html`<small>on ${number(passing)} of ${number(column.hosts)}</small>`}
+      ${verdict !== "allowed" && html`<p>${text}</p>`}
+    </td>`;
+}
+
+/** switches: the filters that differ from the configuration, and whether they are on. */
+function Switches({ filters, switches, setSwitches }) {
+  function item({ name, enabled }) {
+    const { [name]: switched, ...others } = switches;
+    const toggle = () => setSwitches(switched === undefined ? { ...others, [name]: !enabled } : others);
+    return html`
+      <label key=${name} class=${switched === undefined ? "" : "switched"}>
+        <input type="checkbox" checked=${switched ?? enabled} onChange=${toggle} />${name}
+      </label>`;
+  }
+  const title = ({ name }) => (/aggregate/i.test(name) ? "Filters about aggregates" : "Other filters");
+  const groups = [...Map.groupBy(filters, title)].sort(([a], [b]) => a.localeCompare(b));
+  return html`
+    <section class="panel stack switches">
+      <div class="row spread">
+        <h2>Try filters</h2>
+        <button disabled=${!Object.keys(switches).length} onClick=${() => setSwitches({})}>As configured</button>
+      </div>
+      <p class="muted">A switch changes this board only, not the cloud.</p>
+      ${groups.map(([name, rows]) => html`<fieldset><legend>${name}</legend>${rows.map(item)}</fieldset>`)}
+    </section>`;
+}

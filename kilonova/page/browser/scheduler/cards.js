@@ -1,0 +1,85 @@
+/** The cards of hosts and zones, and the details of one host. */
+import { count, memory, number } from "../format.js";
+import { html, useLayoutEffect, useMemo, useRef } from "../ui.js";
+import { Status } from "../widgets.js";
+import { Squares } from "./squares.js";
+
+export const RESOURCES = [
+  { key: "vcpus", label: "CPU", format: (amount) => count(amount, "vCPU") },
+  { key: "memory_mb", label: "RAM", format: memory },
+  { key: "disk_gb", label: "Disk", format: (amount) => memory(amount * 1024) },
+];
+const FATE_TONES = { winner: "good", alternate: "accent", passed: "accent", fallen: "bad", absent: "muted" };
+
+/** The used share of [used, total]. What has no capacity is full. */
+export const percent = ([used, total]) => (total ? Math.round((100 * used) / total) : 100);
+const fillOf = (place) => Math.max(...RESOURCES.map(({ key }) => percent(place[key])));
+const toneOfFill = (fill) => (fill >= 95 ? "bad" : fill >= 75 ? "warn" : "accent");
+
+function meters(place) {
+  function meter({ key, label }) {
+    const fill = percent(place[key]);
+    return html`<span class="meter" style=${{ "--fill": `${fill}%`, "--tone": `var(--${toneOfFill(fill)})` }}>
+      ${label}</span>`;
+  }
+  return html`<div class="meters" aria-hidden="true">${RESOURCES.map(meter)}</div>`;
+}
+
+/** Each map brings new objects for all hosts, so a card compares their contents to skip needless drawing. */
+export function HostCard({ host, fate, onOpen }) {
+  const contents = useMemo(() => JSON.stringify(host), [host]);
+  const inside = useMemo(() => html`<${HostContents} host=${host} onOpen=${onOpen} />`, [contents]);
+  return html`
+    <li id="host-${host.name}" class="host ${fate?.kind ?? ""}" title=${fate?.text}>
+      ${fate?.label && html`<span class="badge fate ${FATE_TONES[fate.kind]}">${fate.label}</span>`}
+      ${inside}
+    </li>`;
+}
+
+const HostContents = ({ host, onOpen }) => html`
+  <div class="card ${host.state}">
+    <button class="heading" onClick=${() => onOpen(host.name)}>
+      <b>${host.name}</b>
+      <span class=${host.state === "up" ? "muted" : "bad"}>${host.state === "up" ? `${fillOf(host)}%` : host.state}</span>
+    </button>
+    ${meters(host)}
+    <${Squares} servers=${host.servers} total=${host.server_count} />
+  </div>`;
+
+/** A zone, with a histogram of its hosts from empty to full. */
+export function ZoneCard({ zone, onOpen }) {
+  const most = Math.max(...zone.hosts_by_fill);
+  const column = (hosts, tenth) => html`
+    <i class=${toneOfFill(10 * tenth + 5)} style=${{ height: hosts ? `max(3px, ${(100 * hosts) / most}%)` : "0" }}
+      title="${count(hosts, "host")} at ${10 * tenth}–${10 * tenth + 10}%" />`;
+  return html`
+    <li class="card zone">
+      <button class="heading" onClick=${() => onOpen(zone.name)}><b>${zone.name}</b><span>${fillOf(zone)}%</span></button>
+      <p class="muted">
+        ${count(zone.host_count, "host")}, ${count(zone.server_count, "server")}
+        ${zone.unavailable > 0 && html`, <span class="bad">${number(zone.unavailable)} down or disabled</span>`}
+      </p>
+      <div class="histogram" aria-hidden="true">${zone.hosts_by_fill.map(column)}</div>
+      <p class="row spread muted" aria-hidden="true"><small>empty hosts</small><small>full hosts</small></p>
+      ${meters(zone)}
+    </li>`;
+}
+
+export function HostDialog({ host, fate, onClose }) {
+  const dialog = useRef();
+  useLayoutEffect(() => dialog.current.showModal(), []);
+  const resource = ({ key, label, format }) => html`<dt>${label}</dt><dd>${host[key].map(format).join(" of ")}</dd>`;
+  const server = ({ id, name, status }) => html`
+    <li key=${id} class="row spread"><a href="#/servers/${id}">${name}</a><${Status} status=${status} /></li>`;
+  return html`
+    <dialog ref=${dialog} class="panel" aria-label=${host.name} closedby="any" onClose=${onClose}>
+      <div class="stack">
+        <div class="row spread"><h2>${host.name}</h2><button onClick=${() => dialog.current.close()}>Close</button></div>
+        ${fate && html`<p class="hint">${fate.text}</p>`}
+        <dl><dt>Zone</dt><dd>${host.zone}</dd><dt>State</dt><dd>${host.state}</dd>${RESOURCES.map(resource)}</dl>
+        <p class="muted">The totals include overcommitment.</p>
+        <h3>${count(host.servers.length, "server")}</h3>
+        <ul class="stack">${host.servers.map(server)}</ul>
+      </div>
+    </dialog>`;
+}

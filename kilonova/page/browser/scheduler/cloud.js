@@ -1,0 +1,53 @@
+/** The scheduler for administrators: capacity and "what if" above, hosts on the left, decisions on the right. */
+import { html, useEffect, useMemo, useRef, useState } from "../ui.js";
+import { Problem } from "../widgets.js";
+import { Curves } from "./curves.js";
+import { Decision } from "./decision.js";
+import { DecisionList, unfold, WHAT_IF } from "./decision-list.js";
+import { Hosts } from "./hosts.js";
+import { useDecision, useDecisions, useDryRun, useMap } from "./live.js";
+import { fatesAfter, notableHosts, stepsOf } from "./steps.js";
+import { Capacity, useQuestion, WhatIf } from "./what-if.js";
+
+export function CloudView({ chosen }) {
+  const [excerpt, setExcerpt] = useState({ zone: "", search: "", offset: 0 });
+  const [onlyFailed, setOnlyFailed] = useState(false);
+  const [grouped, setGrouped] = useState(false);
+  const mapVersion = useRef();
+  const question = useQuestion();
+  const decisions = useDecisions(onlyFailed);
+  const shown = useShownDecision(chosen, decisions.data, question, mapVersion);
+  const map = useMap({ ...excerpt, hosts: grouped ? notableHosts(shown.steps) : "" });
+  mapVersion.current = map.data?.version;
+  useEffect(() => setGrouped(Boolean(map.data?.grouped)), [map.data]);
+  return html`
+    <div class="scheduler">
+      <section class="panel ask">
+        <${Capacity} question=${question} mapVersion=${mapVersion} />
+        <${WhatIf} question=${question} zones=${map.data?.zones ?? []} onAsk=${() => unfold(WHAT_IF)} />
+      </section>
+      <div class="stack side">
+        <${DecisionList} ...${{ decisions, onlyFailed, setOnlyFailed }} chosen=${shown.decision?.id ?? chosen}>
+          ${shown.decision ? html`<${Decision} ...${shown} />` : html`<${Problem} error=${shown.error} />`}
+        <//>
+        <${Curves} map=${map.data} decisions=${decisions.data} />
+      </div>
+      <${Hosts} map=${map.data} error=${map.error} fateOf=${shown.fateOf} ...${{ excerpt, setExcerpt }} />
+    </div>`;
+}
+
+/** The unfolded decision, recorded or simulated. position: the step up to which it is played; null shows all. */
+function useShownDecision(chosen, latest, question, mapVersion) {
+  const asked = chosen === WHAT_IF;
+  const body = asked && question.request && { ...question.request, count: question.count, with_hosts: true };
+  const simulated = useDryRun("simulate", body, mapVersion);
+  const recorded = useDecision(asked ? null : chosen, latest?.find((row) => String(row.id) === chosen)?.at);
+  const { data, error } = asked ? simulated : recorded;
+  const decision = error ? null : data?.decision;
+  const steps = useMemo(() => (decision ? stepsOf(decision) : []), [decision]);
+  const [wanted, setPosition] = useState(null);
+  useEffect(() => setPosition(null), [chosen]);
+  const position = wanted < steps.length ? wanted : null;
+  const fateOf = useMemo(() => fatesAfter(steps.slice(0, (position ?? steps.length) + 1)), [steps, position]);
+  return { decision, error, steps, position, setPosition, fateOf };
+}

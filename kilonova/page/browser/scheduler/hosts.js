@@ -1,0 +1,65 @@
+/** The hosts by zone. A large cloud shows only its zones, until one is opened or a host is searched for. */
+import { count, number } from "../format.js";
+import { html, useMemo, useState } from "../ui.js";
+import { Problem } from "../widgets.js";
+import { HostCard, HostDialog, percent, RESOURCES, ZoneCard } from "./cards.js";
+import { Legend, useMotion } from "./squares.js";
+
+/** The sum of a value over all zones of a map. */
+export const total = (map, value) => map.zones.reduce((sum, zone) => sum + value(zone), 0);
+
+export function Hosts({ map, error, fateOf, excerpt, setExcerpt }) {
+  const [opened, setOpened] = useState();
+  const choose = (changes) => setExcerpt((old) => ({ ...old, offset: 0, ...changes }));
+  const cards = useMemo(() => map && html`<${Cards} ...${{ map, fateOf, choose }} onOpen=${setOpened} />`, [map, fateOf]);
+  const host = map?.hosts.find((row) => row.name === opened);
+  useMotion(map?.hosts);
+  return html`
+    <section class="stack hosts">
+      <div class="row toolbar">
+        ${map && html`<${Totals} map=${map} />`}
+        <input type="search" aria-label="Find a host" placeholder="Find a host" maxlength="255" value=${excerpt.search}
+          onInput=${(event) => choose({ search: event.target.value })} />
+      </div>
+      <${Problem} error=${error?.status ? error : null} />
+      ${map?.cells_down.map((name) => html`<p class="problem">The cell ${name} is down. Its hosts are missing.</p>`)}
+      ${map && html`<${Paging} ...${{ map, excerpt, choose }} />`}
+      ${cards}
+      <${Legend} />
+      ${host && html`<${HostDialog} host=${host} fate=${fateOf(host.name)} onClose=${() => setOpened(null)} />`}
+    </section>`;
+}
+
+function Totals({ map }) {
+  const used = ({ key, label }) => html`
+    <span class="muted">${label} <b>${percent([0, 1].map((at) => total(map, (zone) => zone[key][at])))}%</b></span>`;
+  const [hosts, servers] = [total(map, (zone) => zone.host_count), total(map, (zone) => zone.server_count)];
+  return html`<h2>${count(hosts, "host")}, ${count(servers, "server")}</h2>${RESOURCES.map(used)}`;
+}
+
+function Paging({ map: { matching, limit }, excerpt: { zone, offset }, choose }) {
+  const paged = matching > limit || offset > 0;
+  const end = Math.min(offset + limit, matching);
+  return (zone || paged) && html`
+    <div class="row">
+      ${zone && html`<button onClick=${() => choose({ zone: "" })}>All zones</button>`}
+      ${paged && html`
+        <button disabled=${!offset} onClick=${() => choose({ offset: offset - limit })}>Previous hosts</button>
+        <button disabled=${end >= matching} onClick=${() => choose({ offset: end })}>Next hosts</button>
+        <span class="muted">${number(offset + 1)} to ${number(end)} of ${number(matching)}</span>`}
+    </div>`;
+}
+
+function Cards({ map, fateOf, choose, onOpen }) {
+  const zoneCard = (zone) => html`<${ZoneCard} zone=${zone} onOpen=${(name) => choose({ zone: name })} />`;
+  const hostCard = (host) => html`<${HostCard} key=${host.name} fate=${fateOf(host.name)} ...${{ host, onOpen }} />`;
+  const group = ([zone, hosts]) => html`
+    <div key=${zone}>
+      <h3>${zone} <span class="muted">${map.grouped ? "some hosts of this decision" : count(hosts.length, "host")}</span></h3>
+      <ul class="cards">${hosts.map(hostCard)}</ul>
+    </div>`;
+  return html`
+    ${map.grouped && html`<ul class="cards zones">${map.zones.map(zoneCard)}</ul>`}
+    ${[...Map.groupBy(map.hosts, (host) => host.zone)].map(group)}
+    ${!map.grouped && !map.hosts.length && html`<p class="empty">No host was found.</p>`}`;
+}

@@ -1,0 +1,46 @@
+/** The live data of the view. Each poll is answered at once, and large answers come only after a change. */
+import { api } from "../api.js";
+import { sleep, usePoll } from "../hooks.js";
+
+const INTERVAL = 700;
+const TYPING = 120; // milliseconds in which a further key replaces a question before it is sent
+
+/** The map of hosts. excerpt: the query parameters zone, search, offset and hosts. */
+export function useMap(excerpt) {
+  const query = String(new URLSearchParams(excerpt));
+  async function load(signal, previous) {
+    const { version, map } = await api(`scheduler/map?${query}&known=${previous?.version ?? ""}`, { signal });
+    return map ? { ...map, version } : previous;
+  }
+  return usePoll(load, INTERVAL, [query]);
+}
+
+/** The latest decisions, newest first. */
+export function useDecisions(onlyFailed) {
+  const path = `scheduler/decisions?limit=40${onlyFailed ? "&outcome=no_valid_host" : ""}`;
+  async function load(signal, previous) {
+    const { decisions } = await api(path, { signal });
+    return JSON.stringify(decisions) === JSON.stringify(previous) ? previous : decisions;
+  }
+  return usePoll(load, 2 * INTERVAL, [path]);
+}
+
+/** One decision with the names of its hosts. It is read again when `identity` changes, as after a reset. */
+export function useDecision(reference, identity) {
+  const path = `scheduler/decisions/${encodeURIComponent(reference)}?with_hosts=true`;
+  const load = async (signal) => reference && { reference, ...(await api(path, { signal })) };
+  const { data, error } = usePoll(load, 0, [reference, identity]);
+  return { data: data?.reference === reference ? data : null, error };
+}
+
+/** The answer to "capacity" or "simulate". It is asked again when the body or the ref `mapVersion` has changed. */
+export function useDryRun(name, body, mapVersion) {
+  async function load(signal, previous) {
+    if (!body) return null;
+    if (!previous) await sleep(TYPING);
+    const version = mapVersion.current;
+    if (previous && previous.version === version) return previous;
+    return { version, ...(await api(`scheduler/${name}`, { body: { [name]: body }, signal })) };
+  }
+  return usePoll(load, 2 * INTERVAL, [JSON.stringify(body)]);
+}
