@@ -17,6 +17,7 @@ from msgspec.structs import replace as changed
 
 from kilonova.core import json
 from kilonova.core.capacity import Capacity, Limit, Share
+from kilonova.core.group_policy import AFFINITY, ANTI_AFFINITY
 from kilonova.core.scheduling import NoValidHost
 from kilonova.core.wording import counted
 from kilonova.scheduler.candidate_hosts import candidate_hosts
@@ -68,6 +69,8 @@ def measure(live: Pipeline, request: Request, activity: HostActivity) -> Capacit
     hosts = [
         _fill(states[index], requests.get(states[index].uuid, ()), placement, load_filters, request) for index in alive
     ]
+    if request.group is not None and request.group.policy == AFFINITY:  # all members share one host
+        hosts = [max(hosts, key=lambda row: row.fits)]
     return _total(hosts, request.settings.default_availability_zone)
 
 
@@ -97,13 +100,21 @@ def _fill(
         wanted = amounts(allocation_request)
         while not (exhausted := placement.exhausted(wanted)):
             refusing = next((name for name, check in checks if not check(state).passed), "")
-            if refusing:
-                return _HostCapacity(state, fits, refusing)
+            if refusing or _group_is_full(request, state.host, fits):
+                return _HostCapacity(state, fits, refusing or ANTI_AFFINITY)
             placement.take(wanted)
             state = changed(consume(state, request.spec.flavor, hardware), num_io_ops=io_ops)
             fits += 1
         limit = exhausted[0]
     return _HostCapacity(state, fits, limit)
+
+
+def _group_is_full(request: Request, host: str, added: int) -> bool:
+    """Whether anti-affinity forbids another member on a host. The filter does not know the `added` ones."""
+    group = request.group
+    if group is None or group.policy != ANTI_AFFINITY:
+        return False
+    return group.count.get(host, 0) + added >= group.max_server_per_host
 
 
 def _total(hosts: Sequence[_HostCapacity], default_zone: str) -> Capacity:
