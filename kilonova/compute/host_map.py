@@ -10,13 +10,15 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
+from itertools import groupby
 from typing import Any, Final
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_each
-from kilonova.core import clock, liveness, states
+from kilonova.core import clock, liveness
+from kilonova.core.states import status_of
 from kilonova.db.queries import host_map, zones
-from kilonova.db.queries.host_map import HostRow
+from kilonova.db.queries.host_map import HostRow, ServerRow
 
 Doc = dict[str, Any]
 
@@ -52,24 +54,21 @@ def read(api: ApiContext, wanted: Excerpt) -> Doc:
     zone_of = defaultdict(lambda: api.settings.default_availability_zone, zones.by_host(api.cells.api))
     cells = list(read_each(api, host_map.hosts))
     hosts = sorted((row for _, rows in cells for row in rows or ()), key=lambda row: (zone_of[row.name], row.name))
-    by_zone: dict[str, list[HostRow]] = defaultdict(list)
-    for row in hosts:
-        by_zone[zone_of[row.name]].append(row)
     grouped = len(hosts) > MOST_HOSTS and not wanted.zone and not wanted.search
+    text = wanted.search.lower()
+    matching = [row.name for row in hosts if wanted.zone in ("", zone_of[row.name]) and text in row.name.lower()]
     if grouped:
-        named = frozenset(wanted.named)
-        matching = [row for row in hosts if row.name in named]
-    else:
-        within = by_zone.get(wanted.zone, []) if wanted.zone else hosts
-        matching = [row for row in within if wanted.search.lower() in row.name.lower()]
-    listed = matching[wanted.offset : wanted.offset + MOST_HOSTS]
-    state_of, servers = _states(api, hosts), _servers(api, listed)
+        matching = sorted(set(wanted.named).intersection(matching))
+    servers = _servers(api, matching[wanted.offset : wanted.offset + MOST_HOSTS])
+    if sum(map(len, servers.values())) < _MOST_SERVERS:
+        hosts = [_up_to_date(row, servers[row.name]) if row.name in servers else row for row in hosts]
+    listed, state_of = [row for row in hosts if row.name in servers], _states(api, hosts)
     return {
         "grouped": grouped,
         "matching": len(matching),
         "limit": MOST_HOSTS,
         "cells_down": [cell.name for cell, rows in cells if rows is None],
-        "zones": [_zone(name, rows, state_of) for name, rows in by_zone.items()],
+        "zones": [_zone(name, list(rows), state_of) for name, rows in groupby(hosts, lambda row: zone_of[row.name])],
         "hosts": [_host(row, zone_of[row.name], state_of[row.name], servers[row.name]) for row in listed],
     }
 
@@ -83,17 +82,29 @@ def _states(api: ApiContext, hosts: list[HostRow]) -> dict[str, str]:
     }
 
 
-def _servers(api: ApiContext, hosts: list[HostRow]) -> dict[str, list[Doc]]:
-    found: dict[str, list[Doc]] = defaultdict(list)
-    for _, rows in read_each(api, partial(host_map.servers, names=[row.name for row in hosts], limit=_MOST_SERVERS)):
+def _servers(api: ApiContext, hosts: list[str]) -> dict[str, list[ServerRow]]:
+    found: dict[str, list[ServerRow]] = {name: [] for name in hosts}
+    for _, rows in read_each(api, partial(host_map.servers, names=hosts, limit=_MOST_SERVERS)):
         for row in rows or ():
-            status = states.status_of(row.vm_state, row.task_state)
-            found[row.host].append({"id": row.id, "name": row.name, "status": status})
+            found[row.host].append(row)
     return found
 
 
-def _host(row: HostRow, zone: str, state: str, servers: list[Doc]) -> Doc:
-    return {"name": row.name, "zone": zone, "state": state, "servers": servers, **_use([row])}
+def _up_to_date(host: HostRow, servers: list[ServerRow]) -> HostRow:
+    """A host reports its use only with its heartbeats. While its report is behind, its servers' flavors count."""
+    if host.servers == len(servers):
+        return host
+    return host._replace(
+        servers=len(servers),
+        vcpus_used=sum(row.vcpus for row in servers),
+        memory_mb_used=sum(row.memory_mb for row in servers),
+        disk_gb_used=sum(row.disk_gb for row in servers),
+    )
+
+
+def _host(host: HostRow, zone: str, state: str, servers: list[ServerRow]) -> Doc:
+    shown = [{"id": row.id, "name": row.name, "status": status_of(row.vm_state, row.task_state)} for row in servers]
+    return {"name": host.name, "zone": zone, "state": state, "servers": shown, **_use([host])}
 
 
 def _zone(name: str, hosts: list[HostRow], state_of: dict[str, str]) -> Doc:

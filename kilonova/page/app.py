@@ -71,15 +71,17 @@ OPS: Final = (
     Op("POST", "/sign-in/key", with_key, body=Obj(*_required("key")), auth=False, errors=(503,)),
     Op("POST", "/sign-out", sign_out, auth=False, ok=204, errors=(503,)),
 )
+_OPERATION_PATHS: Final = frozenset(f"/page{op.path}" for op in OPS)
 
 
 def make_app(page: PageContext, apis: WsgiApp, settings: middleware.MiddlewareSettings) -> WsgiApp:
     """The application that serves the page, and passes all other requests to `apis`."""
     service = HttpService("page", OPS, page, ComputeErrorFormat(media_types=("application/json",)))
-    others: WsgiApp = mount({"page": middleware.pipeline(App(service), service="page", settings=settings)}, apis)
+    operations = mount({"page": middleware.pipeline(App(service), service="page", settings=settings)}, apis)
 
     def dispatch(environ: dict[str, Any], start: StartResponse) -> Iterable[bytes]:
         path = environ.get("PATH_INFO") or "/"
+        others: WsgiApp = operations if path in _OPERATION_PATHS else apis
         if environ["REQUEST_METHOD"] not in ("GET", "HEAD"):
             return others(environ, start)
         if path.startswith("/page/") and (name := path.removeprefix("/page/")) in files.names():

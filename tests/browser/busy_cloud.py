@@ -15,11 +15,11 @@ _AGGREGATES = (
 )
 _SERVERS = (
     ("warehouse", "m1.xlarge", 15, "east"),
-    ("queue", "m1.large", 5, "west"),
+    ("queue", "m1.xlarge", 4, "west"),
     ("build", "m1.medium", 14, "east"),
     ("cache", "m1.medium", 9, "west"),
-    ("web", "m1.small", 40, "west"),
-    ("dns", "m1.tiny", 12, "east"),
+    ("web", "m1.small", 55, "west"),
+    ("dns", "m1.tiny", 30, "east"),
 )
 
 

@@ -34,6 +34,6 @@ def test_a_user_signs_in_with_a_password_or_an_application_credential(browser: B
         page.get_by_label("Credential ID").fill(made["id"])
         page.get_by_label("Secret").fill(made["secret"])
         page.keyboard.press("Enter")
-        expect(page.get_by_text("demo in demo")).to_be_visible()
+        expect(page.get_by_text("project demo")).to_be_visible()
         cloud.call("DELETE", f"{path}/{made['id']}", user="demo")
         expect(page.get_by_text("Your session has ended")).to_be_visible()

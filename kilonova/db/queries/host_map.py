@@ -23,6 +23,7 @@ _HOSTS = sa.select(
 ).select_from(WITH_SERVICES)  # fmt: skip
 _SERVERS = (
     sa.select(_I.host, _I.uuid, _I.display_name, _I.vm_state, _I.task_state)
+    .add_columns(_I.vcpus, _I.memory_mb, _I.root_gb + _I.ephemeral_gb)
     .where(_I.host.in_(sa.bindparam("b_hosts", expanding=True)), _EXISTS, _I.hidden == sa.false())
     .order_by(_I.host, _I.created_at, _I.id)
     .limit(sa.bindparam("b_limit", type_=sa.Integer))
@@ -61,6 +62,9 @@ class ServerRow(NamedTuple):
     name: str
     vm_state: str
     task_state: str | None
+    vcpus: int
+    memory_mb: int
+    disk_gb: int
 
 
 def hosts(connection: Connection) -> list[HostRow]:

@@ -33,13 +33,14 @@ function route() {
 
 function Header({ views, current }) {
   const link = (row) => html`<a href="#/${row.path}" aria-current=${row === current ? "page" : null}>${row.title}</a>`;
+  const who = () => `${session.user.name} · project ${session.project.name}`;
   return html`
     <header class="top">
       <a class="brand" href="#/${VIEWS[0].path}"><img src="page/icon.svg" alt="" />Kilonova</a>
       <nav aria-label="Views">${views.map(link)}</nav>
       <div class="row account">
         <span role="status">${!session.online && html`<span class="badge bad">No connection, retrying</span>`}</span>
-        ${session.token && html`<span class="muted who">${session.user.name} in ${session.project.name}</span>`}
+        ${session.token && html`<span class="muted who">${who()}</span>`}
         <button class="quiet" aria-label="Switch between dark and light" onClick=${switchScheme}>◐</button>
         ${session.token && html`<button class="quiet" onClick=${signOut}>Sign out</button>`}
         ${!session.token && current && html`<a href="#/${VIEWS[0].path}">Sign in</a>`}

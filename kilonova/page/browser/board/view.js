@@ -74,7 +74,7 @@ function Names({ onChange }) {
 }
 
 function Table({ board: { columns, rows } }) {
-  const heading = ({ aggregate, hosts, metadata }) => html`
+  const heading = ({ aggregate, hosts, metadata }) => (aggregate || hosts > 0) && html`
     <th scope="col">
       <b>${aggregate ?? "In no aggregate"}</b> ${count(hosts, "host")}
       ${Object.entries(metadata).map((pair) => html`<code>${pair.join("=")}</code>`)}
@@ -93,6 +93,7 @@ function Table({ board: { columns, rows } }) {
 }
 
 function cell({ verdict, passing, text }, column) {
+  if (!column.aggregate && !column.hosts) return null;
   const { tone, label } = VERDICTS[verdict];
   return html`
     <td class=${tone} title=${text}>

@@ -40,7 +40,7 @@ const HostContents = ({ host, onOpen }) => html`
   <div class="card ${host.state}">
     <button class="heading" onClick=${() => onOpen(host.name)}>
       <b>${host.name}</b>
-      <span class=${host.state === "up" ? "muted" : "bad"}>${host.state === "up" ? `${fillOf(host)}%` : host.state}</span>
+      ${host.state === "up" ? html`<span>${fillOf(host)}%</span>` : html`<span class="bad">${host.state}</span>`}
     </button>
     ${meters(host)}
     <${Squares} servers=${host.servers} total=${host.server_count} />
@@ -54,7 +54,9 @@ export function ZoneCard({ zone, onOpen }) {
       title="${count(hosts, "host")} at ${10 * tenth}–${10 * tenth + 10}%" />`;
   return html`
     <li class="card zone">
-      <button class="heading" onClick=${() => onOpen(zone.name)}><b>${zone.name}</b><span>${fillOf(zone)}%</span></button>
+      <button class="heading" onClick=${() => onOpen(zone.name)}>
+        <b>${zone.name}</b><span>${fillOf(zone)}%</span>
+      </button>
       <p class="muted">
         ${count(zone.host_count, "host")}, ${count(zone.server_count, "server")}
         ${zone.unavailable > 0 && html`, <span class="bad">${number(zone.unavailable)} down or disabled</span>`}
@@ -74,7 +76,9 @@ export function HostDialog({ host, fate, onClose }) {
   return html`
     <dialog ref=${dialog} class="panel" aria-label=${host.name} closedby="any" onClose=${onClose}>
       <div class="stack">
-        <div class="row spread"><h2>${host.name}</h2><button onClick=${() => dialog.current.close()}>Close</button></div>
+        <div class="row spread">
+          <h2>${host.name}</h2><button onClick=${() => dialog.current.close()}>Close</button>
+        </div>
         ${fate && html`<p class="hint">${fate.text}</p>`}
         <dl><dt>Zone</dt><dd>${host.zone}</dd><dt>State</dt><dd>${host.state}</dd>${RESOURCES.map(resource)}</dl>
         <p class="muted">The totals include overcommitment.</p>

@@ -8,13 +8,12 @@ const HEIGHT = 150;
 const MOST_POINTS = 2000;
 
 const vendored = (name) => new URL(`../vendor/uplot/${name}`, import.meta.url);
-const loadLibrary = async () =>
-  Boolean(window.uPlot) || Promise.all([loadScript(vendored("uPlot.iife.min.js")), loadStyle(vendored("uPlot.min.css"))]);
+const loadLibrary = () => Promise.all([loadScript(vendored("uPlot.iife.min.js")), loadStyle(vendored("uPlot.min.css"))]);
 
 export function Curves({ map, decisions }) {
   const [open, setOpen] = useState(false);
   const [servers, setServers] = useState([]);
-  const { data: loaded, error } = usePoll(async () => open && loadLibrary(), 0, [open]);
+  const { data: loaded, error } = usePoll(async () => open && ("uPlot" in window || loadLibrary()), 0, [open]);
   useEffect(() => {
     const point = map && [Date.now() / 1000, total(map, (zone) => zone.server_count)];
     if (point) setServers((points) => [...points.slice(-MOST_POINTS), point]);

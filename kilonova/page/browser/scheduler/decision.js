@@ -26,7 +26,7 @@ function Funnel({ steps, position }) {
     if (!bar) return null;
     const reached = index <= position;
     const fallen = reached && !bar.won ? bar.before - bar.after : 0;
-    const reason = ({ hosts, text }) => html`<p class="reason"><b>−${count(hosts, "host")}</b> ${text}</p>`;
+    const reason = ({ hosts, text }) => html`<p class="reason"><b>−${count(hosts, "host")}:</b> ${text}</p>`;
     return html`
       <li aria-current=${index === position ? "step" : null} class=${reached ? "" : "muted"}>
         <span title=${bar.title}>${bar.name}</span>

@@ -5,13 +5,16 @@ import { Problem } from "../widgets.js";
 import { HostCard, HostDialog, percent, RESOURCES, ZoneCard } from "./cards.js";
 import { Legend, useMotion } from "./squares.js";
 
+const FEW_HOSTS = 24; // they get larger cards
+
 /** The sum of a value over all zones of a map. */
 export const total = (map, value) => map.zones.reduce((sum, zone) => sum + value(zone), 0);
 
 export function Hosts({ map, error, fateOf, excerpt, setExcerpt }) {
   const [opened, setOpened] = useState();
   const choose = (changes) => setExcerpt((old) => ({ ...old, offset: 0, ...changes }));
-  const cards = useMemo(() => map && html`<${Cards} ...${{ map, fateOf, choose }} onOpen=${setOpened} />`, [map, fateOf]);
+  const draw = () => map && html`<${Cards} ...${{ map, fateOf, choose }} onOpen=${setOpened} />`;
+  const cards = useMemo(draw, [map, fateOf]);
   const host = map?.hosts.find((row) => row.name === opened);
   useMotion(map?.hosts);
   return html`
@@ -55,8 +58,8 @@ function Cards({ map, fateOf, choose, onOpen }) {
   const hostCard = (host) => html`<${HostCard} key=${host.name} fate=${fateOf(host.name)} ...${{ host, onOpen }} />`;
   const group = ([zone, hosts]) => html`
     <div key=${zone}>
-      <h3>${zone} <span class="muted">${map.grouped ? "some hosts of this decision" : count(hosts.length, "host")}</span></h3>
-      <ul class="cards">${hosts.map(hostCard)}</ul>
+      <h3>${zone} <span class="muted">${map.grouped ? "from this decision" : count(hosts.length, "host")}</span></h3>
+      <ul class="cards ${map.hosts.length <= FEW_HOSTS ? "roomy" : ""}">${hosts.map(hostCard)}</ul>
     </div>`;
   return html`
     ${map.grouped && html`<ul class="cards zones">${map.zones.map(zoneCard)}</ul>`}

@@ -78,7 +78,9 @@ function Quota() {
     <section class="panel ask">
       <${Fit} flavor=${flavor} note=${error?.message} ...${data && flavor && room(data.limits.absolute, flavor)} />
       <div class="fields">
-        <label>Flavor<select onInput=${(event) => setId(event.target.value)}>${flavors.map(flavorOption)}</select></label>
+        <label>
+          Flavor<select onInput=${(event) => setId(event.target.value)}>${flavors.map(flavorOption)}</select>
+        </label>
       </div>
     </section>`;
 }

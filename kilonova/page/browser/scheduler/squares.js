@@ -15,7 +15,8 @@ export function Squares({ servers, total }) {
   const square = ({ id, name, status }) => html`
     <a key=${id} id="server-${id}" class="square ${toneOf(status)}" href="#/servers/${id}" tabindex="-1"
       title="${name}: ${status}" />`;
-  return html`<div class="squares muted" aria-hidden="true">${shown.map(square)}${more > 0 && `+${number(more)}`}</div>`;
+  return html`
+    <div class="squares muted" aria-hidden="true">${shown.map(square)}${more > 0 && `+${number(more)}`}</div>`;
 }
 
 export function Legend() {
