@@ -9,7 +9,7 @@ from typing import Any, Generic, Protocol
 
 from kilonova.core import json
 from kilonova.core.context import Context
-from kilonova.core.errors import KilonovaError
+from kilonova.core.errors import KilonovaError, NotFound
 from kilonova.http import faults
 from kilonova.http.checks import BODY_FIRST, Check, choose_operation
 from kilonova.http.error_format import REASONS, ErrorFormat, unauthorized
@@ -97,6 +97,8 @@ class App:
             return service.error_format.unmatched(environ, tuple(sorted(route.methods)) if route else ())
         intercept: Callable[[AnyRequest], Response | None] | None = environ.get(INTERCEPT)
         try:
+            if "\0" in environ.get("PATH_INFO", ""):  # PostgreSQL refuses even to look for such a name
+                raise NotFound("The resource could not be found: no name or id contains a null character.")
             for check in service.checks:
                 check(request)
                 if intercept and check is choose_operation and (response := intercept(request)):
@@ -111,8 +113,6 @@ class App:
         """Find the path's route, and put the rows of its method into the request."""
         environ = request.environ
         path = _decoded(environ.get("PATH_INFO", ""))
-        if "\0" in path:
-            return None  # no name has a null character, and PostgreSQL refuses to look for one
         segments = path.split("/")[1:]
         found = self.router.find(segments)
         if found is None and self.service.project_in_path and len(segments) > 1 and _is_project(segments[0]):

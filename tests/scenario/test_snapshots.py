@@ -63,6 +63,15 @@ def test_a_snapshot_inherits_properties_and_has_the_disk(here: Stage) -> None:
     assert "boot 2 at" in console(demo, boot(demo, imageRef=image["id"]))
 
 
+def test_the_minimums_of_a_snapshot_must_be_numbers(here: Stage) -> None:
+    server = boot(here.demo, imageRef=upload(here.demo))
+    for key, value in (("min_ram", "much"), ("min_ram", "-1"), ("min_disk", "9" * 20)):
+        body = {"createImage": {"name": "s", "metadata": {key: value}}}
+        assert key in here.demo.refused(400, "POST", f"/servers/{server['id']}/action", body)
+    image = take(here.demo, server, metadata={"min_ram": "64", "min_disk": "0"})
+    assert (image["min_ram"], image["min_disk"]) == (64, 1)
+
+
 def test_older_microversions_answer_with_a_location_and_count_metadata(here: Stage) -> None:
     demo = here.demo
     server = boot(demo, imageRef=upload(demo))

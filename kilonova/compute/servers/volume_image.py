@@ -17,7 +17,7 @@ from kilonova.bus.calls import Quiesce, guest_quiesce
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.journaled_call import RequestOverdue, begin_call
 from kilonova.compute.servers import device_names, host_agent, lookup
-from kilonova.compute.servers.image_record import record_of
+from kilonova.compute.servers.image_record import minimums, record_of
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core import ids, json, states
 from kilonova.core.context import Context
@@ -55,6 +55,7 @@ def take(api: ApiContext, ctx: Context, found: FoundServer, name: str, metadata:
 
     Raises NotQuiesced, and the errors of `actions.check`, of the volume service and of the image service.
     """
+    minimums(metadata)  # refuses bad values before volumes get snapshots
     server, devices = found.server, lookup.devices_of(api, found)
     volumes = tuple(device.volume_id for device in devices if device.volume_id)
     params = VolumeImage(ids.new_uuid(), volumes, server.vm_state == states.ACTIVE)

@@ -89,6 +89,10 @@ def test_a_path_that_is_not_there_is_not_found(target: Target, admin: Client, pa
     assert status in (404, 300)
 
 
+def test_a_null_character_in_an_id_gets_the_json_error_of_the_api(admin: Client) -> None:
+    assert "null character" in admin.at("2.23").refused(404, "GET", f"/servers/{UNKNOWN}/migrations/%00")
+
+
 ODD_IDS = (
     "..", "../../../etc/passwd", "..%2f..%2f..%2fetc%2fpasswd", "%2e%2e%2f%2e%2e%2fetc%2fpasswd", "%00", "a%00b",
     "%0d%0aX-Evil: 1", "%c3%28", "%ff", "x" * 5_000, "'; DROP TABLE servers; --", "-1", "99999999999999999999999",

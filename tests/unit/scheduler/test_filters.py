@@ -47,6 +47,12 @@ def test_a_host_passes_when_its_service_is_enabled_and_up(host: dict[str, Any], 
     assert reason in str(found)
 
 
+@pytest.mark.parametrize("forced", [False, True])
+def test_only_a_silent_host_is_logged_as_silent(forced: bool, caplog: pytest.LogCaptureFixture) -> None:
+    verdict(compute_filter.FILTER, request(), state(alive=False, forced_down=forced))
+    assert ("not been heard from" in caplog.text) is not forced
+
+
 def test_a_silent_host_is_warned_of_and_a_disabled_one_is_not(caplog: pytest.LogCaptureFixture) -> None:
     with caplog.at_level(logging.DEBUG):
         verdict(compute_filter.FILTER, request(), state("silent", alive=False))
