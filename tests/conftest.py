@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import os
 from collections.abc import Generator, Iterator
 from typing import Any
 
@@ -28,6 +29,7 @@ __all__ = [
 ]
 
 exchanges.record()
+os.environ.pop("KILONOVA_STATE_DIR", None)  # after `kilonova env`, tests would stop or erase the developer's cloud
 # Tests of other folders import these modules before pytest reads tests/workflows/conftest.py.
 pytest.register_assert_rewrite(*(f"tests.workflows.{name}" for name in ("census", "faults", "stories", "walk")))
 

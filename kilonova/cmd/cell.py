@@ -213,14 +213,14 @@ ACTIONS: Final[Mapping[str, Action]] = {
         (DATABASE[0], {**DATABASE[1], "help": "its database (default [database]connection, ending in _cell0)"}),
     )),
     "create_cell": Action("register a cell", _create, (
-        NAME, TRANSPORT, DATABASE, _flag("--disabled", "do not schedule new servers to the cell"),
+        NAME, TRANSPORT, DATABASE, _flag("--disabled", "send no new servers to the cell"),
         _flag("--verbose", "print the new cell's uuid"),
     ), {"cell_exists": 2}),
     "list_cells": Action("show the cells", _list, (_flag("--verbose", "show the passwords in URLs"),), table=True),
     "update_cell": Action(
         "change a cell; by default to the URLs in the configuration", _update, (
-            _uuid(required=True), NAME, TRANSPORT, DATABASE, _flag("--disable", "do not schedule new servers to the cell"),
-            _flag("--enable", "schedule new servers to the cell again"),
+            _uuid(required=True), NAME, TRANSPORT, DATABASE, _flag("--disable", "send no new servers to the cell"),
+            _flag("--enable", "send new servers to the cell again"),
         ), {"no_such_cell": 1, "cell_exists": 3, "cell0_stays": 5, "database_address_unusable": 2,
             "cell_transport_invalid": 2}),
     "delete_cell": Action("remove a cell from the registry", _delete, (

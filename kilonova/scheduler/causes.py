@@ -72,6 +72,8 @@ def _cause(trace: Trace) -> Cause:
         group = trace.spec.group if isinstance(trace.spec, RequestSpec) else None
         text = _BOUND_TO_HOST if group and group.policy == AFFINITY else _NO_ROOM
         return Cause(text, text)
+    if trace.winners and last.name in _GROUP_FILTERS:  # its numbers lack the hosts that earlier servers ruled out
+        return Cause(_GROUP_FILTERS[last.name], _GROUP_FILTERS[last.name])
     reasons = "; ".join(_text(group) for group in _by_reason(last))
     rejected = f"{last.name} rejected {counted(last.before, 'remaining host')} ({reasons})"
     for_owner = _FOR_OWNERS.get(last.name, f"no host with room passes the scheduler's check {last.name}")

@@ -83,4 +83,4 @@ def _over_the_second(decision: Decision) -> str:
     differences = [(name, mine - other) for name, mine, other in shares if mine != other]
     differences.sort(key=lambda entry: -abs(entry[1]))
     told = ", ".join(f"{name} {difference:+.3f}" for name, difference in differences)
-    return f"{first.host} is {ahead:.3f} ahead of {second.host}: {told}."
+    return f"The weight of {first.host} is {ahead:.3f} ahead of {second.host}: {told}."

@@ -76,8 +76,11 @@ def test_the_greeting_and_down_name_the_directory_of_the_cloud(kilonova: Run, tm
 COMPLETE = {
     "bash": 'eval "$(kilonova completion bash)"; COMP_LINE=$LINE COMP_POINT=${#LINE}; '
     "$(complete -p kilonova | sed 's/.*-F //'); echo ${COMPREPLY[@]}",
-    "zsh": "compdef() { completer=$1 }; _describe() { print -l ${completions%%:*} }; "
-    'eval "$(kilonova completion zsh)"; words=(${=LINE}); CURRENT=$#words PREFIX=$words[-1]; $completer',
+    # zsh completes only in a terminal: type the line and Tab, then turn it into a command that prints its last word
+    "zsh": r"""zmodload zsh/zpty; zpty z zsh -fi
+        zpty -w z 'bindkey -e; autoload compinit; compinit -uD; eval "$(kilonova completion zsh)"'
+        zpty -w z 'last() { print -- $@[-1] > ~/word; exit }'
+        zpty -w z "$LINE"$'\t\C-alast '; zpty -r z > /dev/null; cat ~/word""",
     "fish": 'kilonova completion fish | source; complete -C "$LINE" | cut -f1',
 }
 
