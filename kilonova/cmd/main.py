@@ -38,6 +38,7 @@ GROUPS: dict[str, dict[str, str]] = {
         "reset": "return the running cloud to the state of its first start",
         "snapshot": "save the whole state of the cloud, or return to a saved one",
         "fault": "make operations, hosts or servers fail or wait, on demand",
+        "calls": "record API calls, compare recordings, replay them as a test",
         "guest": "make a simulated guest shut down, crash or pause",
     },
     "Operate a deployment": {

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -45,11 +45,12 @@ class CredentialsIncomplete(errors.Invalid):
 
 @dataclass(frozen=True)
 class Login:
-    """A keystoneauth session, with the URL and the region of its credentials."""
+    """A keystoneauth session, with the URL and the region of its credentials, and their password by user name."""
 
     session: Any
     auth_url: str
     region: str | None
+    passwords: dict[str, str] = field(default_factory=dict, repr=False)
 
 
 def login(cloud: str | None, environ: Mapping[str, str] = os.environ) -> Login:
@@ -110,7 +111,8 @@ def _login(whose: str, settings: Mapping[str, Any]) -> Login:
         verify = str(Path(settings["cacert"]).expanduser())
     cert = tuple(filter(None, (settings.get("cert"), settings.get("key")))) or None
     made = session.Session(auth=plugin, verify=verify, cert=cert, timeout=_TIMEOUT)
-    return Login(made, str(auth["auth_url"]), settings.get("region_name"))
+    passwords = {auth["username"]: auth["password"]} if {"username", "password"} <= auth.keys() else {}
+    return Login(made, str(auth["auth_url"]), settings.get("region_name"), passwords)
 
 
 def _of_environment(environ: Mapping[str, str]) -> dict[str, Any]:

@@ -164,7 +164,7 @@ def _client(
     from kilonova.clients.rest import RestClient
 
     logging.getLogger("keystoneauth").setLevel(logging.ERROR)  # this command reports the same errors itself
-    login = _login(arguments, environ)
+    login = selected_login(arguments, environ)
     login.session.additional_headers["X-Kilonova-Page"] = "1"  # as with the page, no fault on demand hits this login
     tokens = ServiceTokens(login.session.auth, login.session)
     return RestClient(service, endpoint(tokens, arguments.region or login.region), os_cloud.transport(login), tokens)
@@ -190,7 +190,8 @@ def _endpoint(tokens: Any, region: str | None) -> Callable[[], str]:
     return find
 
 
-def _login(arguments: argparse.Namespace, environ: Mapping[str, str]) -> Login:
+def selected_login(arguments: argparse.Namespace, environ: Mapping[str, str]) -> Login:
+    """The credentials that the options of `cloud_options` select. Raises the errors of `os_cloud`."""
     in_variables = environ.get("OS_CLOUD") or environ.get("OS_AUTH_URL")
     elsewhere = arguments.os_cloud or (in_variables and not os_cloud.selected_by_env(environ))
     if arguments.state_dir is None and elsewhere:

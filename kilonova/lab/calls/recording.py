@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, Literal
+from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
@@ -28,8 +28,8 @@ class Call(msgspec.Struct, frozen=True, omit_defaults=True):
     data_size: the bytes of a request body that is not JSON, such as an image. Its content is not recorded.
     """
 
-    method: str
-    path: str
+    method: Annotated[str, msgspec.Meta(pattern="^[A-Z]+$")]
+    path: Annotated[str, msgspec.Meta(pattern="^/")]  # so that a file cannot send tokens to another host
     status: int
     caller: Caller | None = None
     headers: dict[str, str] = {}

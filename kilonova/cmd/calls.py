@@ -1,0 +1,111 @@
+"""`kilonova calls start|save|stop|diff|replay`: records the API calls of a cloud, and uses recordings as tests.
+
+`diff` and `replay` end with exit code 1 if they find a difference.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+from collections.abc import Callable
+from pathlib import Path
+
+import msgspec
+
+from kilonova.cmd import lab_api, os_cloud, scheduler_api, state_dir
+from kilonova.cmd.scheduler_api import FileUnusable
+from kilonova.core.wording import counted
+from kilonova.lab.calls.recording import Recording
+from kilonova.lab.calls.steps import diff, steps_of
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the subcommands."""
+    verbs = parser.add_subparsers(metavar="ACTION", required=True)
+
+    def verb(name: str, act: Callable[[argparse.Namespace], int], text: str, **files: str) -> argparse.ArgumentParser:
+        child = verbs.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
+        child.set_defaults(act=act)
+        for file, meaning in files.items():
+            child.add_argument(file, metavar=file.upper(), type=Path, help=meaning)
+        return child
+
+    start = verb("start", _start, "start a new recording of all API calls")
+    save = verb("save", _save, "write the calls so far to a file", file="it is replaced if it exists")
+    stop = verb("stop", _stop, "stop recording; the calls can still be saved")
+    verb("diff", _diff, "compare two recordings", old="a saved recording", new="another one")
+    replay = verb("replay", _replay, "send the calls again and compare the responses", file="a saved recording")
+    waiting = "how long a call waits for the recorded state (default: %(default)s)"
+    replay.add_argument("--timeout", type=int, default=30, metavar="SECONDS", help=waiting)
+    for child in (start, save, stop, replay):
+        scheduler_api.cloud_options(child)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Run the subcommand."""
+    return int(arguments.act(arguments))
+
+
+def _start(arguments: argparse.Namespace) -> int:
+    lab_api.call(lab_api.client(arguments), "POST", "/recording")
+    print("Recording all API calls. `kilonova calls save FILE` writes them to a file.")
+    return 0
+
+
+def _stop(arguments: argparse.Namespace) -> int:
+    lab_api.call(lab_api.client(arguments), "DELETE", "/recording")
+    print("Stopped recording. `kilonova calls save FILE` still writes the calls.")
+    return 0
+
+
+def _save(arguments: argparse.Namespace) -> int:
+    recording = lab_api.call(lab_api.client(arguments), "GET", "/recording/calls")
+    try:
+        arguments.file.write_text(json.dumps(recording, indent=1) + "\n")
+    except OSError as error:
+        raise FileUnusable(path=str(arguments.file), reason=(error.strerror or str(error)).lower()) from error
+    print(f"Saved {counted(len(recording['calls']), 'call')} to {arguments.file}.")
+    if recording["truncated"]:
+        print("Later calls are missing, because the recording had reached its largest size.")
+    return 0
+
+
+def _diff(arguments: argparse.Namespace) -> int:
+    lines = list(diff(_read(arguments.old), _read(arguments.new)))
+    print(*lines or ["No difference."], sep="\n")
+    return 1 if lines else 0
+
+
+def _replay(arguments: argparse.Namespace) -> int:
+    from kilonova.lab.calls.replay import Replay
+
+    recording, login = _read(arguments.file), scheduler_api.selected_login(arguments, os.environ)
+    base_url = login.auth_url.rstrip("/").removesuffix("/v3").removesuffix("/identity")
+    passwords = _passwords(state_dir.chosen(arguments), base_url) | login.passwords
+    replay = Replay(recording, base_url, os_cloud.transport(login), passwords, arguments.timeout)
+    steps = steps_of(recording.calls)
+    for done, step in enumerate(steps):
+        if lines := replay.run(step):
+            print(f"The cloud answers differently to {step}", *lines, sep="\n    ")
+            print(f"The replay stopped after {done} of {counted(len(steps), 'step')}. What it created is still there.")
+            return 1
+    print(
+        f"No difference in {counted(len(recording.calls), 'call')} ({counted(len(steps), 'step')} without logins and polling)."
+    )
+    return 0
+
+
+def _read(path: Path) -> Recording:
+    try:
+        return msgspec.convert(scheduler_api.read_json(path), Recording)
+    except msgspec.ValidationError as error:
+        raise FileUnusable(path=str(path), reason=f"it is not a recording of API calls ({error})") from error
+
+
+def _passwords(directory: Path, base_url: str) -> dict[str, str]:
+    """The passwords of the first users, if the state directory is that of the cloud at this address."""
+    if (state_dir.running(directory) or {}).get("url") != base_url:
+        return {}
+    secrets = scheduler_api.read_json(directory / "secrets.json")
+    return {user: secrets[f"{user}_password"] for user in ("admin", "demo", "alt_demo")}

@@ -1,0 +1,126 @@
+"""Compares documents of two runs, and learns which ids and addresses of the old run mean which of the new one."""
+
+from __future__ import annotations
+
+from collections import ChainMap, defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from itertools import zip_longest
+from typing import Any, Final
+
+from kilonova.core import json
+from kilonova.lab.calls.volatile import GENERATED, VOLATILE_FIELDS, blanked, in_transition
+
+_MISSING: Final = object()
+_SHOWN: Final = 120  # characters of a value
+
+
+@dataclass(frozen=True)
+class Matcher:
+    """partners: new values by old ones. sure, taken: the old and the new ids that cannot get another partner.
+
+    Addresses are never sure, because clouds use them again. Nor are the ids of list items that look alike.
+    lenient: objects in transition count as equal also in the new run; in the old one they always do.
+    request: the documents are requests, in which no field is volatile and the client has chosen the addresses.
+    """
+
+    partners: ChainMap[str, str] = field(default_factory=ChainMap)
+    sure: ChainMap[str, bool] = field(default_factory=ChainMap)
+    taken: ChainMap[str, bool] = field(default_factory=ChainMap)
+    lenient: bool = True
+    request: bool = False
+
+    def translate(self, text: str) -> str:
+        """A text of the old run with the ids and addresses of the new one."""
+        return GENERATED.sub(lambda found: self.partners.get(found[0], found[0]), text)
+
+    def pair(self, old: str, new: str) -> bool:
+        """Learn that two ids mean the same object. False if one of them is known to mean another."""
+        if old in self.sure or new in self.taken:
+            return self.partners.get(old) == new
+        self.partners[old], self.sure[old], self.taken[new] = new, True, True
+        return True
+
+    def differences(self, old: Any, new: Any, where: str) -> list[str]:
+        """A line for each difference of two documents. It learns from them only if there is none."""
+        trial = self._trial()
+        found = list(trial._values(old, new, where))
+        if not found:
+            self._adopt(trial, sure=True)
+        return found
+
+    def _trial(self) -> Matcher:
+        return replace(
+            self, partners=self.partners.new_child(), sure=self.sure.new_child(), taken=self.taken.new_child()
+        )
+
+    def _adopt(self, trial: Matcher, *, sure: bool) -> None:
+        self.partners.update(trial.partners.maps[0])
+        if sure:
+            self.sure.update(trial.sure.maps[0])
+            self.taken.update(trial.taken.maps[0])
+
+    def _values(self, old: Any, new: Any, where: str) -> Iterator[str]:
+        if isinstance(old, dict) and isinstance(new, dict):
+            yield from self._objects(old, new, where)
+        elif isinstance(old, list) and isinstance(new, list):
+            yield from self._lists(old, new, where)
+        elif not (self._same_text(old, new) if isinstance(old, str) and isinstance(new, str) else old == new):
+            yield f"{where}: was {_shown(old)}, is {_shown(new)}"
+
+    def _same_text(self, old: str, new: str) -> bool:
+        if blanked(old) != blanked(new):
+            return False
+        for before, after in zip(GENERATED.finditer(old), GENERATED.finditer(new), strict=False):
+            if before.lastgroup == "id" and not self.pair(before[0], after[0]):
+                return False
+            if before.lastgroup == "address":
+                if self.request and after[0] not in (before[0], self.translate(before[0])):
+                    return False
+                self.partners[before[0]] = after[0]
+        return True
+
+    def _objects(self, old: dict[str, Any], new: dict[str, Any], where: str) -> Iterator[str]:
+        old = {key if key in new else self.translate(key): value for key, value in old.items()}
+        passing = not self.request and (in_transition(old) or (self.lenient and in_transition(new)))
+        for key in ("id", "name") if passing else old | new:
+            before, after = old.get(key, _MISSING), new.get(key, _MISSING)
+            if key == "id" and isinstance(before, int) and isinstance(after, int):
+                collection = where.rpartition(".")[2].partition("[")[0].removesuffix("s")
+                self.partners[f"{collection}s/{before}"] = f"{collection}s/{after}"  # as paths have it
+            elif self.request or key not in VOLATILE_FIELDS:
+                yield from self._values(before, after, f"{where}.{key}")
+
+    def _lists(self, old: list[Any], new: list[Any], where: str) -> Iterator[str]:
+        """The order of items does not count, because many lists are sorted by ids."""
+        named: dict[str, dict[int, Any]] = defaultdict(dict)
+        for index, item in enumerate(new):
+            named[_name(item)][index] = item
+        unmatched = dict(enumerate(new))
+        lost = [item for item in old if not self._take(item, named[_name(item)], unmatched, where)]
+        lost = [item for item in lost if not in_transition(item)]
+        added = [item for item in unmatched.values() if not (self.lenient and in_transition(item))]
+        for name in dict.fromkeys(map(_name, lost + added)):
+            sides = ([item for item in side if _name(item) == name] for side in (lost, added))
+            for before, after in zip_longest(*sides, fillvalue=_MISSING):
+                yield from self._values(before, after, f"{where}[{name}]")
+
+    def _take(self, item: Any, candidates: dict[int, Any], unmatched: dict[int, Any], where: str) -> bool:
+        """Remove from `unmatched` a candidate that equals the item. False if there is none."""
+        trials = ((index, self._trial()) for index in candidates)
+        equal = {index: trial for index, trial in trials if not any(trial._values(item, candidates[index], where))}
+        for index, trial in equal.items():
+            if index in unmatched:
+                del unmatched[index]
+                self._adopt(trial, sure=len(equal) == 1)
+                return True
+        return False
+
+
+def _name(item: Any) -> str:
+    return blanked(str(item.get("name") or "")) if isinstance(item, dict) else ""
+
+
+def _shown(value: Any) -> str:
+    text = "missing" if value is _MISSING else json.dump_str(value)
+    return text if len(text) <= _SHOWN else f"{text[:_SHOWN]}…"

@@ -1,0 +1,116 @@
+"""Sends the steps of a recording to a cloud, and compares its responses with the recorded ones."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from typing import Any, Final
+
+from kilonova.clients.rest import Body, NoAnswer, RemoteUnavailable, Response, Transport, query
+from kilonova.core import clock, ids, json
+from kilonova.core.errors import Unauthenticated
+from kilonova.http.masking import BASE64_KEYS, MASK, masked_json
+from kilonova.lab.calls.matcher import Matcher
+from kilonova.lab.calls.recording import CLOUD, NAMED, Call, Caller, Recording, portable
+from kilonova.lab.calls.steps import STATE_STATUSES, Step, response_differences
+from kilonova.lab.calls.volatile import shows_transition
+
+_SETTLE: Final = 3.0  # seconds that a step waits although nothing shows that the cloud is at work
+_POLL_EACH: Final = 0.1
+_PIECE: Final = 1024 * 1024
+_FILE_FOR_GUESTS: Final = "Cg=="  # an empty line
+_OWN_HEADERS: Final = {"Content-Type": "application/json", "X-Kilonova-Page": "1"}  # no fault hits these calls
+
+
+class ReplayLoginFailed(Unauthenticated):
+    code = "replay_login_failed"
+    message = "The replay cannot log in as {user} (status {status}). Name credentials of this user with --os-cloud."
+
+
+class Replay:
+    """One replay. passwords: by user name. timeout: seconds that a step waits for the recorded response.
+
+    Masked secrets are sent as one random password, so the replay can log in as the users that it creates.
+    """
+
+    def __init__(
+        self, recording: Recording, base_url: str, transport: Transport, passwords: Mapping[str, str], timeout: float
+    ) -> None:
+        self._names, self._base_url, self._transport = recording.names, base_url, transport
+        self._passwords, self._timeout, self._secret = passwords, timeout, ids.new_password(20)
+        self._matcher = Matcher()
+        self._tokens: dict[Caller, str] = {}
+
+    def run(self, step: Step) -> list[str]:
+        """Send a step; returns a line for each difference. Raises ReplayLoginFailed and RemoteUnavailable."""
+        matcher, began = replace(self._matcher, lenient=not step.reads), clock.monotonic()
+        while True:
+            answer = self._repeat(step.call)
+            response = json.loads(portable(masked_json(answer.body), self._base_url))
+            found = response_differences(matcher, step.call, answer.status, response)
+            if not found or clock.monotonic() - began >= self._patience(step, answer.status, response):
+                return found
+            clock.sleep(_POLL_EACH)
+
+    def _patience(self, step: Step, status: int, response: Any) -> float:
+        """Seconds for which a step is repeated. A write is repeated only if it was refused, perhaps as too early."""
+        briefly = min(_SETTLE, self._timeout)
+        if not step.reads:
+            return {409: self._timeout, 400: briefly}.get(status, 0) if step.call.status < 300 else 0
+        if status not in STATE_STATUSES:
+            return 0
+        return self._timeout if step.polled or shows_transition(response) else briefly
+
+    def _repeat(self, call: Call) -> Response:
+        headers = dict(call.headers)
+        if call.caller is not None:
+            headers["X-Auth-Token"] = self._tokens.get(call.caller) or self._log_in(call.caller)
+            self._find_named(call, headers["X-Auth-Token"])
+        return self._send(call.method, self._matcher.translate(call.path), headers, self._body(call))
+
+    def _body(self, call: Call) -> Body:
+        if call.body is None:
+            return _zeros(call.data_size) if call.data_size else None
+        text = self._matcher.translate(json.dump_str(call.body)).replace(CLOUD, self._base_url)
+        for key in BASE64_KEYS:
+            text = text.replace(f'"{key}":"{MASK}"', f'"{key}":"{_FILE_FOR_GUESTS}"')
+        return text.replace(f'"{MASK}"', f'"{self._secret}"').encode()
+
+    def _log_in(self, caller: Caller) -> str:
+        domain = {"id": "default"}
+        user = {"name": caller.user, "domain": domain, "password": self._passwords.get(caller.user, self._secret)}
+        auth: dict[str, Any] = {"identity": {"methods": ["password"], "password": {"user": user}}}
+        if caller.project:
+            auth["scope"] = {"project": {"name": caller.project, "domain": domain}}
+        elif caller.system:
+            auth["scope"] = {"system": {"all": True}}
+        answer = self._send("POST", "/identity/v3/auth/tokens", _OWN_HEADERS, json.dumps({"auth": auth}))
+        if answer.status != 201:
+            raise ReplayLoginFailed(user=caller.user, status=answer.status)
+        token = answer.json()["token"]
+        self._matcher.pair(caller.user_id, token["user"]["id"])
+        if caller.project and caller.project_id:
+            self._matcher.pair(caller.project_id, token["project"]["id"])
+        return self._tokens.setdefault(caller, answer.headers["x-subject-token"])
+
+    def _find_named(self, call: Call, token: str) -> None:
+        """Look up the images and networks that a call uses, unless an earlier response has shown them."""
+        request = call.path + json.dump_str(call.body)
+        for kind, path in NAMED.items():
+            for old, name in self._names.get(kind, {}).items():
+                if old in request and old not in self._matcher.partners:
+                    answer = self._send(
+                        "GET", path + query({"name": name}), _OWN_HEADERS | {"X-Auth-Token": token}, None
+                    )
+                    if answer.status == 200 and len(found := answer.json()[kind]) == 1:
+                        self._matcher.pair(old, found[0]["id"])
+
+    def _send(self, method: str, path: str, headers: Mapping[str, str], body: Body) -> Response:
+        try:
+            return Response(*self._transport.send(method, self._base_url + path, headers, body))
+        except NoAnswer as error:
+            raise RemoteUnavailable(service=path.split("/")[1], reason=str(error)) from error
+
+
+def _zeros(size: int) -> Iterator[bytes]:
+    return (bytes(min(_PIECE, size - start)) for start in range(0, size, _PIECE))

@@ -1,0 +1,51 @@
+"""What may differ between two runs of the same calls: generated values, some fields, and objects in transition."""
+
+from __future__ import annotations
+
+import re
+from typing import Any, Final
+
+GENERATED: Final = re.compile(
+    r"""
+    (?P<ignored> \d{4}-\d\d-\d\d[T ]\d\d(?::|%3A)\d\d(?::|%3A)\d\d(?:\.\d+)? | req-[0-9a-f-]{36} | fault\ \d+ )
+    | (?P<id> [0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12} | \b[0-9a-f]{32}\b | \br-[0-9a-z]{8}\b
+        | (?:aggregates|faults|migrations)/\d+\b )
+    | (?P<address> \b(?:\d{1,3}(?:\.\d{1,3}){3} | [0-9a-f]{2,4}(?::[0-9a-f]{0,4}){2,7}) (?![\w:/]) )
+    """,
+    re.VERBOSE,
+)
+"""Parts of texts that a cloud generates. Addresses are those of IP and Ethernet, but not networks such as 10.0.0.0/8."""
+
+VOLATILE_FIELDS: Final = frozenset({
+    # the scheduler's choice among equal hosts
+    "host", "hostId", "OS-EXT-SRV-ATTR:host", "OS-EXT-SRV-ATTR:hypervisor_hostname", "binding:host_id", "host_name",
+    "source_compute", "source_node", "dest_compute", "dest_node", "dest_host",
+    # counters and durations
+    "OS-EXT-SRV-ATTR:instance_name", "revision_number", "progress", "hits", "uptime", "updated_at", "hours",
+    "total_hours", "total_vcpus_usage", "total_memory_mb_usage", "total_local_gb_usage",
+    # generated keys, console logs, and image data, which is not recorded
+    "public_key", "fingerprint", "output", "checksum", "os_hash_value", "virtual_size",
+})  # fmt: skip
+"""Fields of responses whose values are not compared."""
+
+_PASSING_STATUSES: Final = frozenset({
+    "BUILD", "saving", "creating", "downloading", "reserved", "attaching", "detaching", "extending", "deleting",
+})  # fmt: skip
+
+
+def blanked(text: str) -> str:
+    """A text without its generated parts."""
+    return GENERATED.sub(lambda found: f"<{found.lastgroup}>", text)
+
+
+def in_transition(value: Any) -> bool:
+    """Whether a value is a server, volume or image on which the cloud is working."""
+    if not isinstance(value, dict):
+        return False
+    return bool(value.get("OS-EXT-STS:task_state")) or str(value.get("status")) in _PASSING_STATUSES
+
+
+def shows_transition(value: Any) -> bool:
+    """Whether anything in a document is in transition."""
+    inner = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
+    return in_transition(value) or any(map(shows_transition, inner))
