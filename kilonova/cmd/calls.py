@@ -85,14 +85,12 @@ def _replay(arguments: argparse.Namespace) -> int:
     passwords = _passwords(state_dir.chosen(arguments), base_url) | login.passwords
     replay = Replay(recording, base_url, os_cloud.transport(login), passwords, arguments.timeout)
     steps = steps_of(recording.calls)
-    for done, step in enumerate(steps):
+    for step in steps:
         if lines := replay.run(step):
             print(f"The cloud answers differently to {step}", *lines, sep="\n    ")
-            print(f"The replay stopped after {done} of {counted(len(steps), 'step')}. What it created is still there.")
+            print("The replay stopped here. What it has created is still there.")
             return 1
-    print(
-        f"No difference in {counted(len(recording.calls), 'call')} ({counted(len(steps), 'step')} without logins and polling)."
-    )
+    print(f"No difference in {counted(len(steps), 'call')}, not counting logins and polling.")
     return 0
 
 

@@ -9,7 +9,7 @@ from itertools import zip_longest
 from typing import Any, Final
 
 from kilonova.core import json
-from kilonova.lab.calls.volatile import GENERATED, VOLATILE_FIELDS, blanked, in_transition
+from kilonova.lab.calls.volatile import GENERATED, VOLATILE_FIELDS, VOLATILE_REQUEST_FIELDS, blanked, in_transition
 
 _MISSING: Final = object()
 _SHOWN: Final = 120  # characters of a value
@@ -21,7 +21,7 @@ class Matcher:
 
     Addresses are never sure, because clouds use them again. Nor are the ids of list items that look alike.
     lenient: objects in transition count as equal also in the new run; in the old one they always do.
-    request: the documents are requests, in which no field is volatile and the client has chosen the addresses.
+    request: the documents are requests, in which the client has chosen hosts and addresses.
     """
 
     partners: ChainMap[str, str] = field(default_factory=ChainMap)
@@ -81,14 +81,16 @@ class Matcher:
         return True
 
     def _objects(self, old: dict[str, Any], new: dict[str, Any], where: str) -> Iterator[str]:
-        old = {key if key in new else self.translate(key): value for key, value in old.items()}
+        if old and all(map(GENERATED.fullmatch, old)):  # objects by their ids, as Placement has them
+            yield from self._lists(_entries(old), _entries(new), where)
+            return
         passing = not self.request and (in_transition(old) or (self.lenient and in_transition(new)))
         for key in ("id", "name") if passing else old | new:
             before, after = old.get(key, _MISSING), new.get(key, _MISSING)
             if key == "id" and isinstance(before, int) and isinstance(after, int):
                 collection = where.rpartition(".")[2].partition("[")[0].removesuffix("s")
                 self.partners[f"{collection}s/{before}"] = f"{collection}s/{after}"  # as paths have it
-            elif self.request or key not in VOLATILE_FIELDS:
+            elif key not in (VOLATILE_REQUEST_FIELDS if self.request else VOLATILE_FIELDS):
                 yield from self._values(before, after, f"{where}.{key}")
 
     def _lists(self, old: list[Any], new: list[Any], where: str) -> Iterator[str]:
@@ -115,6 +117,10 @@ class Matcher:
                 self._adopt(trial, sure=len(equal) == 1)
                 return True
         return False
+
+
+def _entries(by_id: dict[str, Any]) -> list[Any]:
+    return [{"key": key, "value": value} for key, value in by_id.items()]
 
 
 def _name(item: Any) -> str:

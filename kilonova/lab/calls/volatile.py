@@ -14,7 +14,7 @@ GENERATED: Final = re.compile(
     """,
     re.VERBOSE,
 )
-"""Parts of texts that a cloud generates. Addresses are those of IP and Ethernet, but not networks such as 10.0.0.0/8."""
+"""Parts of texts that a cloud generates. Addresses are those of IP and Ethernet, but not whole networks."""
 
 VOLATILE_FIELDS: Final = frozenset({
     # the scheduler's choice among equal hosts
@@ -27,6 +27,8 @@ VOLATILE_FIELDS: Final = frozenset({
     "public_key", "fingerprint", "output", "checksum", "os_hash_value", "virtual_size",
 })  # fmt: skip
 """Fields of responses whose values are not compared."""
+VOLATILE_REQUEST_FIELDS: Final = frozenset({"public_key"})
+"""The same for requests: clients generate key pairs."""
 
 _PASSING_STATUSES: Final = frozenset({
     "BUILD", "saving", "creating", "downloading", "reserved", "attaching", "detaching", "extending", "deleting",
