@@ -34,6 +34,7 @@ data "openstack_networking_network_v2" "public" {
 
 resource "openstack_networking_network_v2" "web" {
   name = "web"
+  tags = ["example"]
 }
 
 resource "openstack_networking_subnet_v2" "web" {

@@ -8,7 +8,7 @@ from typing import Any
 
 from kilonova.embedded import error_formats
 from kilonova.embedded.events import AppWithEvents, Notifier, Outbox
-from kilonova.embedded.network import bindings, errors, groups, qos, quotas, routers, topology
+from kilonova.embedded.network import bindings, errors, groups, qos, quotas, routers, tags, topology
 from kilonova.embedded.network.conventions import POLICY, NetworkContext, Op, Request
 from kilonova.embedded.network.floating import FLOATING_IP
 from kilonova.embedded.network.groups import GROUP, RULE
@@ -63,6 +63,7 @@ EXTENSIONS: dict[str, str] = {
     "sorting": "Sorting support",
     "standard-attr-description": "standard-attr-description",
     "standard-attr-revisions": "Resource revision numbers",
+    "standard-attr-tag": "Tag support for resources with standard attribute",
     "standard-attr-timestamp": "Resource timestamps",
     "stateful-security-group": "Stateful security group",
 }
@@ -86,7 +87,6 @@ NOT_SERVED: tuple[Absent, ...] = (
     Absent("/v2.0/metering, /v2.0/vpn, /v2.0/bgp-speakers, /v2.0/fwaas, /v2.0/log", "outside what compute uses"),
     Absent("/v2.0/floatingips/{id}/port_forwardings", "a floating IP leads to one address as a whole",
            "port_forwardings", target=handlers.showing(FLOATING_IP)),
-    Absent("/v2.0/{resource}/{id}/tags", "resources have no tags: the alias standard-attr-tag is not listed"),
     Absent("/v2.0/default-security-group-rules", "the default group begins with Neutron's four rules"),
 )  # fmt: skip
 """Parts of Neutron's API that this service does not have. Some lists are empty; everything else answers 404."""
@@ -193,6 +193,7 @@ OPS: tuple[Op, ...] = (
     Op("GET", "/v2.0/extensions", lambda req: {"extensions": [_extension(alias) for alias in EXTENSIONS]}),
     Op("GET", "/v2.0/extensions/{alias}", _extension_shown),
     *(op for resource in RESOURCES for op in _ops_of(resource)),
+    *(op for one in RESOURCES if "tags" in one.named for op in tags.ops_of(one, _path(one) + "/{id}")),
     *qos.OPS,
     *bindings.OPS,
     Op("PUT", "/v2.0/routers/{id}/add_router_interface",

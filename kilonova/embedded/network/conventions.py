@@ -12,6 +12,7 @@ from kilonova.core import clock
 from kilonova.embedded.events import Event
 from kilonova.embedded.list_queries import EVERYTHING, columns_are
 from kilonova.embedded.network import errors, quotas
+from kilonova.embedded.network.tag_filters import TAG_FILTERS, by_tags
 from kilonova.embedded.network.types import PROJECT, TEXT
 from kilonova.embedded.resource import lists
 from kilonova.embedded.resource.definition import (
@@ -152,6 +153,8 @@ def search(req: Request, caller: Caller, resource: Resource) -> Search:
         attribute = resource.named.get(name)
         if name in resource.filters:
             wanted &= resource.filters[name](values)
+        elif name in TAG_FILTERS and "tags" in resource.named:
+            wanted &= by_tags(resource.rows.table, name, values)
         elif attribute is not None and attribute.stored and not _is(resource, attribute, sa.JSON, sa.DateTime):
             where |= resource.rows.conditions({attribute.stored: values})
         elif name not in _LIST_WORDS:
@@ -203,5 +206,7 @@ STANDARD = (
     Attribute("revision_number"),
 )
 """Attributes of every resource."""
-NAMED = (*STANDARD, Attribute("name", TEXT, ""))
+TAGS = Attribute("tags", default=[], get=lambda row, req: row["tags"] or [])
+"""Only the operations in `tags` change it."""
+NAMED = (*STANDARD, Attribute("name", TEXT, ""), TAGS)
 """Attributes of resources that have a name."""

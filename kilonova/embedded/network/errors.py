@@ -33,6 +33,10 @@ class PortNotFound(NotFound):
     code, message = "port_not_found", "Port {id} could not be found."
 
 
+class TagNotFound(NotFound):
+    code, message = "network_tag_not_found", "Tag {tag} could not be found."
+
+
 class PortBindingNotFound(NotFound):
     code, message = "port_binding_not_found", "Port {port} has no binding on host {host}."
 

@@ -8,7 +8,7 @@ import sqlalchemy as sa
 
 from kilonova.embedded.network import errors, qos
 from kilonova.embedded.network import ports as port_rules
-from kilonova.embedded.network.conventions import ADMINS, CONVENTIONS, MANAGERS, STANDARD
+from kilonova.embedded.network.conventions import ADMINS, CONVENTIONS, MANAGERS, STANDARD, TAGS
 from kilonova.embedded.network.networks import NETWORK
 from kilonova.embedded.network.ports import FLOATING, FREE, PORT, ROUTER_INTERFACE
 from kilonova.embedded.network.tables import ALLOCATIONS, PORTS, ROUTERS, floating_ips, ports
@@ -107,6 +107,7 @@ FLOATING_IP = Resource(
     "floatingip", "floatingips", floating_ips, errors.FloatingIPNotFound, CONVENTIONS,
     (
         *STANDARD,
+        TAGS,
         Attribute("floating_network_id", UUID, REQUIRED, set="create"),
         Attribute("floating_ip_address", IPV4_OR_NONE, set="create", set_by=MANAGERS),
         Attribute("subnet_id", UUID_OR_NONE, set="create", seen_by=ADMINS, column=""),

@@ -323,7 +323,7 @@ _IN_GROUPS = sa.select(PORT_GROUPS.c.port_id).where(
 
 
 _FIXED = Obj(*t.FIXED_IP.fields, min=1)
-_PAIR = Obj(Field("ip_address", t.CIDR, required=True), Field("mac_address", t.MAC))
+_PAIR = Obj(Field("ip_address", t.ADDRESS_OR_PREFIX, required=True), Field("mac_address", t.MAC))
 _DHCP_OPTION = Obj(
     Field("opt_name", t.text(64), required=True),
     Field("opt_value", t.text(null=True)),

@@ -16,9 +16,12 @@ from kilonova.sql.connection import Connection
 _NOT_LIMITS = frozenset(("project_id", "tenant_id", "force", "check_limit"))
 DEFAULTS: dict[str, int] = {
     "network": 100, "subnet": 100, "port": 500, "router": 10, "floatingip": 50, "security_group": 10,
-    "security_group_rule": 100, "router_route": 30,
+    "security_group_rule": 100, "router_route": 30, "rbac_policy": 10, "subnetpool": UNLIMITED,
 }  # fmt: skip
-"""Neutron's limits of a project that has none of its own. `router_route` is for each router."""
+"""Neutron's limits of a project that has none of its own. `router_route` is for each router.
+
+This service has no RBAC policies and no subnet pools, but Terraform sets their limits together with the others.
+"""
 LIMITS = ProjectLimits(quotas, DEFAULTS, USAGE)
 _BODY = Body(Obj(*(Field(name, Int(UNLIMITED, 2**31 - 1)) for name in DEFAULTS)), None)
 

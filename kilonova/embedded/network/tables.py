@@ -52,6 +52,7 @@ def _standard(table: str, *columns: Any, lists: Sequence[str] = ()) -> sa.Table:
         sa.Column("updated_at", Timestamp, nullable=False),
         sa.Column("revision_number", sa.Integer, nullable=False, default=0),
         *columns,
+        sa.Column("tags", Json),  # null in rows that are older than the column
     )
     index_for_lists(made, *lists)
     return made

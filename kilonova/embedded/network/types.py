@@ -97,6 +97,10 @@ IPV4_OR_NONE = Converted(Str(format="ipv4", null=True), shortest_address)
 CIDR = Converted(Str(format="cidr"), _range)
 PREFIX_OR_NONE = Converted(_or_empty("cidr"), lambda value: str(ipaddress.ip_interface(value)) if value else None)
 """A range that may name one of its hosts, such as 192.0.2.7/24, and is shown so."""
+ADDRESS_OR_PREFIX = Converted(
+    Str(format="cidr"), lambda value: str(ipaddress.ip_interface(value)) if "/" in value else shortest_address(value)
+)
+"""An address or a range. It is shown in the form that was sent, or else Terraform would see a change in every plan."""
 MAC = Converted(Str(format="mac"), lambda value: value.lower().replace("-", ":"))
 ROUTE = Obj(Field("destination", CIDR, required=True), Field("nexthop", ADDRESS, required=True))
 FIXED_IP = Obj(Field("subnet_id", UUID), Field("ip_address", ADDRESS))

@@ -43,6 +43,11 @@ _QOS_RULES = {
     "minimum_bandwidth": {"minimum_bandwidth_rule": {"min_kbps": 1000}},
     "minimum_packet_rate": {"minimum_packet_rate_rule": {"min_kpps": 1}},
 }
+_TAGGED = {
+    _NETWORKS: "network", "/v2.0/subnets": "subnet", _PORTS: "port", _ROUTERS: "router", _POLICIES: "qos policy",
+    "/v2.0/floatingips": "floating ip", "/v2.0/security-groups": "group",
+}  # fmt: skip
+_TAGS = {"tags": ["<new>"]}
 
 
 def _rule_name(kind: str) -> str:
@@ -82,13 +87,19 @@ THINGS = {
             Thing(f"{_POLICIES}/<qos policy>/{kind}_rules", body, f"{kind}_rule.id", by="manager")
         for kind, body in _QOS_RULES.items()
     },
+    **{
+        f"{thing} tag": Thing(f"{path}/<{thing}>/tags", _TAGS, "tags.0", by="manager", method="PUT", once=True)
+        for path, thing in _TAGGED.items()
+    },
 }  # fmt: skip
 PATHS = {
+    **{f"{path}/{{id}}/tags/{{tag}}": f"{path}/<{thing}>/tags/<{thing} tag>" for path, thing in _TAGGED.items()},
     "/v2.0/extensions/{alias}": "/v2.0/extensions/router",
     f"{_NETWORKS}/{{id}}": f"{_NETWORKS}/<network>",
     f"DELETE {_NETWORKS}/{{id}}": f"{_NETWORKS}/<lone network>",
     "/v2.0/subnets/{id}": "/v2.0/subnets/<subnet>",
     "DELETE /v2.0/subnets/{id}": "/v2.0/subnets/<lone subnet>",
+    "DELETE /v2.0/subnets/{id}/tags": "/v2.0/subnets/<lone subnet>/tags",
     f"{_PORTS}/{{id}}": f"{_PORTS}/<port>",
     f"PUT {_PORTS}/{{id}} (insecure on shared network)": f"{_PORTS}/<shared port>",
     f"DELETE {_PORTS}/{{id}} (of a server)": f"{_PORTS}/<server port>",
@@ -153,6 +164,7 @@ BODIES = {
     f"PUT {_POLICIES}/{{id}}": _POLICY,
     **{f"POST {_POLICIES}/{{policy}}/{kind}_rules": body for kind, body in _QOS_RULES.items()},
     **{f"PUT {_POLICIES}/{{policy}}/{kind}_rules/{{id}}": body for kind, body in _QOS_RULES.items()},
+    **{f"PUT {path}/{{id}}/tags": _TAGS for path in _TAGGED},
     "PUT /v2.0/quotas/{project}": {"quota": {"port": 7}},
 }  # fmt: skip
 REFUSALS = {"POST /v2.0/floatingips (address)": 409, f"POST {_PORTS} (address on shared network)": 409}

@@ -261,3 +261,9 @@ def test_another_projects_ports_do_not_exist_but_a_networks_owner_sees_all(demo:
 )
 def test_a_wrong_attribute_is_a_400(demo: Any, network: str, body: dict[str, Any]) -> None:
     assert demo.ask("POST", "/ports", {"port": {"network_id": network} | body})[0] == 400
+
+
+def test_address_pairs_are_shown_as_they_were_sent(demo: Any) -> None:
+    pairs = [{"ip_address": address} for address in ("192.0.2.7", "192.0.2.8/32", "192.0.2.9/24")]
+    port = demo.make("port", network_id=demo.make("network")["id"], allowed_address_pairs=pairs)
+    assert port["allowed_address_pairs"] == pairs

@@ -1,0 +1,40 @@
+"""The query arguments that filter lists by tags."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import Final
+
+import sqlalchemy as sa
+
+from kilonova.embedded.list_queries import Conditions, Term
+from kilonova.embedded.network import errors
+from kilonova.sql.json_search import array_contains
+
+MOST_TAGS: Final = 50
+"""Tags of one resource, as in Neutron."""
+TAG_FILTERS: Final = {
+    "tags": (sa.and_, True),
+    "tags-any": (sa.or_, True),
+    "not-tags": (sa.and_, False),
+    "not-tags-any": (sa.or_, False),
+}
+"""For each argument: whether a resource matches with all of its tags or with any, and whether matches are listed."""
+
+
+def by_tags(table: sa.Table, argument: str, values: Sequence[str]) -> Conditions:
+    """The condition of an argument, whose values are tags separated by commas. Raises InvalidInput for too many."""
+    tags = sorted({tag for value in values for tag in value.split(",")})
+    if len(tags) > MOST_TAGS:
+        raise errors.InvalidInput(reason=f"'{argument}' names more than {MOST_TAGS} tags")
+    parameters = {f"{argument.replace('-', '_')}_{place}": tag for place, tag in enumerate(tags)}
+    return Conditions((_term(table, argument, tuple(parameters)),), parameters)
+
+
+@lru_cache
+def _term(table: sa.Table, argument: str, parameters: tuple[str, ...]) -> Term:
+    combined, listed = TAG_FILTERS[argument]
+    tests = (array_contains(table.c.tags, sa.bindparam(name, type_=sa.String)) for name in parameters)
+    matches = sa.and_(table.c.tags.is_not(None), combined(*tests))
+    return Term("test", matches if listed else ~matches)

@@ -1,0 +1,72 @@
+"""The operations on the tags of a resource (extension `standard-attr-tag`). Who may change it may change its tags."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from kilonova.core import clock
+from kilonova.embedded.network import errors
+from kilonova.embedded.network.conventions import Op, Request
+from kilonova.embedded.network.tag_filters import MOST_TAGS
+from kilonova.embedded.resource.changes import commit, fetch, show
+from kilonova.embedded.resource.definition import Resource, caller_of
+from kilonova.embedded.store import Row
+from kilonova.http.fields import Arr, Field, Obj, Str
+from kilonova.sql.connection import Connection
+
+_LONGEST = 255
+_TAG = Str(1, _LONGEST, pattern=r"^[^\x00]*$")  # PostgreSQL cannot search JSON that contains a null character
+_TAGS = Obj(Field("tags", Arr(_TAG, max=MOST_TAGS, unique=True), required=True))
+
+
+def ops_of(resource: Resource, path: str) -> tuple[Op, ...]:
+    """The operations below the path of one resource."""
+    every, one = path + "/tags", path + "/tags/{tag}"
+    return (
+        Op("GET", every, partial(_list, resource)),
+        Op("PUT", every, partial(_replace, resource), body=_TAGS),
+        Op("DELETE", every, lambda req: _change(resource, req, lambda tags: set()), ok=204),
+        Op("GET", one, partial(_confirm, resource), ok=204),
+        Op("PUT", one, lambda req: _change(resource, req, partial(_with, req.path["tag"])), ok=201),
+        Op("DELETE", one, lambda req: _change(resource, req, partial(_without, req.path["tag"])), ok=204),
+    )
+
+
+def _list(resource: Resource, req: Request) -> Row:
+    return {"tags": show(caller_of(req), resource, req.path["id"])["tags"] or []}
+
+
+def _confirm(resource: Resource, req: Request) -> None:
+    if req.path["tag"] not in _list(resource, req)["tags"]:
+        raise errors.TagNotFound(tag=req.path["tag"])
+
+
+def _replace(resource: Resource, req: Request) -> Row:
+    _change(resource, req, lambda tags: set(req.body["tags"]))
+    return {"tags": sorted(req.body["tags"])}
+
+
+def _with(tag: str, tags: set[str]) -> set[str]:
+    if len(tag) > _LONGEST or len(tags | {tag}) > MOST_TAGS:
+        raise errors.InvalidInput(reason=f"a resource has at most {MOST_TAGS} tags of at most {_LONGEST} characters")
+    return tags | {tag}
+
+
+def _without(tag: str, tags: set[str]) -> set[str]:
+    if tag not in tags:
+        raise errors.TagNotFound(tag=tag)
+    return tags - {tag}
+
+
+def _change(resource: Resource, req: Request, changed: Callable[[set[str]], set[str]]) -> None:
+    """Compute the new tags from the old ones and store them, while the resource is locked."""
+    caller = caller_of(req)
+
+    def work(c: Connection) -> None:
+        row = fetch(c, caller, resource, req.path["id"], lock=True)
+        resource.conventions.may_change(caller, resource, row)
+        revision = {"updated_at": clock.utcnow(), "revision_number": row["revision_number"] + 1}
+        resource.rows.update(c, row["id"], {"tags": sorted(changed(set(row["tags"] or ()))), **revision})
+
+    commit(caller, work)
