@@ -27,8 +27,8 @@ LABEL org.opencontainers.image.title="Kilonova" \
 RUN useradd --uid 10001 --user-group --home-dir /var/lib/kilonova kilonova \
     && install -d -o kilonova -g kilonova -m 700 /var/lib/kilonova
 COPY --from=build /opt/kilonova /opt/kilonova
-# XDG_DATA_HOME makes /var/lib/kilonova the default state directory of every command.
-ENV PATH=/opt/kilonova/bin:/usr/sbin:/usr/bin:/sbin:/bin XDG_DATA_HOME=/var/lib
+# With KILONOVA_CONTAINER, `kilonova up` prints commands for a shell outside the container.
+ENV PATH=/opt/kilonova/bin:/usr/sbin:/usr/bin:/sbin:/bin KILONOVA_STATE_DIR=/var/lib/kilonova KILONOVA_CONTAINER=1
 USER 10001:10001
 VOLUME /var/lib/kilonova
 EXPOSE 8774

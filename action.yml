@@ -52,7 +52,7 @@ runs:
         KILONOVA_STATE_DIR=$(mktemp -d "$RUNNER_TEMP/kilonova/state.XXXXXX")
         export KILONOVA_STATE_DIR
         # xargs splits at spaces and respects quotes, but runs nothing that is in the text.
-        xargs kilonova up --detach --port 0 <<<"$ARGUMENTS --state-dir '$KILONOVA_STATE_DIR'"
+        xargs kilonova up --detach <<<"--port 0 $ARGUMENTS"
 
         # A step cannot unset variables of the job, so those of another cloud become empty.
         for name in "${!OS_@}"; do echo "$name="; done >>"$GITHUB_ENV"

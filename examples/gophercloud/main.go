@@ -14,7 +14,7 @@ import (
 )
 
 func main() {
-	// `eval "$(kilonova env)"` sets these variables.
+	// `eval "$(kilonova env)"` sets these variables. AuthOptionsFromEnv would also need OS_DOMAIN_ID.
 	cloud := must(openstack.AuthenticatedClient(gophercloud.AuthOptions{
 		IdentityEndpoint: os.Getenv("OS_AUTH_URL"),
 		Username:         os.Getenv("OS_USERNAME"),

@@ -34,8 +34,7 @@ def greeting(settings: AllInOne, base_url: str, seconds: float, *, detached: boo
         _page(settings, base_url),
         "",
         "Or create a first server from " + ("this terminal:" if detached else "another terminal:"),
-        *([] if shutil.which("openstack") else [f"  {_get_client(settings.state_dir)}"]),
-        "  " + shells.applied(f"{program} env{option}"),
+        *(f"  {command}" for command in _prepare_shell(settings.state_dir, f"{program} env{option}")),
         f"  openstack server create --flavor {flavor} --image {image} --network {network} --wait first",
         "",
         f"ready after {seconds:.1f} s; {stop} stops the cloud and keeps its data",
@@ -75,6 +74,13 @@ def _program(*, same_terminal: bool) -> str:
     if not script.exists() or (found and (Path(found) != script or sys.prefix == sys.base_prefix or activated)):
         return "kilonova"
     return shlex.quote(str(script))
+
+
+def _prepare_shell(state_dir: Path, env_command: str) -> list[str]:
+    """Commands that give the user's shell a client and credentials. Of a container, that shell sees no files."""
+    if os.environ.get("KILONOVA_CONTAINER"):
+        return [shells.applied(f"docker exec CONTAINER cat {shlex.quote(str(state_dir / 'openrc'))}")]
+    return [*([] if shutil.which("openstack") else [_get_client(state_dir)]), shells.applied(env_command)]
 
 
 def _get_client(state_dir: Path) -> str:

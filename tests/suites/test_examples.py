@@ -29,7 +29,7 @@ def example(name: str, cloud: Command) -> Shell:
     state = shutil.ignore_patterns(".terraform*", "*.tfstate*")
     folder = shutil.copytree(ROOT / "examples" / name, cloud.state_dir.with_name(name), ignore=state)
     environment = guarded(ANSIBLE_HOME=folder, LC_ALL="C.UTF-8", CHECKPOINT_DISABLE="1")
-    return Shell(folder, environment, (cloud.state_dir / "openrc").read_text())
+    return Shell(folder, environment, cloud.run("env", "--state-dir", str(cloud.state_dir)))
 
 
 def servers(cloud: Command) -> Any:

@@ -7,6 +7,7 @@ volumes are kept in a temporary folder.
 from __future__ import annotations
 
 import json
+import re
 import socket
 import tempfile
 import time
@@ -85,7 +86,8 @@ def test_clients_use_a_published_port_and_the_next_container_keeps_their_servers
         with running(podman, *options, "--hostname=kilonova", IMAGE, "--port", port) as container:
             podman("healthcheck", "run", container)
             assert podman("exec", container, "id", "-u").strip() == "10001"
-            shell = Shell(ROOT, guarded(), podman("exec", container, "kilonova", "env"))
+            (suggested,) = re.findall(r'eval "\$\(docker exec CONTAINER (.+)\)"', podman("logs", container))
+            shell = Shell(ROOT, guarded(OS_CLOUD="another"), podman("exec", container, *suggested.split()))
             shell(openstack, *CREATE.split(), name)
             listed = shell(openstack, "server", "list", "-f", "value", "-c", "Name", "-c", "Status")
             assert "lab" not in call(f"http://127.0.0.1:{port}/")[1]["services"]
