@@ -108,7 +108,8 @@ def rejected_hosts(pipeline: Pipeline, request: Request, activity: HostActivity)
 
 def _kept_out(added: Additions, states: Sequence[HostState], snapshot: Snapshot) -> dict[str, Verdict]:
     """The hosts that Placement does not offer because of the aggregates that a request filter added to the query."""
-    aggregates, found = snapshot.aggregates.rows, {}
+    aggregates = snapshot.aggregates.rows
+    found: dict[str, Verdict] = {}
     for uuids in added.aggregates:
         allowed = [row for row in aggregates if row.uuid in uuids]
         verdict = fail("the request is confined to the aggregates {}", listed([row.name for row in allowed]))
