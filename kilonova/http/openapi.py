@@ -173,8 +173,12 @@ def _responses(rows: list[AnyOp], version: Version) -> Document:
 
 def _content(status: int, rows: list[AnyOp], version: Version) -> Document:
     """The bodies of successes with this status. Actions that share it may have different ones, or none."""
-    types = [at(op.response, version) for op in rows if status in (at(op.ok, version), *op.or_ok)]
-    schemas = [plain(kind.schema(version)) for kind in types if kind is not None and status != 204]
+    types = [(op.action, at(op.response, version)) for op in rows if status in (at(op.ok, version), *op.or_ok)]
+    schemas = [
+        plain(kind.schema(version)) | ({"title": action} if action else {})
+        for action, kind in types
+        if kind is not None and status != 204
+    ]
     if not schemas:
         return {}
     return {"content": {"application/json": {"schema": schemas[0] if len(schemas) == 1 else {"anyOf": schemas}}}}

@@ -10,11 +10,12 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
+from kilonova.clients.rest import Response, explain
 from kilonova.core import clock
 from kilonova.core.context import Context
 from kilonova.http.exchange import Exchange, observed
 from kilonova.http.late_answer import LATE
-from kilonova.http.masking import masked_json
+from kilonova.http.masking import MASK, masked_json
 from kilonova.http.middleware import WsgiApp
 from kilonova.http.op import OPERATION, SERVICE
 from kilonova.sql.trace import StatementTrace
@@ -24,6 +25,7 @@ REQUEST_LOG: Final = "kilonova.request_log"
 KEPT: Final = 500
 _LONGEST_PATH: Final = 2000
 _LONGEST_BODY: Final = 8000
+_LONGEST_ERROR: Final = 500
 _BODY_NOT_KEPT: Final = b"@body"  # curl reads the file of this name
 
 
@@ -40,6 +42,7 @@ class LoggedRequest:
     headers: dict[str, str]
     body: bytes
     status: int
+    error: str | None
     seconds: float
     statements: StatementTrace
     has_token: bool
@@ -109,6 +112,7 @@ def _logged(exchange: Exchange) -> LoggedRequest:
         headers=exchange.headers,
         body=_body(exchange),
         status=exchange.status,
+        error=_error(exchange),
         seconds=exchange.seconds + (environ[LATE].seconds if LATE in environ else 0),
         statements=exchange.statements,
         has_token="HTTP_X_AUTH_TOKEN" in environ,
@@ -116,6 +120,17 @@ def _logged(exchange: Exchange) -> LoggedRequest:
         user_name=caller.user_name if caller else None,
         by_admin=caller is not None and (caller.is_admin or "admin" in caller.roles),
     )
+
+
+def _error(exchange: Exchange) -> str | None:
+    """The message of a refusal, unless it could quote a secret from the request."""
+    if exchange.status < 400 or not isinstance(exchange.response, list | tuple):
+        return None
+    if exchange.environ[SERVICE] == "identity" or MASK in exchange.path:
+        return None
+    if exchange.status == 400 and ((body := _body(exchange)) == _BODY_NOT_KEPT or MASK.encode() in body):
+        return None
+    return explain(Response(exchange.status, {}, b"".join(exchange.response)))[1][:_LONGEST_ERROR] or None
 
 
 def _body(exchange: Exchange) -> bytes:

@@ -18,6 +18,7 @@ from kilonova.http.own_api import OwnErrorFormat, with_documents
 from kilonova.http.versions import Versions
 from kilonova.lab import clouds, snapshots
 from kilonova.lab.calls import api as calls
+from kilonova.lab.calls import comparisons
 from kilonova.lab.faults import api as faults
 from kilonova.lab.lab_context import LabContext
 
@@ -25,7 +26,7 @@ VERSIONS: Final = Versions(
     "lab", {"1.0": "Reset, snapshots, clouds, faults and recordings."}, vary=("openstack-api-version",)
 )
 
-OPS: tuple[Op[LabContext, Any], ...] = (*snapshots.OPS, *clouds.OPS, *faults.OPS, *calls.OPS)
+OPS: tuple[Op[LabContext, Any], ...] = (*snapshots.OPS, *clouds.OPS, *faults.OPS, *calls.OPS, *comparisons.OPS)
 
 
 class LabForbidden(Forbidden):

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from kilonova.http.op import Request
 from kilonova.lab.calls.recorder import Recorder
+from kilonova.lab.calls.recording import Recording
+from kilonova.lab.calls.replay import Replay
 from kilonova.lab.controls import Controls
 from kilonova.lab.faults.injector import FaultInjector
 
@@ -17,6 +20,7 @@ class LabContext:
     faults: FaultInjector
     recorder: Recorder
     controls: Controls
+    new_replay: Callable[[Recording], Replay]
 
 
 LabRequest = Request[LabContext, object]

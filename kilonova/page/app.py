@@ -86,6 +86,8 @@ def make_app(page: PageContext, apis: WsgiApp, settings: middleware.MiddlewareSe
             return others(environ, start)
         if path.startswith("/page/") and (name := path.removeprefix("/page/")) in files.names():
             return files.send(name, page.consoles, environ, start)
+        if path.endswith("/openapi.json") and "HTTP_X_KILONOVA_PAGE" in environ:
+            return files.send_compressed(apis, environ, start)
         if path == "/" and not _is_browser(environ.get("HTTP_ACCEPT", "")):
             return apis(environ, lambda status, headers, *more: start(status, [*headers, ("Vary", "Accept")], *more))
         if (path.removesuffix("/") or "/") in files.DOCUMENTS:

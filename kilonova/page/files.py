@@ -85,3 +85,17 @@ def send(name: str, consoles: Iterable[str], environ: dict[str, Any], start: Cal
         headers.append(("Content-Encoding", "gzip"))
     start("200 OK", [*headers, ("Content-Type", file.content_type), ("Content-Length", str(len(body)))])
     return () if environ["REQUEST_METHOD"] == "HEAD" else (body,)
+
+
+def send_compressed(
+    app: Callable[..., Iterable[bytes]], environ: dict[str, Any], start: Callable[..., Any]
+) -> Iterable[bytes]:
+    """Compress the response of an application. The OpenAPI documents shrink to less than a tenth."""
+    if "gzip" not in accepted(environ.get("HTTP_ACCEPT_ENCODING", "")) or environ["REQUEST_METHOD"] != "GET":
+        return app(environ, start)
+    started: list[Any] = []
+    body = gzip.compress(b"".join(app(environ, lambda *arguments: started.extend(arguments))), 6)
+    headers = [header for header in started[1] if header[0].lower() != "content-length"]
+    headers += [("Content-Encoding", "gzip"), ("Vary", "Accept-Encoding"), ("Content-Length", str(len(body)))]
+    start(started[0], headers)
+    return (body,)

@@ -43,6 +43,7 @@ from kilonova.http import middleware
 from kilonova.http.auth import Auth, Authenticates
 from kilonova.http.policy import Policy
 from kilonova.http.router import Router
+from kilonova.lab.calls import comparisons
 from kilonova.sql.engine import Database
 from kilonova.wiring.broker import CREDENTIALS
 from kilonova.wiring.parts import Clients, ComputeForEmbedded, WsgiApp
@@ -88,7 +89,9 @@ class EmbeddedSettings:
 @cache
 def streamed_operations(*prefixes: str) -> Router:
     """The operations that read their request body as a stream, by their whole path below each prefix."""
-    return Router(replace(op, path=f"{prefix}/image{op.path}") for prefix in prefixes for op in images.OPS if op.stream)
+    services = {"image": images.OPS, "lab": comparisons.OPS}
+    rows = [(f"/{name}{op.path}", op) for name, ops in services.items() for op in ops if op.stream]
+    return Router(replace(op, path=prefix + path) for prefix in prefixes for path, op in rows)
 
 
 class _EmbeddedIdentity:

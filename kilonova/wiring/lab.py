@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
 from kilonova.agent.service import Agent
@@ -16,8 +17,11 @@ from kilonova.embedded.network import app as network
 from kilonova.embedded.volumes import app as volumes
 from kilonova.http.noauth import is_loopback
 from kilonova.http.request_log import with_request_log
+from kilonova.http.transport import SocketTransport
 from kilonova.lab.app import make_app
 from kilonova.lab.calls.recorder import Recorder
+from kilonova.lab.calls.recording import Recording
+from kilonova.lab.calls.replay import Replay
 from kilonova.lab.controls import Controls
 from kilonova.lab.faults.injector import FaultInjector
 from kilonova.lab.faults.operations import Operations, with_faults
@@ -43,7 +47,20 @@ def laboratory(
     """The laboratory of a cloud that has not started yet; None if other machines can reach the cloud."""
     if not is_loopback(settings.host):
         return None
-    return LabContext(FaultInjector(api, agent, directory, _OPERATIONS), Recorder(api, settings.base_url), controls)
+    return LabContext(
+        FaultInjector(api, agent, directory, _OPERATIONS),
+        Recorder(api, settings.base_url),
+        controls,
+        partial(_replay, settings),
+    )
+
+
+def _replay(settings: AllInOne, recording: Recording) -> Replay:
+    """A replay calls the cloud through its socket, so that faults and seeds treat it as any other client."""
+    authority, secrets = settings.certificate.authority if settings.certificate else None, settings.secrets
+    passwords = {"admin": secrets.admin_password, "demo": secrets.demo_password, "alt_demo": secrets.alt_demo_password}
+    transport = SocketTransport(cafile=str(authority) if authority else None)
+    return Replay(recording, settings.base_url, transport, passwords, timeout=30)
 
 
 def lab_apps(lab: LabContext | None, embedded: Embedded) -> dict[str, WsgiApp]:

@@ -22,5 +22,6 @@ def test_all_documents_are_searched_without_signing_in(browser: Browser, cloud: 
         page.get_by_text("os-migrateLive").click()
         expect(page.locator("details[open]")).to_contain_text("block_migration")
         expect(page.locator("details[open]")).to_contain_text("os-migrate-server:migrate_live")
+        expect(page.locator("details[open]")).not_to_contain_text("tenant_id")  # of another action's response
         assert_accessible(page)
         screenshot(page, "page-docs")

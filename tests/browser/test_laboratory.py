@@ -67,17 +67,23 @@ def test_a_snapshot_brings_back_what_a_reset_removes(page: Page, cloud: Cloud) -
     expect(button(panel, "Restore")).to_be_hidden()
 
 
-def test_calls_are_recorded_and_downloaded(page: Page, cloud: Cloud) -> None:
+def test_calls_are_recorded_downloaded_compared_and_replayed(page: Page, cloud: Cloud) -> None:
     follow(page, "Laboratory")
     button(page, "Start new recording").click()
     expect(button(page, "Stop recording")).to_be_visible()
-    cloud.call("GET", "compute/v2.1/os-keypairs")
+    cloud.call("POST", "compute/v2.1/os-aggregates", {"aggregate": {"name": "fast"}})
     button(page, "Stop recording").click()
     with page.expect_download() as download:
         button(page, "Download").click()
     saved = download.value.path().read_text()
-    assert "os-keypairs" in saved
+    assert "os-aggregates" in saved
     assert json.loads(saved) == cloud.call("GET", "lab/recording/calls")
+
+    page.get_by_label("Saved recording").set_input_files(download.value.path())
+    button(page, "Compare with this recording").click()
+    expect(page.get_by_text("No difference.")).to_be_visible()
+    button(page, "Replay").click()
+    expect(page.get_by_role("alert")).to_contain_text("status: was 200, is 409")
 
 
 def test_another_cloud_is_created_and_deleted(page: Page, cloud: Cloud) -> None:

@@ -6,6 +6,7 @@ import os
 import subprocess
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.browser.accessibility import assert_accessible
@@ -17,6 +18,8 @@ Screenshot = Callable[[Page, str], None]
 
 def test_a_request_shows_its_sql_and_is_copied_as_curl(page: Page, cloud: Cloud, screenshot: Screenshot) -> None:
     cloud.create_server("logged")
+    with pytest.raises(AssertionError, match="availability zone"):
+        cloud.start_server("lost", availability_zone="moon")
     cloud.call("GET", "compute/v2.1/servers?name=logged", user="demo")
     follow(page, "Requests")
     page.get_by_text("servers?name=logged").click()
@@ -32,3 +35,5 @@ def test_a_request_shows_its_sql_and_is_copied_as_curl(page: Page, cloud: Cloud,
     assert '"name":"logged"' in subprocess.check_output(["sh", "-c", command], env=variables, text=True)
     page.get_by_label("Errors only").check()
     expect(page.get_by_text("No request matches.")).to_be_visible()
+    page.get_by_label("Search").fill("post 400")
+    expect(page.locator("summary").first).to_contain_text("availability zone")

@@ -20,6 +20,7 @@ _PLAIN_FIELDS: Final[dict[str, Any]] = {
     "path": TEXT,
     "operation": TEXT_OR_NONE,
     "status": NUMBER,
+    "error": TEXT_OR_NONE,
     "project_id": TEXT_OR_NONE,
     "user_name": TEXT_OR_NONE,
 }

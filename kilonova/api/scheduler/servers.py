@@ -12,7 +12,9 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions, lookup
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core.errors import KilonovaError
+from kilonova.http.fields import Arr, Raw
 from kilonova.http.op import Op, Request
+from kilonova.http.response_types import DECIMAL, FLAG, NUMBER, NUMBER_OR_NONE, TEXT, TEXT_OR_NONE, whole
 from kilonova.workflows import story
 
 ServerRequest = Request[ApiContext, FoundServer]
@@ -45,8 +47,20 @@ def _server_of(req: SchedulerRequest, *, deleted: bool = False) -> FoundServer:
     return lookup.find(req.api, req.ctx, req.path["id"], deleted=deleted)
 
 
+_ENTRY = whole(
+    kind=TEXT, name=TEXT, start=DECIMAL, seconds=DECIMAL, result=TEXT, attempt=NUMBER, host=TEXT_OR_NONE,
+    text=TEXT_OR_NONE, decision=NUMBER_OR_NONE,
+)  # fmt: skip
+_PAST_ACTION = whole(
+    action=TEXT, request_id=TEXT, started_at=TEXT, seconds=DECIMAL, result=TEXT, summary=TEXT, entries=Arr(_ENTRY)
+)
+_STORY = whole(story=whole(server=TEXT, name=TEXT, status=TEXT, actions=Arr(_PAST_ACTION)))
+_STATES = Raw({"type": ["array", "null"], "items": {"type": "string"}})
+_ACTIONS = whole(actions=Arr(whole(name=TEXT, allowed=FLAG, code=TEXT_OR_NONE, reason=TEXT_OR_NONE, vm_states=_STATES)))
+
 OPS: Final = (
     Op("GET", "/servers/{id}/story", show_story, policy=STORY, also=(STORY_INTERNALS,),
-       target=partial(_server_of, deleted=True), errors=(404,)),
-    Op("GET", "/servers/{id}/actions", list_actions, policy=SERVER_ACTIONS, target=_server_of, errors=(404,)),
+       target=partial(_server_of, deleted=True), response=_STORY, errors=(404,)),
+    Op("GET", "/servers/{id}/actions", list_actions, policy=SERVER_ACTIONS, target=_server_of,
+       response=_ACTIONS, errors=(404,)),
 )  # fmt: skip

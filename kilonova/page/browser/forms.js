@@ -1,8 +1,9 @@
 /**
  * Forms that are declared as rows, inline or in a dialog, and the state of the request that they send.
  *
- * A field is {name, label, type, required, initial, help, min, options}. type: "text" (default), "password", "integer"
- * or "number". options: a list of [value, label], or an async function that returns one.
+ * A field is {name, label, type, required, initial, help, min, options, suggestions}. type: "text" (default),
+ * "password", "integer" or "number". options: a list of [value, label], or an async function that returns one.
+ * suggestions: an async function that returns values to offer; others may be typed too.
  */
 import { loadStyle, usePoll } from "./hooks.js";
 import { html, useEffect, useRef, useState } from "./ui.js";
@@ -81,10 +82,13 @@ function Field({ field }) {
     </label>`;
 }
 
-function Input({ name, type = "text", required, initial, min }) {
+function Input({ name, type = "text", required, initial, min, suggestions }) {
+  const { data } = usePoll(async () => suggestions?.());
+  const list = data && `${name}-suggestions`;
   return html`
     <input name=${name} type=${type in STEPS ? "number" : type} step=${STEPS[type]} min=${min}
-      required=${required} defaultValue=${initial ?? ""} autocomplete="off" />`;
+      required=${required} defaultValue=${initial ?? ""} autocomplete="off" list=${list} />
+    ${list && html`<datalist id=${list}>${data.map((value) => html`<option value=${value} />`)}</datalist>`}`;
 }
 
 function Select({ name, options, optional, initial }) {

@@ -3,7 +3,7 @@ import { api, session, url } from "../api.js";
 
 const SERVICES = ["compute", "placement", "scheduler", "lab"];
 
-export const schemaOf = (body) => body?.content?.["application/json"]?.schema;
+const schemaOf = (body) => body?.content?.["application/json"]?.schema;
 
 /** The documents of those services that this process serves. */
 export async function loadDocuments() {
@@ -27,6 +27,8 @@ function operationsOf({ paths, components }) {
       method: method.toUpperCase(),
       parameters: operation.parameters.map(resolve),
       body: schemaOf(operation.requestBody),
+      responses: Object.entries(operation.responses).map(([status, response]) => (
+        { status, description: response.description, schema: schemaOf(response) })),
       policy: operation["x-policy"],
     })));
   return operations.flatMap(splitActions).map(withSearchText);
@@ -45,17 +47,18 @@ function splitActions(operation) {
   }));
 }
 
-/** The description of a status that only some actions have is "Reason: action, action". */
+/** A status that only some actions have is described as "Reason: action, action". Bodies have the action as title. */
 function responsesOf(action, responses) {
-  return Object.fromEntries(Object.entries(responses).flatMap(([status, response]) => {
-    const [description, actions] = response.description.split(": ");
-    return !actions || actions.split(", ").includes(action) ? [[status, { ...response, description }]] : [];
-  }));
+  return responses.flatMap(({ status, description, schema }) => {
+    const [reason, actions] = description.split(": ");
+    if (actions && !actions.split(", ").includes(action)) return [];
+    return { status, description: reason, schema: (schema?.anyOf ?? [schema]).find((one) => one?.title === action) };
+  });
 }
 
 function withSearchText(operation) {
-  const { method, path, action, summary, policy, parameters, body, responses } = operation;
-  const names = [...parameters.map(({ name }) => name), ...fieldNames(action ? body : [body, responses])];
+  const { method, path, summary, policy, parameters, body, responses } = operation;
+  const names = [...parameters.map(({ name }) => name), ...fieldNames([body, responses])];
   return { ...operation, searchText: [method, path, summary, policy, ...names].join(" ").toLowerCase() };
 }
 

@@ -26,19 +26,21 @@ export function Schema({ schema }) {
 }
 
 function Field({ name, schema, required, in: place, description }) {
-  const constraints = Object.entries(CONSTRAINTS).map(([keyword, words]) => keyword in schema && words(schema[keyword]));
+  const constraints = Object.entries(CONSTRAINTS).map(([key, words]) => key in schema && words(schema[key]));
   const notes = [place && `in the ${place}`, ...constraints, description].filter(Boolean);
   return html`
     <li>
-      <code>${name}</code> <span class="type">${typeOf(schema)}</span> ${required && html`<small class="warn">required </small>`}
-      <small class="muted">${notes.join("; ")}</small>
+      <code>${name}</code> <span class="type">${typeOf(schema)}</span>
+      ${required && html`<small class="warn"> required</small>`}
+      <small class="muted"> ${notes.join("; ")}</small>
       <${Schema} schema=${schema} />
     </li>`;
 }
 
 function typeOf(schema) {
   if (schema.items) return `list of ${typeOf(schema.items) || "values"}`;
-  return [...new Set([schema.type ?? alternativesOf(schema).map(typeOf)].flat())].join(" or ");
+  const types = schema.type ?? schema.enum?.map((value) => typeof value) ?? alternativesOf(schema).map(typeOf);
+  return [...new Set([types].flat())].join(" or ");
 }
 
 function fieldsOf(schema) {

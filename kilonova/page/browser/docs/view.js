@@ -3,7 +3,7 @@ import { count } from "../format.js";
 import { loadStyle, usePoll } from "../hooks.js";
 import { html, useState } from "../ui.js";
 import { Problem } from "../widgets.js";
-import { loadDocuments, schemaOf } from "./operations.js";
+import { loadDocuments } from "./operations.js";
 import { Fields, Schema } from "./schema.js";
 
 await loadStyle(new URL("view.css", import.meta.url));
@@ -48,7 +48,9 @@ function Service({ title, version, prefix, address, operations }) {
       <code class="muted">${prefix}</code>
       <a href=${address} target="_blank">openapi.json</a>
     </div>
-    <div>${operations.map((one) => html`<${Operation} key="${one.operationId} ${one.action}" operation=${one} />`)}</div>`;
+    <div>
+      ${operations.map((one) => html`<${Operation} key="${one.operationId} ${one.action}" operation=${one} />`)}
+    </div>`;
 }
 
 function Operation({ operation }) {
@@ -66,8 +68,8 @@ function Operation({ operation }) {
 }
 
 function Details({ description, policy, "x-versions": versions, parameters, body, responses }) {
-  const errors = Object.entries(responses).filter(([status]) => status >= 400);
-  const successes = Object.entries(responses).filter(([status]) => status < 400);
+  const errors = responses.filter(({ status }) => status >= 400);
+  const successes = responses.filter(({ status }) => status < 400);
   return html`
     <div class="operation">
       <div class="stack">
@@ -76,12 +78,12 @@ function Details({ description, policy, "x-versions": versions, parameters, body
         ${body && html`<h4>Request body</h4><${Schema} schema=${body} />`}
       </div>
       <div class="stack">
-        ${successes.map(([status, response]) => html`
-          <h4>Response ${status} ${response.description}</h4>
-          <${Schema} schema=${schemaOf(response) ?? {}} />`)}
+        ${successes.map(({ status, description, schema }) => html`
+          <h4>Response ${status} ${description}</h4>
+          <${Schema} schema=${schema ?? {}} />`)}
         ${errors.length > 0 && html`
           <h4>Errors</h4>
-          <p>${errors.map(([status, response]) => `${status} ${response.description}`).join(", ")}</p>`}
+          <p>${errors.map(({ status, description }) => `${status} ${description}`).join(", ")}</p>`}
         ${policy && html`<h4>Policy rule</h4><code>${policy}</code>`}
         ${versions && html`<h4>Microversions</h4><p>${versions}</p>`}
       </div>

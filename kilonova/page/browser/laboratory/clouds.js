@@ -19,6 +19,7 @@ export function Clouds() {
     <${Item} key=${id} title=${html`<a href="${url}/" target="_blank">${url}</a>`}
       note="${count(hosts, "host")}${seed === null ? "" : `, seed ${seed}`}">
       <${CopyButton} text=${JSON.stringify({ clouds: credentials }, null, 2)} label="Copy clouds.yaml" />
+      <${CopyButton} text=${credentials.admin.auth.password} label="Copy password of admin" />
       <button class="danger" onClick=${() => setDoomed(id)}>Delete</button>
     <//>`;
   return html`

@@ -3,9 +3,17 @@ import { api } from "../api.js";
 import { count } from "../format.js";
 import { FormDialog } from "../forms.js";
 import { usePoll } from "../hooks.js";
+import { compute, hostNames, images } from "../servers/compute.js";
 import { html, useState } from "../ui.js";
 import { Problem } from "../widgets.js";
 import { Item, Panel, useResource } from "./panel.js";
+
+/** Values to offer, by the name of a parameter. */
+const SUGGESTIONS = {
+  host: hostNames,
+  image: async () => (await images()).map(([, name]) => name),
+  server: async () => (await compute("servers?all_tenants=1&limit=200")).servers.map(({ name }) => name),
+};
 
 const capitalized = (text) => text[0].toUpperCase() + text.slice(1);
 
@@ -43,5 +51,6 @@ function Kinds({ onAdd }) {
 function fieldOf({ name, type, required, default: initial, choices, help }) {
   const label = capitalized(name.replaceAll("_", " "));
   const options = choices?.map((choice) => [choice, choice]);
-  return { name, label, type: type === "string" ? "text" : type, required, initial, options, help };
+  const suggestions = SUGGESTIONS[name];
+  return { name, label, type: type === "string" ? "text" : type, required, initial, options, suggestions, help };
 }

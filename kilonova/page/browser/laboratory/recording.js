@@ -1,18 +1,14 @@
-/** The recording of API calls. */
+/** The recording of API calls: making one, and comparing or replaying a saved one. */
 import { api } from "../api.js";
 import { count } from "../format.js";
-import { html } from "../ui.js";
+import { html, useState } from "../ui.js";
 import { Panel, useResource } from "./panel.js";
-
-const FILE = "calls.json";
-const TEXT = html`Record all API calls. <code>kilonova calls replay ${FILE}</code> repeats them as a test,
-  ${" "}and <code>kilonova calls diff</code> compares two files.`;
 
 export function Recording() {
   const recording = useResource("recording");
   const { active, count: calls = 0, truncated } = recording.data ?? {};
   return html`
-    <${Panel} title="Recording" text=${TEXT} resource=${recording}>
+    <${Panel} title="Recording" text="Record all API calls, and use the file as a test." resource=${recording}>
       <div class="row">
         <button class="primary" onClick=${() => recording.press(active ? "DELETE" : "POST")}>
           ${active ? "Stop recording" : "Start new recording"}
@@ -21,13 +17,37 @@ export function Recording() {
         ${active && html`<span class="badge bad">recording</span>`}
         <span class="muted">${count(calls, "call")}${truncated && "; the recording is full"}</span>
       </div>
+      <${SavedRecording} task=${recording.task} comparable=${calls > 0} />
     <//>`;
+}
+
+function SavedRecording({ task, comparable }) {
+  const [file, setFile] = useState(null);
+  const [lines, setLines] = useState([]);
+  async function send(operation) {
+    setLines([]);
+    const { differences } = await api(`lab/recording/${operation}`, { body: JSON.parse(await file.text()) });
+    setLines(differences);
+    return differences.length ? "" : "No difference.";
+  }
+  const button = (operation, label, possible) => html`
+    <button disabled=${!possible} aria-disabled=${task.busy} onClick=${() => task.run(() => send(operation))}>
+      ${label}
+    </button>`;
+  return html`
+    <div class="row">
+      <input type="file" accept=".json" aria-label="Saved recording"
+        onChange=${({ target }) => setFile(target.files[0])} />
+      ${button("diff", "Compare with this recording", file && comparable)}
+      ${button("replay", "Replay", file)}
+    </div>
+    ${lines.length > 0 && html`<pre role="alert">${lines.join("\n")}</pre>`}`;
 }
 
 /** A plain link would not send the token. */
 async function download() {
-  const text = JSON.stringify(await api("lab/recording/calls"), null, 2);
+  const text = JSON.stringify(await api("lab/recording/calls"), null, 1);
   const href = URL.createObjectURL(new Blob([text], { type: "application/json" }));
-  Object.assign(document.createElement("a"), { href, download: FILE }).click();
+  Object.assign(document.createElement("a"), { href, download: "calls.json" }).click();
   URL.revokeObjectURL(href);
 }

@@ -12,8 +12,8 @@ const RESET = { verb: "Reset", object: "the cloud", text: STATE_IS_LOST, method:
   done: "The cloud is as it was at its first start." };
 const restoring = (name) => ({ verb: "Restore", object: name, text: STATE_IS_LOST, method: "POST",
   path: `snapshots/${name}/restore`, done: `Snapshot ${name} is restored.` });
-const deleting = (name) => ({ verb: "Delete", object: name, text: "The running cloud does not change.", method: "DELETE",
-  path: `snapshots/${name}`, done: `Snapshot ${name} is deleted.` });
+const deleting = (name) => ({ verb: "Delete", object: name, text: "The running cloud does not change.",
+  method: "DELETE", path: `snapshots/${name}`, done: `Snapshot ${name} is deleted.` });
 
 export function Snapshots() {
   const snapshots = useResource("snapshots");
@@ -29,7 +29,8 @@ export function Snapshots() {
     <//>`;
   return html`
     <${Panel} title="Snapshots and reset" text="Save the whole cloud, and return to it later." resource=${snapshots}>
-      <${Form} fields=${FIELDS} verb="Save snapshot" onSubmit=${(snapshot) => snapshots.change("POST", "", { snapshot })} />
+      <${Form} fields=${FIELDS} verb="Save snapshot"
+        onSubmit=${(snapshot) => snapshots.change("POST", "", { snapshot })} />
       <ul>
         ${snapshots.data?.map(item)}
         <${Item} title="First start" note="The cloud before anybody used it">

@@ -11,7 +11,7 @@ await loadStyle(new URL("view.css", import.meta.url));
 export default function Laboratory() {
   return html`
     <div class="laboratory">
-      <div class="stack"><${Faults} /><${Recording} /></div>
-      <div class="stack"><${Snapshots} /><${Clouds} /></div>
+      <${Faults} />
+      <div class="stack"><${Snapshots} /><${Recording} /><${Clouds} /></div>
     </div>`;
 }

@@ -8,9 +8,11 @@ import { CopyButton, Problem } from "../widgets.js";
 await loadStyle(new URL("view.css", import.meta.url));
 
 const LIMIT = 100;
+const KEYWORDS = /(\b[A-Z]{2,}\b)/;
+const LONG_LIST = /(?:[\w.?"]+, ){6,}[\w.?"]+/g;
 
 export default function Requests() {
-  const { data, error } = usePoll(() => api(`scheduler/requests?limit=${LIMIT}`), 2000, []);
+  const { data, error } = usePoll(load, 2000);
   const [frozen, setFrozen] = useState(null);
   const [search, setSearch] = useState("");
   const [errorsOnly, setErrorsOnly] = useState(false);
@@ -30,6 +32,13 @@ export default function Requests() {
       ${shown?.length === 0 && html`<p class="empty">${nothing}</p>`}
       <div>${shown?.map((request) => html`<${Request} key=${request.number} request=${request} />`)}</div>
     </section>`;
+}
+
+/** The list is large, so it is loaded only when its newest request has changed. */
+async function load(signal, previous) {
+  const latest = (limit) => api(`scheduler/requests?limit=${limit}`, { signal });
+  const newest = ({ requests }) => requests[0]?.request_id;
+  return previous && newest(previous) === newest(await latest(1)) ? previous : latest(LIMIT);
 }
 
 function matches({ method, path, operation, status, user_name, request_id }, search) {
@@ -53,12 +62,14 @@ function Request({ request }) {
         <span class="number">${number(Math.ceil(request.seconds * 1000))} ms</span>
         <span class="number">${request.statement_count} SQL</span>
         <span class="number muted">${timeOfDay(request.at)}</span>
+        ${request.error && html`<span class="error ${toneOf(request.status)}">${request.error}</span>`}
       </summary>
       ${open && html`<${Details} ...${request} />`}
     </details>`;
 }
 
 function Details({ curl, request_id, statements, statement_count }) {
+  const [whole, setWhole] = useState(false);
   const omitted = statement_count - statements.length;
   return html`
     <div class="stack">
@@ -67,8 +78,16 @@ function Details({ curl, request_id, statements, statement_count }) {
         <${CopyButton} text=${curl} label="Copy as curl" />
         <span class="muted">It needs <code>OS_TOKEN=$(openstack token issue -f value -c id)</code></span>
       </div>
-      <h3>${count(statement_count, "SQL statement")} for <code>${request_id}</code></h3>
-      <ol>${statements.map((statement) => html`<li><code>${statement}</code></li>`)}</ol>
+      <div class="row spread">
+        <h3>${count(statement_count, "SQL statement")} for <code>${request_id}</code></h3>
+        <label><input type="checkbox" onChange=${({ target }) => setWhole(target.checked)} /> Show all columns</label>
+      </div>
+      <ol>${statements.map((sql) => html`<${Statement} sql=${whole ? sql : sql.replace(LONG_LIST, "…")} />`)}</ol>
       ${omitted > 0 && html`<p class="muted">${count(omitted, "statement")} not shown.</p>`}
     </div>`;
+}
+
+function Statement({ sql }) {
+  const parts = sql.split(KEYWORDS).map((part, index) => (index % 2 ? html`<b class="accent">${part}</b>` : part));
+  return html`<li><code>${parts}</code></li>`;
 }

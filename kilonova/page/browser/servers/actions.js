@@ -11,6 +11,7 @@ export function Actions({ server, verdicts, onSent }) {
   const [asking, setAsking] = useState(null);
   const [pointed, setPointed] = useState(null);
   const task = useTask();
+  const shownReason = pointed && reasonOf(verdicts[pointed], server);
   async function send(row, values) {
     await (row.send ? row.send(server, values) : act(server, row.name, values));
     onSent();
@@ -30,7 +31,7 @@ export function Actions({ server, verdicts, onSent }) {
           <h3>${title}</h3>
           ${rows.filter(({ shown }) => !shown || shown(server)).map(button)}
         </div>`)}
-      <p class="muted reason">${(pointed && reasonOf(verdicts[pointed], server)) || HINT}</p>
+      <p class=${shownReason ? "hint" : "muted"}>${shownReason || HINT}</p>
       <${Problem} error=${task.error} />
     </section>
     ${asking && html`

@@ -45,6 +45,11 @@ export async function interfaces(server) {
   return interfaceAttachments.map((port) => [port.port_id, port.fixed_ips[0]?.ip_address ?? port.mac_addr]);
 }
 
+export async function hostNames() {
+  const { hypervisors } = await compute("os-hypervisors?limit=200");
+  return hypervisors.map((hypervisor) => hypervisor.hypervisor_hostname);
+}
+
 export async function zones() {
   const { availabilityZoneInfo } = await compute("os-availability-zone");
   return availabilityZoneInfo.map(({ zoneName }) => [zoneName, zoneName]);

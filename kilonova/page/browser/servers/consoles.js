@@ -1,7 +1,7 @@
 /**
  * The console log, the serial console and the screen of a server.
  *
- * The last two are the console proxy's own pages in a frame, so xterm.js and noVNC are loaded only when they are opened.
+ * The last two are the console proxy's own pages in a frame, so xterm.js and noVNC are loaded only on demand.
  */
 import { usePoll } from "../hooks.js";
 import { html, useEffect, useRef } from "../ui.js";

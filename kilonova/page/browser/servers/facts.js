@@ -42,7 +42,8 @@ function Volumes({ server }) {
   const ids = server["os-extended-volumes:volumes_attached"].map(({ id }) => id).join();
   const { data, error } = usePoll(async () => (ids ? describeVolumes(server) : []), 0, [ids]);
   if (error) return html`<${Problem} error=${error} />`;
-  return ids ? data?.map(({ id, displayName, device, size }) => line(displayName || id, `${device}, ${size} GB`)) : NONE;
+  if (!ids) return NONE;
+  return data?.map(({ id, displayName, device, size }) => line(displayName || id, `${device}, ${size} GB`));
 }
 
 async function describeVolumes(server) {

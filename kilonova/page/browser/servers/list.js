@@ -16,10 +16,11 @@ const FILTERS = [
   [/^[0-9a-f]{4}:[0-9a-f:]*$/, "ip6"],
   [/./, "name"],
 ];
+const addressesOf = ({ addresses = {} }) => Object.values(addresses).flat().map(({ addr }) => addr).join(", ");
 const COLUMNS = [
   { title: "Name", cell: ({ id, name }) => html`<a href="#/servers/${id}">${name ?? id}</a>` },
   { title: "Status", cell: (server) => html`<${Status} status=${server.status} /> ${server[TASK]}` },
-  { title: "Addresses", cell: (server) => Object.values(server.addresses ?? {}).flat().map(({ addr }) => addr).join(", ") },
+  { title: "Addresses", cell: addressesOf },
   { title: "Flavor", cell: (server) => server.flavor?.original_name },
   { title: "Host", cell: (server) => server[HOST], admin: true },
   { title: "Created", cell: (server) => new Date(server.created).toLocaleString() },

@@ -19,7 +19,7 @@ const TABS = [
 
 export function Server({ id, tab }) {
   const { data, error, reload } = usePoll(() => load(id), 1000, [id]);
-  const { story, server, verdicts } = data ?? {};
+  const { story, server, verdicts } = (error?.status !== 404 && data) || {}; // a reset leaves no trace of a server
   return html`
     <div class="stack server">
       <div class="row">
@@ -43,7 +43,10 @@ async function load(id) {
   const { story } = await api(`scheduler/servers/${id}/story`);
   if (story.status === "DELETED") return { story };
   try {
-    const [{ server }, { actions }] = await Promise.all([compute(`servers/${id}`), api(`scheduler/servers/${id}/actions`)]);
+    const [{ server }, { actions }] = await Promise.all([
+      compute(`servers/${id}`),
+      api(`scheduler/servers/${id}/actions`),
+    ]);
     return { story, server, verdicts: Object.fromEntries(actions.map((action) => [action.name, action])) };
   } catch (error) {
     if (error.status === 404) return { story }; // deleted since the first request
@@ -53,7 +56,8 @@ async function load(id) {
 
 function Tabs({ server, story, verdicts, current }) {
   const refusal = current.needs && reasonOf(verdicts[current.needs], server);
-  const link = (tab) => html`<a href="#/servers/${server.id}/${tab.path}" aria-current=${tab === current}>${tab.title}</a>`;
+  const link = (tab) => html`
+    <a href="#/servers/${server.id}/${tab.path}" aria-current=${tab === current}>${tab.title}</a>`;
   return html`
     <section class="panel stack">
       <nav class="tabs" aria-label="Story and consoles">${TABS.map(link)}</nav>

@@ -30,7 +30,8 @@ function Action({ action, open }) {
 }
 
 function Axis({ action }) {
-  const startsAttempt = (entry) => entry.attempt > 1 && entry === action.entries.find((one) => one.attempt === entry.attempt);
+  const firstOf = (attempt) => action.entries.find((entry) => entry.attempt === attempt);
+  const startsAttempt = (entry) => entry.attempt > 1 && entry === firstOf(entry.attempt);
   return html`
     <div class="entry" aria-hidden="true">
       <span class="scale"><span>0</span><span>${duration(action.seconds)}</span></span>

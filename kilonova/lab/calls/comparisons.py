@@ -1,0 +1,57 @@
+"""/recording/diff and /recording/replay: what `kilonova calls diff` and `replay` do, for the buttons of the page.
+
+The body of both is a saved recording. It is read as a stream, because it may be far larger than other bodies.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import msgspec
+
+from kilonova.core import turns
+from kilonova.core.errors import Invalid
+from kilonova.http.op import Op
+from kilonova.http.response_types import TEXTS, whole
+from kilonova.lab.calls import steps
+from kilonova.lab.calls.recorder import MOST_BYTES
+from kilonova.lab.calls.recording import Recording
+from kilonova.lab.calls.replay import ReplayLoginFailed
+from kilonova.lab.lab_context import LabRequest
+
+
+class NotARecording(Invalid):
+    code, message = "not_a_recording", "This is not a recording of API calls of at most {megabytes} MB: {reason}."
+
+
+def diff(req: LabRequest) -> dict[str, Any]:
+    """Compare the saved recording in the body with the cloud's present recording."""
+    saved, present = _uploaded(req), msgspec.json.decode(req.api.recorder.document(), type=Recording)
+    return {"differences": list(steps.diff(saved, present))}
+
+
+def replay(req: LabRequest) -> dict[str, Any]:
+    """Send the calls of the saved recording in the body again, up to the first response that differs."""
+    saved = _uploaded(req)
+    with turns.interrupted():  # other threads of this process answer the calls
+        running = req.api.new_replay(saved)
+        for step in steps.steps_of(saved.calls):
+            if lines := running.run(step):
+                return {"differences": [f"~ {step}", *(f"    {line}" for line in lines)]}
+    return {"differences": []}
+
+
+def _uploaded(req: LabRequest) -> Recording:
+    try:
+        return msgspec.json.decode(req.stream.read(MOST_BYTES), type=Recording)
+    except (msgspec.DecodeError, ValueError, RecursionError) as error:
+        raise NotARecording(megabytes=MOST_BYTES >> 20, reason=str(error)) from error
+
+
+_DIFFERENCES: Final = whole(differences=TEXTS)
+
+OPS: Final = (
+    Op("POST", "/recording/diff", diff, stream=True, response=_DIFFERENCES),
+    Op("POST", "/recording/replay", replay, stream=True, response=_DIFFERENCES, errors=(503,),
+       faults={ReplayLoginFailed: 409}),  # 401 would mean the caller's own token
+)  # fmt: skip
