@@ -17,7 +17,7 @@ def test_all_documents_are_searched_without_signing_in(browser: Browser, cloud: 
     with open_tab(browser, f"{cloud.url}/docs") as page:
         expect(page.get_by_role("heading", level=3)).to_contain_text(["Compute", "Placement", "Scheduler", "Lab"])
         page.get_by_label("Search").fill("locked_reason post action")
-        expect(page.locator("summary strong")).to_have_text(["lock"])
+        expect(page.locator("summary strong")).to_have_text(["lock", "rebuild"])
         page.get_by_label("Search").fill("migrat")
         page.get_by_text("os-migrateLive").click()
         expect(page.locator("details[open]")).to_contain_text("block_migration")

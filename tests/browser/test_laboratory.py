@@ -68,10 +68,11 @@ def test_a_snapshot_brings_back_what_a_reset_removes(page: Page, cloud: Cloud) -
 
 
 def test_calls_are_recorded_downloaded_compared_and_replayed(page: Page, cloud: Cloud) -> None:
+    aggregate = cloud.call("POST", "compute/v2.1/os-aggregates", {"aggregate": {"name": "fast"}})["aggregate"]
     follow(page, "Laboratory")
     button(page, "Start new recording").click()
     expect(button(page, "Stop recording")).to_be_visible()
-    cloud.call("POST", "compute/v2.1/os-aggregates", {"aggregate": {"name": "fast"}})
+    cloud.call("DELETE", f"compute/v2.1/os-aggregates/{aggregate['id']}")
     button(page, "Stop recording").click()
     with page.expect_download() as download:
         button(page, "Download").click()
@@ -79,11 +80,13 @@ def test_calls_are_recorded_downloaded_compared_and_replayed(page: Page, cloud: 
     assert "os-aggregates" in saved
     assert json.loads(saved) == cloud.call("GET", "lab/recording/calls")
 
+    large = json.dumps(json.loads(saved) | {"padding": "x" * 200_000})  # more than other requests may have
+    download.value.path().write_text(large)
     page.get_by_label("Saved recording").set_input_files(download.value.path())
     button(page, "Compare with this recording").click()
     expect(page.get_by_text("No difference.")).to_be_visible()
     button(page, "Replay").click()
-    expect(page.get_by_role("alert")).to_contain_text("status: was 200, is 409")
+    expect(page.get_by_role("alert")).to_contain_text("status: was 200, is 404")
 
 
 def test_another_cloud_is_created_and_deleted(page: Page, cloud: Cloud) -> None:

@@ -113,6 +113,18 @@ def test_a_replay_refuses_unknown_users_and_other_hosts(
         assert reason in capsys.readouterr().err
 
 
+def test_the_api_replays_a_recording_and_refuses_other_documents(cloud: Stage, recording: Path) -> None:
+    saved = json.loads(recording.read_bytes())
+    assert cloud.admin.ok("POST", "/recording/replay", saved, service=LAB) == {"differences": []}
+    assert "not a recording" in cloud.admin.refused(400, "POST", "/recording/replay", {"calls": 1}, service=LAB)
+
+
+def test_the_log_has_the_messages_of_refusals_unless_they_could_quote_a_secret(cloud: Stage) -> None:
+    message = cloud.demo.refused(404, "GET", "/flavors/none")
+    cloud.demo.refused(400, "POST", "/servers", {"server": {"adminPass": SECRET}})
+    assert [call["error"] for call in logged(cloud.demo, "?limit=2")] == [None, message]
+
+
 def test_a_recording_stops_at_its_largest_size(cloud: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(recorder, "MOST_BYTES", 1500)
     cloud.admin.ok("POST", "/recording", service=LAB)

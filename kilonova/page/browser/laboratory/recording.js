@@ -4,6 +4,9 @@ import { count } from "../format.js";
 import { html, useState } from "../ui.js";
 import { Panel, useResource } from "./panel.js";
 
+const ADVICE = "Before a replay, return the cloud to the state in which the recording began.";
+const WORKING = "Working … A replayed call waits up to 30 s for the recorded answer.";
+
 export function Recording() {
   const recording = useResource("recording");
   const { active, count: calls = 0, truncated } = recording.data ?? {};
@@ -41,6 +44,7 @@ function SavedRecording({ task, comparable }) {
       ${button("diff", "Compare with this recording", file && comparable)}
       ${button("replay", "Replay", file)}
     </div>
+    ${file && html`<p class="muted">${task.busy ? WORKING : ADVICE}</p>`}
     ${lines.length > 0 && html`<pre role="alert">${lines.join("\n")}</pre>`}`;
 }
 
