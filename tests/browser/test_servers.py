@@ -51,11 +51,11 @@ def test_a_user_creates_changes_and_deletes_a_server(user_page: Page, cloud: Clo
 
 def test_servers_are_found_by_name_address_id_and_status(page: Page, cloud: Cloud, screenshot: Screenshot) -> None:
     cloud.create_server("shop", min_count=4)
-    wanted = cloud.settled(cloud.start_server("mail (<b>old</b>)"))
     follow(page, "Servers")
     expect(page.get_by_role("table")).to_contain_text("shop-4")
     assert_accessible(page)
     screenshot(page, "page-servers")
+    wanted = cloud.settled(cloud.start_server("mail (<b>old</b>)"))
     for text in ("mail (", wanted["addresses"]["private"][0]["addr"], wanted["id"]):
         page.get_by_label("Search").fill("no such name")
         expect(page.get_by_text("No server matches.")).to_be_visible()
