@@ -10,12 +10,7 @@ from html import escape
 from pathlib import Path
 
 from kilonova.cmd import state_dir
-from kilonova.core.errors import Conflict
 from kilonova.page import keys
-
-
-class NoPage(Conflict):
-    code, message = "no_page", "No cloud is running in {path}. Start one with `kilonova up`."
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -27,9 +22,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace) -> int:
     """Print the address. In a terminal on a desktop, open the page too."""
     path = state_dir.chosen(arguments)
-    process = state_dir.running(path)
-    if not process:
-        raise NoPage(path=str(path))
+    process = state_dir.require_running(path)
     if not keys.is_loopback(process.get("host")):
         print(f"{process['url']}/")
         print(f"Keys work on loopback only. Sign in with a password from {path / 'clouds.yaml'}.", file=sys.stderr)

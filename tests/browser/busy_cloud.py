@@ -6,7 +6,8 @@ from typing import Any
 
 from tests.browser.cloud import Cloud
 
-CONFIGURATION = "[simulated]\nvcpus = 8\nmemory_mb = 49152\nlocal_gb = 800\n"
+CONFIGURATION = "[simulated]\nvcpus = 8\nmemory_mb = 57344\nlocal_gb = 800\n"
+CONFIGURATION += "[filter_scheduler]\nio_ops_weight_multiplier = 0\n"  # else the speed of builds decides where servers go
 _COMPUTE = "compute/v2.1"
 _AGGREGATES = (
     ("east", range(1, 13), {"availability_zone": "east"}),
@@ -15,7 +16,7 @@ _AGGREGATES = (
 )
 _SERVERS = (
     ("warehouse", "m1.xlarge", 15, "east"),
-    ("queue", "m1.xlarge", 4, "west"),
+    ("queue", "m1.xlarge", 7, "west"),
     ("build", "m1.medium", 14, "east"),
     ("cache", "m1.medium", 9, "west"),
     ("web", "m1.small", 55, "west"),

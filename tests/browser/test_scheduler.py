@@ -80,7 +80,7 @@ def test_the_board_answers_anew_when_a_filter_is_switched(page: Page, screenshot
     cells = page.get_by_role("row", name="g1.gpu").get_by_role("cell")
     expect(cells.last).to_contain_text("allowed")
     page.get_by_label("AggregateInstanceExtraSpecsFilter").check()
-    expect(cells).to_contain_text(["blocked", "allowed", "partly"])
+    expect(cells).to_contain_text(["blocked", "partly", "allowed"])
     screenshot(page, "board")
     assert_accessible(page)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from playwright.sync_api import Browser, expect
+from playwright.sync_api import Browser, Page, expect
 
 from tests.browser.accessibility import assert_accessible
 from tests.browser.cloud import Cloud
@@ -37,3 +37,18 @@ def test_a_user_signs_in_with_a_password_or_an_application_credential(browser: B
         expect(page.get_by_text("project demo")).to_be_visible()
         cloud.call("DELETE", f"{path}/{made['id']}", user="demo")
         expect(page.get_by_text("Your session has ended")).to_be_visible()
+
+
+def test_a_session_by_key_replaces_a_token_that_has_become_invalid(page: Page, cloud: Cloud) -> None:
+    token = page.evaluate("import('./page/api.js').then(({session}) => session.token)")
+    with page.expect_response(lambda answer: answer.ok and answer.request.headers.get("x-auth-token", token) != token):
+        cloud.http.post(f"{cloud.url}/page/sign-out", headers={"X-Auth-Token": token})
+    signed_in(page)
+
+
+def test_a_cloud_below_a_prefix_has_its_own_page(browser: Browser, cloud: Cloud) -> None:
+    made = cloud.call("POST", "lab/clouds", {"cloud": {"hosts": 2}})["cloud"]
+    with open_tab(browser, made["url"]) as page:
+        sign_in(page, "admin", made["credentials"]["admin"]["auth"]["password"])
+        expect(page.locator(".host")).to_have_count(2)
+    cloud.call("DELETE", f"lab/clouds/{made['id']}")

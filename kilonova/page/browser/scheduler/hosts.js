@@ -19,7 +19,7 @@ export function Hosts({ map, error, fateOf, excerpt, setExcerpt }) {
   useMotion(map?.hosts);
   return html`
     <section class="stack hosts">
-      <div class="row toolbar">
+      <div class="row totals">
         ${map && html`<${Totals} map=${map} />`}
         <input type="search" aria-label="Find a host" placeholder="Find a host" maxlength="255" value=${excerpt.search}
           onInput=${(event) => choose({ search: event.target.value })} />

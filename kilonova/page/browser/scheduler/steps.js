@@ -138,7 +138,7 @@ function claim({ winners, alternates, released, tries }, decision, before) {
     bar: before ? { name: "Chosen", before, after: hosts.length, reasons, won: hosts.length > 0 } : undefined,
     fates: [
       ...each(refused, { kind: "fallen", label: "claim refused", text: "Its room was taken in the meantime." }),
-      ...each(released, { kind: "fallen", label: "released", text: "It was chosen, but the whole request failed." }),
+      ...each(released, { kind: "alternate", label: "released", text: "It was chosen, but the whole request failed." }),
       ...each(alternates, { kind: "alternate", label: "alternate", text: "It is tried if the build fails." }),
       ...each(hosts, { kind: "winner", label: "chosen", text: "The scheduler chose it." }),
     ],

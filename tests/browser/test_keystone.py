@@ -1,0 +1,63 @@
+"""The page of `kilonova api` beside OpenStack's Keystone, which has no CORS settings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Browser, expect
+
+from tests.browser.tabs import open_tab, sign_in
+from tests.deploy import peers
+from tests.deploy.deployment import Deployment, Ports, configuration, make_tables
+from tests.http.compute.cloud import PASSWORD
+
+IDENTITY = "/identity/v3"
+
+
+@pytest.fixture
+def deployment(tmp_path: Path) -> Iterator[Deployment]:
+    """Keystone and one API process on SQLite, without a broker."""
+    ports, url, keystone = Ports.free(), f"sqlite:///{tmp_path}/{{}}.db".format, frozenset({"keystone"})
+    config = configuration(tmp_path, ports, url, "fake:///", peers=keystone, pool="")
+    made = Deployment(tmp_path, ports, config, url, (), keystone)
+    with ExitStack() as stack:
+        stack.callback(peers.keystone(tmp_path / "keystone", url("identity"), ports.keystone).stop)
+        _add_service_user(made)
+        make_tables(config, url, {"cell1": "fake:///"})
+        api = made.add("api", "api", "--port", str(ports.compute))
+        api.start()
+        stack.callback(api.stop)
+        api.says("ready")
+        yield made
+
+
+def _add_service_user(made: Deployment) -> None:
+    admin = made.login("admin", "admin")
+    project = admin.ok("POST", "/projects", {"project": {"name": "service"}}, service=IDENTITY)["project"]
+    user = admin.ok("POST", "/users", {"user": {"name": "nova", "password": "service-secret"}}, service=IDENTITY)["user"]
+    (role,) = admin.get("/roles?name=service", service=IDENTITY)["roles"]
+    admin.ok("PUT", f"/projects/{project['id']}/users/{user['id']}/roles/{role['id']}", service=IDENTITY)
+
+
+def test_passwords_and_application_credentials_of_keystone_sign_in(browser: Browser, deployment: Deployment) -> None:
+    admin = deployment.login("admin", "admin")
+    assert admin.get("/", service="/compute")["versions"]
+    body = {"application_credential": {"name": "page", "roles": [{"name": "reader"}]}}
+    (credential,) = admin.ok("POST", f"/users/{admin.user}/application_credentials", body, service=IDENTITY).values()
+    with open_tab(browser, f"http://127.0.0.1:{deployment.ports.compute}/") as page:
+        page.get_by_label("Project").fill("service")
+        sign_in(page, "nova", "service-secret")  # the user of the API itself
+        expect(page.get_by_role("alert")).to_contain_text("credentials are wrong")
+        expect(page.get_by_text("kilonova page")).to_have_count(0)
+        page.get_by_label("Project").fill("admin")
+        sign_in(page, "admin", PASSWORD)
+        expect(page.get_by_role("heading", name="0 hosts, 0 servers")).to_be_visible()
+        page.get_by_role("button", name="Sign out").click()
+        page.get_by_role("button", name="Application credential").click()
+        page.get_by_label("Credential ID").fill(credential["id"])
+        page.get_by_label("Secret").fill(credential["secret"])
+        page.keyboard.press("Enter")
+        expect(page.get_by_text("This project has no servers yet")).to_be_visible()
