@@ -96,11 +96,14 @@ def _fill(
     """Subtract one server after the other from the host, with each allocation request of the host in turn."""
     fits, limit, io_ops, hardware = 0, "", state.num_io_ops, requested_hardware(request.spec)
     checks = [(row.name, check) for row in filters if (check := row.prepare(request)) is not None]
+    members = _room_in_group(request, state.host)
     for allocation_request in requests:
         wanted = amounts(allocation_request)
+        if not checks and members is None:  # only resources count, so one division gives the answer
+            fits += placement.take_all(wanted)
         while not (exhausted := placement.exhausted(wanted)):
             refusing = next((name for name, check in checks if not check(state).passed), "")
-            if refusing or _group_is_full(request, state.host, fits):
+            if refusing or fits == members:
                 return _HostCapacity(state, fits, refusing or ANTI_AFFINITY)
             placement.take(wanted)
             state = changed(consume(state, request.spec.flavor, hardware), num_io_ops=io_ops)
@@ -109,12 +112,12 @@ def _fill(
     return _HostCapacity(state, fits, limit)
 
 
-def _group_is_full(request: Request, host: str, added: int) -> bool:
-    """Whether anti-affinity forbids another member on a host. The filter does not know the `added` ones."""
+def _room_in_group(request: Request, host: str) -> int | None:
+    """How many more members anti-affinity allows on a host; None without that policy."""
     group = request.group
     if group is None or group.policy != ANTI_AFFINITY:
-        return False
-    return group.count.get(host, 0) + added >= group.max_server_per_host
+        return None
+    return max(0, group.max_server_per_host - group.count.get(host, 0))
 
 
 def _total(hosts: Sequence[_HostCapacity], default_zone: str) -> Capacity:

@@ -84,6 +84,13 @@ class DryRunPlacement:
             self._free[key] -= amount
         return True
 
+    def take_all(self, wanted: Mapping[tuple[str, str], int]) -> int:
+        """Subtract these amounts as many times as they are free. Returns that number."""
+        times = max(0, min(self._free.get(key, 0) // amount for key, amount in wanted.items()))
+        if times:
+            self.take({key: times * amount for key, amount in wanted.items()})
+        return times
+
     def delete_allocations(self, consumer: str) -> bool:
         """Does nothing: the dry run ends with this object."""
         return True
