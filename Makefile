@@ -36,7 +36,7 @@ peers: $(PEERS)/.done  ## Make .venv-peers with the Keystone and the Placement o
 test: $(VENV)/.dev  ## Run the tests (choose some with ARGS)
 	$(PYTEST) -n $(WORKERS) --durations=10 --ignore=tests/suites --ignore=tests/browser $(ARGS)
 
-browser: $(VENV)/.dev  ## Test the web page in Chromium
+browser: $(VENV)/.dev $(PEERS)/.done  ## Test the web page in Chromium
 	$(PYTEST) tests/browser $(ARGS)
 
 screenshots: $(VENV)/.dev  ## Write the pictures in docs/images anew from the tests of the web page

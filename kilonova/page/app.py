@@ -107,6 +107,7 @@ def _document(page: PageContext, environ: dict[str, Any], start: StartResponse) 
     path = environ.get("PATH_INFO", "")
     if path in files.DOCUMENTS:
         return files.send(files.DOCUMENTS[path], page.consoles, environ, start)
-    prefix = quote(environ.get("SCRIPT_NAME", "").rpartition("/")[2])
+    asked = environ.get("REQUEST_URI") or environ.get("SCRIPT_NAME", "")
+    prefix = quote(asked.partition("?")[0].rpartition("/")[2], safe="%")
     start("302 Found", [("Location", f"..{path[:-1]}" if path else f"./{prefix}/"), ("Content-Length", "0")])
     return ()

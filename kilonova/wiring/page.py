@@ -21,12 +21,13 @@ from kilonova.wiring.parts import WsgiApp
 
 def with_page(apis: WsgiApp, services: Iterable[str], conf: Any, settings: AllInOne) -> WsgiApp:
     """Add the page to a cloud in one process. On loopback it accepts one-time keys."""
+    with_keys = keys.is_loopback(settings.host) and not settings.temporary  # no command issues keys for those
     page = PageContext(
         services=tuple(sorted(services)),
         consoles=_consoles(conf),
         tokens_url=lambda: urljoin(settings.base_url, "/identity/v3/auth/tokens"),  # `apis` knows no URL prefix
         transport=partial(_as_client, apis),
-        owner=Owner(settings.state_dir, settings.secrets.admin_password) if keys.is_loopback(settings.host) else None,
+        owner=Owner(settings.state_dir, settings.secrets.admin_password) if with_keys else None,
     )
     return make_app(page, apis, middleware.settings(conf))
 

@@ -7,7 +7,9 @@ from typing import Any
 from tests.browser.cloud import Cloud
 
 CONFIGURATION = "[simulated]\nvcpus = 8\nmemory_mb = 57344\nlocal_gb = 800\n"
-CONFIGURATION += "[filter_scheduler]\nio_ops_weight_multiplier = 0\n"  # else the speed of builds decides where servers go
+CONFIGURATION += (
+    "[filter_scheduler]\nio_ops_weight_multiplier = 0\n"  # else the speed of builds decides where servers go
+)
 _COMPUTE = "compute/v2.1"
 _AGGREGATES = (
     ("east", range(1, 13), {"availability_zone": "east"}),

@@ -12,6 +12,7 @@ from playwright.sync_api import Browser, expect
 from tests.browser.tabs import open_tab, sign_in
 from tests.deploy import peers
 from tests.deploy.deployment import Deployment, Ports, configuration, make_tables
+from tests.deploy.processes import end
 from tests.http.compute.cloud import PASSWORD
 
 IDENTITY = "/identity/v3"
@@ -24,12 +25,12 @@ def deployment(tmp_path: Path) -> Iterator[Deployment]:
     config = configuration(tmp_path, ports, url, "fake:///", peers=keystone, pool="")
     made = Deployment(tmp_path, ports, config, url, (), keystone)
     with ExitStack() as stack:
-        stack.callback(peers.keystone(tmp_path / "keystone", url("identity"), ports.keystone).stop)
+        stack.callback(end, [peers.keystone(tmp_path / "keystone", url("identity"), ports.keystone)])
         _add_service_user(made)
         make_tables(config, url, {"cell1": "fake:///"})
         api = made.add("api", "api", "--port", str(ports.compute))
         api.start()
-        stack.callback(api.stop)
+        stack.callback(end, [api])
         api.says("ready")
         yield made
 
@@ -37,7 +38,9 @@ def deployment(tmp_path: Path) -> Iterator[Deployment]:
 def _add_service_user(made: Deployment) -> None:
     admin = made.login("admin", "admin")
     project = admin.ok("POST", "/projects", {"project": {"name": "service"}}, service=IDENTITY)["project"]
-    user = admin.ok("POST", "/users", {"user": {"name": "nova", "password": "service-secret"}}, service=IDENTITY)["user"]
+    user = admin.ok("POST", "/users", {"user": {"name": "nova", "password": "service-secret"}}, service=IDENTITY)[
+        "user"
+    ]
     (role,) = admin.get("/roles?name=service", service=IDENTITY)["roles"]
     admin.ok("PUT", f"/projects/{project['id']}/users/{user['id']}/roles/{role['id']}", service=IDENTITY)
 

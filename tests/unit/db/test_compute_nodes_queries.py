@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from kilonova.core import clock
-from kilonova.db.queries import compute_nodes, hosts, services
+from kilonova.db.queries import compute_nodes, host_map, hosts, services
 from kilonova.sql.engine import Database
 from tests.unit.db.rows import node, nodes
 
@@ -111,3 +111,12 @@ def test_a_deleted_node_is_gone(full: Database) -> None:
         assert not compute_nodes.delete_node(connection, "h1")
     with full.read() as connection:
         assert len(compute_nodes.list_nodes(connection)) == 4
+
+
+def test_the_map_reads_hosts_and_notices_a_disabled_service(full: Database) -> None:
+    with full.write() as connection:
+        before = host_map.last_changes(connection)
+        services.set_disabled(connection, services.find_service(connection, "h1", "nova-compute").id, disabled=True)
+        assert host_map.last_changes(connection) != before
+        assert [row.name for row in host_map.hosts(connection) if row.disabled and row.last_seen] == ["h1"]
+        assert host_map.servers(connection, ["h1"], 10) == host_map.servers(connection, [], 10) == []

@@ -53,7 +53,7 @@ function useBoard(request) {
 }
 
 const Notes = ({ board: { base, columns, omitted } }) => html`
-  <p class="muted">Each row is a dry run of the scheduler for one ${base.flavor}, with the row's one thing changed.</p>
+  <p class="muted">Each row is a dry run of the scheduler. Images and projects are tried with ${base.flavor}.</p>
   ${columns.every((column) => !column.aggregate) && html`
     <p class="hint">This cloud has no aggregates yet. Each <code>openstack aggregate create</code> adds a column.</p>`}
   ${omitted.rows + omitted.columns > 0 && html`
@@ -120,7 +120,7 @@ function Switches({ filters, switches, setSwitches }) {
         <h2>Try filters</h2>
         <button disabled=${!Object.keys(switches).length} onClick=${() => setSwitches({})}>As configured</button>
       </div>
-      <p class="muted">A switch changes this board only, not the cloud.</p>
+      <p class="muted">A switch changes only this board.</p>
       ${groups.map(([name, rows]) => html`<fieldset><legend>${name}</legend>${rows.map(item)}</fieldset>`)}
     </section>`;
 }

@@ -13,17 +13,17 @@ export function CloudView({ chosen }) {
   const [excerpt, setExcerpt] = useState({ zone: "", search: "", offset: 0 });
   const [onlyFailed, setOnlyFailed] = useState(false);
   const [grouped, setGrouped] = useState(false);
-  const mapVersion = useRef();
+  const cloudState = useRef();
   const question = useQuestion();
   const decisions = useDecisions(onlyFailed);
-  const shown = useShownDecision(chosen, decisions.data, question, mapVersion);
+  const shown = useShownDecision(chosen, decisions.data, question, cloudState);
   const map = useMap({ ...excerpt, hosts: grouped ? notableHosts(shown.steps) : "" });
-  mapVersion.current = map.data?.version;
+  cloudState.current = map.data && JSON.stringify(map.data.zones);
   useEffect(() => setGrouped(Boolean(map.data?.grouped)), [map.data]);
   return html`
     <div class="scheduler">
       <section class="panel ask">
-        <${Capacity} question=${question} mapVersion=${mapVersion} />
+        <${Capacity} question=${question} cloudState=${cloudState} />
         <${WhatIf} question=${question} zones=${map.data?.zones ?? []} onAsk=${() => unfold(WHAT_IF)} />
       </section>
       <div class="stack side">
@@ -37,10 +37,10 @@ export function CloudView({ chosen }) {
 }
 
 /** The unfolded decision, recorded or simulated. position: the step up to which it is played; null shows all. */
-function useShownDecision(chosen, latest, question, mapVersion) {
+function useShownDecision(chosen, latest, question, cloudState) {
   const asked = chosen === WHAT_IF;
   const body = asked && question.request && { ...question.request, count: question.count, with_hosts: true };
-  const simulated = useDryRun("simulate", body, mapVersion);
+  const simulated = useDryRun("simulate", body, cloudState);
   const recorded = useDecision(asked ? null : chosen, latest?.find((row) => String(row.id) === chosen)?.at);
   const { data, error } = asked ? simulated : recorded;
   const decision = error ? null : data?.decision;

@@ -1,11 +1,12 @@
 /** The latest decisions, of which one can be unfolded. */
 import { timeOfDay } from "../format.js";
-import { html } from "../ui.js";
+import { html, useEffect, useRef } from "../ui.js";
 import { Problem } from "../widgets.js";
 
 /** In the address, it stands for the simulated decision. */
 export const WHAT_IF = "what-if";
 
+const MARGIN = 120; // pixels of the list that stay visible above the unfolded row
 const TONES = { placed: "good", outdated: "muted" };
 
 /** Unfold a decision, or none. */
@@ -45,6 +46,11 @@ function outcome(row) {
 
 /** Rows {id, at, title, result} that unfold. */
 export function Rows({ rows, chosen, children }) {
+  const list = useRef();
+  useEffect(() => {
+    const top = list.current.querySelector("[aria-expanded=true]")?.offsetTop;
+    if (top !== undefined) list.current.scrollTo({ top: top - MARGIN });
+  }, [String(chosen)]);
   function item({ id, at, title, result }) {
     const open = String(id) === String(chosen);
     return html`
@@ -55,5 +61,5 @@ export function Rows({ rows, chosen, children }) {
         ${open && html`<div class="unfolded">${children}</div>`}
       </li>`;
   }
-  return html`<ul onKeyDown=${(event) => event.key === "Escape" && unfold()}>${rows.map(item)}</ul>`;
+  return html`<ul ref=${list} onKeyDown=${(event) => event.key === "Escape" && unfold()}>${rows.map(item)}</ul>`;
 }

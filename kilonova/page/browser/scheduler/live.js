@@ -3,6 +3,7 @@ import { api } from "../api.js";
 import { sleep, usePoll } from "../hooks.js";
 
 const INTERVAL = 700;
+const DRY_RUN_LIFETIME = 60_000; // the map does not show every change that matters, such as new extra specs
 const TYPING = 120; // milliseconds in which a further key replaces a question before it is sent
 
 /** The map of hosts. excerpt: the query parameters zone, search, offset and hosts. */
@@ -33,14 +34,15 @@ export function useDecision(reference, identity) {
   return { data: data?.reference === reference ? data : null, error };
 }
 
-/** The answer to "capacity" or "simulate". It is asked again when the body or the ref `mapVersion` has changed. */
-export function useDryRun(name, body, mapVersion) {
+/** The answer to "capacity" or "simulate". It is asked again when the body or the ref `cloudState` has changed. */
+export function useDryRun(name, body, cloudState) {
   async function load(signal, previous) {
     if (!body) return null;
     if (!previous) await sleep(TYPING);
-    const version = mapVersion.current;
-    if (previous && previous.version === version) return previous;
-    return { version, ...(await api(`scheduler/${name}`, { body: { [name]: body }, signal })) };
+    const state = cloudState.current;
+    if (previous && previous.state === state && Date.now() < previous.until) return previous;
+    const answer = await api(`scheduler/${name}`, { body: { [name]: body }, signal });
+    return { ...answer, state, until: Date.now() + DRY_RUN_LIFETIME };
   }
   return usePoll(load, 2 * INTERVAL, [JSON.stringify(body)]);
 }

@@ -56,8 +56,8 @@ function parseHints(text) {
   return Object.fromEntries(hints);
 }
 
-export function Capacity({ question, mapVersion }) {
-  const { data, error } = useDryRun("capacity", question.request, mapVersion);
+export function Capacity({ question, cloudState }) {
+  const { data, error } = useDryRun("capacity", question.request, cloudState);
   const capacity = error ? null : data?.capacity;
   return html`<${Fit} fits=${capacity?.fits} flavor=${question.flavor} note=${error?.message ?? limit(capacity)} />`;
 }
