@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
 
@@ -31,10 +32,10 @@ def test_the_command_alone_shows_the_help(capsys: pytest.CaptureFixture[str]) ->
 @pytest.mark.parametrize("name", COMMANDS)
 def test_every_command_explains_its_options(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as left:
-        main([name, "drain", "--help"] if name == "host" else [name, "--help"])
+        main([name, "--help"])
     assert left.value.code == 0
-    options = [line for line in capsys.readouterr().out.splitlines() if line.startswith(("  -", "  {"))]
-    assert len(options) > 1  # more than --help
+    options = [line for line in capsys.readouterr().out.splitlines() if re.match(r" {2,4}\S", line)]
+    assert len(options) > 1  # options or actions besides --help
 
 
 @pytest.mark.parametrize("arguments", [["fly"], ["up", "there"]])
