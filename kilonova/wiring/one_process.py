@@ -122,6 +122,7 @@ def assemble(settings: AllInOne, conf: Any, dbs: Databases, shared: Shared, cont
     parts = [
         *_control_plane(conf, api, cell1, directory, [*embedded_parts, hypervisors], step_threads),
         Part(lambda: None, consoles.close),
+        *([Part(lambda: None, lab.faults.active.clear)] if lab else []),  # releases late answers
         dbs,
     ]
     for database in dbs.opened:

@@ -28,5 +28,6 @@ def test_a_decision_is_told_and_a_dry_run_reaches_a_scheduler_in_another_process
     thought = admin.ok("POST", "/simulate", {"simulate": {"server": server}}, service="/scheduler")["decision"]
     assert thought["outcome"] == "placed"
     assert admin.ok("POST", "/capacity", {"capacity": {"server": server}}, service="/scheduler")["capacity"]["fits"] > 0
+    assert until(lambda: admin.get("/requests", service="/scheduler")["requests"])[0]["curl"]
     delete(people.demo, server)
     assert people.allocated() == {}

@@ -7,7 +7,8 @@ from typing import Any, Final
 
 GENERATED: Final = re.compile(
     r"""
-    (?P<ignored> \d{4}-\d\d-\d\d[T ]\d\d(?::|%3A)\d\d(?::|%3A)\d\d(?:\.\d+)? | req-[0-9a-f-]{36} | fault\ \d+ )
+    (?P<ignored> \d{4}-\d\d-\d\d[T ]\d\d(?::|%3A)\d\d(?::|%3A)\d\d(?:\.\d+)? | req-[0-9a-f-]{36} | fault\ \d+
+        | \?path=\S+ )  # of a console: it has the cloud's URL prefix
     | (?P<id> [0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12} | \b[0-9a-f]{32}\b | \br-[0-9a-z]{8}\b
         | (?:aggregates|faults|migrations)/\d+\b )
     | (?P<address> \b(?:\d{1,3}(?:\.\d{1,3}){3} | [0-9a-f]{2,4}(?::[0-9a-f]{0,4}){2,7}) (?![\w:/]) )
