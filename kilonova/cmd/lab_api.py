@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from kilonova.cmd import scheduler_api
-from kilonova.core.errors import NotFound
+from kilonova.core.errors import Conflict, Invalid, NotFound
 
 if TYPE_CHECKING:
     from kilonova.clients.rest import RestClient
@@ -27,9 +27,12 @@ def call(api: RestClient, method: str, path: str, body: Mapping[str, Any] | None
     """Call the API; returns the body. Raises NoLaboratory, NotAdministrator and the errors of `clients.rest`."""
     try:
         return scheduler_api.call(api, method, path, body)
-    except NotFound:
-        _require_laboratory(api)
-        raise
+    except (Invalid, NotFound, Conflict) as error:
+        if isinstance(error, NotFound):
+            _require_laboratory(api)
+        if error.details.get("service") != api.service:
+            raise
+        raise type(error)(error.details["reason"], **error.details) from error  # its sentence needs no introduction
 
 
 def _require_laboratory(api: RestClient) -> None:
