@@ -41,6 +41,7 @@ from kilonova.embedded.volumes import app as volumes
 from kilonova.embedded.volumes import quotas as volume_quotas
 from kilonova.http import middleware
 from kilonova.http.auth import Auth, Authenticates
+from kilonova.http.op import AnyOp
 from kilonova.http.policy import Policy
 from kilonova.http.router import Router
 from kilonova.lab.calls import comparisons
@@ -89,7 +90,7 @@ class EmbeddedSettings:
 @cache
 def streamed_operations(*prefixes: str) -> Router:
     """The operations that read their request body as a stream, by their whole path below each prefix."""
-    services = {"image": images.OPS, "lab": comparisons.OPS}
+    services: dict[str, tuple[AnyOp, ...]] = {"image": images.OPS, "lab": comparisons.OPS}
     rows = [(f"/{name}{op.path}", op) for name, ops in services.items() for op in ops if op.stream]
     return Router(replace(op, path=prefix + path) for prefix in prefixes for path, op in rows)
 

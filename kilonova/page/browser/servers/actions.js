@@ -41,9 +41,9 @@ export function Actions({ server, verdicts, onSent }) {
 }
 
 /** Why an action is not allowed, with the server's name in the place of its id. Empty if it is allowed. */
-export function reasonOf({ allowed, reason, vm_states }, server) {
+export function reasonOf({ allowed, code, reason, vm_states }, server) {
   if (allowed) return "";
   const sentence = reason.replace(server.id, () => server.name).replace(/\.?$/, ".");
-  const wrongState = vm_states && !vm_states.includes(server["OS-EXT-STS:vm_state"]);
+  const wrongState = code === "wrong_state" && vm_states && !vm_states.includes(server["OS-EXT-STS:vm_state"]);
   return wrongState ? `${sentence} It must be ${vm_states.join(" or ")}.` : sentence;
 }
