@@ -46,7 +46,7 @@ from kilonova.bus.calls import (
 from kilonova.bus.consoles import ConsoleAccess, ConsoleOf
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.live_migration import steer_migration
-from kilonova.core import clock
+from kilonova.core import clock, seeds
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, KilonovaError, Unavailable
 from kilonova.virt.driver import (
@@ -263,10 +263,11 @@ class Agent:
 
     def _moved(self, host: str) -> None:
         """What guests hold of the host has changed: told with the next beat, and at once where guests have CPUs or
-        devices for themselves, of which the scheduler knows only what it is told.
+        devices for themselves, of which the scheduler knows only what it is told. With a seed always at once, so that
+        the time of the beat does not decide where the next server lands.
         """
         self._reporter.mark(host)
-        if self._known.is_set() and self._claims.matters(host):
+        if self._known.is_set() and (self._claims.matters(host) or seeds.in_use()):
             try:
                 self._note(self._reporter.tell_marked())
             except KilonovaError as error:

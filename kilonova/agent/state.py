@@ -148,9 +148,9 @@ def _newest(db: sqlite3.Connection, ticket: Ticket) -> int:
     return -1 if row is None else int(row[0])
 
 
-def agent_identity(directory: str | Path, prefix: str) -> str:
+def agent_identity(directory: str | Path, prefix: str, synchronous: str = "normal") -> str:
     """The id of the agent of a state directory, the same at every start; give it to `service.Agent`."""
-    state = AgentState(directory)
+    state = AgentState(directory, synchronous)
     try:
         return state.identity(prefix)
     finally:

@@ -17,7 +17,7 @@ from kilonova.agent import inventory
 from kilonova.agent.inventory import Provider
 from kilonova.agent.settings import AgentSettings
 from kilonova.agent.state import AgentState
-from kilonova.core import clock, context, threads, turns
+from kilonova.core import clock, context, seeds, threads, turns
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
 from kilonova.virt.driver import Driver, Inventory, need
 from kilonova.virt.host import HostState
@@ -91,7 +91,7 @@ class Tracker:
                 if host not in self._queued and self._differs(host):
                     self._queue.append(host)
                     self._queued.add(host)
-            wanted = min(1 if turns.enabled() else _WORKERS, len(self._queue))
+            wanted = min(1 if turns.enabled() or seeds.in_use() else _WORKERS, len(self._queue))
             while not self._stopping.is_set() and len(self._threads) < wanted:
                 self._threads.add(threads.start("agent-tracker", self._work))
 

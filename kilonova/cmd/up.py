@@ -16,12 +16,14 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, replace
+from importlib import import_module
 from ipaddress import IPv4Network, ip_network
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kilonova.cmd import certificate, state_dir
 from kilonova.cmd.client_files import write_client_files
+from kilonova.cmd.deferred_imports import deferred
 from kilonova.cmd.detach import in_background
 from kilonova.cmd.greeting import greeting
 from kilonova.cmd.signals import wait_until
@@ -42,6 +44,8 @@ if TYPE_CHECKING:
     from kilonova.wiring import Cloud
 
 _started = clock.monotonic()
+_NOT_FOR_START = ("numpy", "oslo_utils.strutils")
+"""Their imports would take an eighth of a start."""
 _NEEDED_FILES = 256
 """A cloud without clients has 80 open files, most of them databases. Its clients may have half of the limit."""
 
@@ -125,7 +129,7 @@ def run(arguments: argparse.Namespace) -> int:
 def _serve(settings: AllInOne, directory: StateDir, become_ready: Callable[[], None], detached: bool) -> int:
     stopped = _stop_on_signals()
     gc.disable()  # takes a tenth of the start, and finds hardly any garbage
-    with _readable_errors(settings):
+    with deferred(*_NOT_FOR_START), _readable_errors(settings):
         cloud = _build(settings)
     if cloud.only_files:
         turns.enable()
@@ -140,6 +144,8 @@ def _serve(settings: AllInOne, directory: StateDir, become_ready: Callable[[], N
         lines = greeting(settings, cloud.base_url, clock.monotonic() - _started, detached=detached)
         print(*lines, sep="\n", flush=True)
         become_ready()
+        with _readable_errors(settings):
+            import_module("numpy")  # now, so that the first server need not wait for it
         wait_until(stopped)
     finally:
         cloud.stop()

@@ -5,6 +5,7 @@ Wall-clock times are naive datetimes in UTC with microseconds, as the tables and
 
 from __future__ import annotations
 
+import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -102,6 +103,14 @@ def monotonic() -> float:
 def sleep(seconds: float) -> None:
     """Block for this many seconds."""
     _time().clock.sleep(seconds)
+
+
+def sleep_unless(interrupted: threading.Event, seconds: float) -> None:
+    """`sleep`, which the event ends early. With a simulated clock it takes its whole time."""
+    if type(_time().clock) is SystemClock:
+        interrupted.wait(seconds)
+    else:
+        sleep(seconds)
 
 
 def age(moment: datetime) -> float:

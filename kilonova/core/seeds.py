@@ -61,6 +61,11 @@ def generator(purpose: Purpose) -> random.Random | None:
     return None if source is None else source.generator(purpose)
 
 
+def in_use() -> bool:
+    """Whether this thread works for a cloud with a seed. Its results must then not depend on timers or races."""
+    return _current.get() is not None
+
+
 def source_for(cause: Cause, name: str) -> Source | None:
     """A new source from the seed of the cloud that this thread works for; None if it has no seed."""
     source = _current.get()

@@ -8,7 +8,7 @@ from kilonova.conf.all_in_one import DEFAULT_HOSTS, MAX_SEED
 from kilonova.conf.client_entries import client_entries
 from kilonova.core import clock
 from kilonova.core.errors import Conflict
-from kilonova.http.fields import Arr, Field, Int, Obj, Raw, Str, wrap
+from kilonova.http.fields import AnyOf, Arr, Field, Int, Null, Obj, Raw, Str, wrap
 from kilonova.http.op import Op
 from kilonova.lab.controls import Clouds, LabCloud
 from kilonova.lab.lab_context import LabRequest
@@ -55,6 +55,7 @@ def _view(cloud: LabCloud) -> dict[str, Any]:
 
 
 _OPTIONS: Final = (Field("hosts", Int(1, 1000)), Field("seed", Int(0, MAX_SEED, null=True)))
+_NEW: Final = AnyOf(Obj(Field("cloud", Obj(*_OPTIONS))), Null)
 _SHOWN: Final = Obj(
     *(Field(name, Str()) for name in ("id", "url", "created_at")),
     *_OPTIONS,
@@ -62,7 +63,7 @@ _SHOWN: Final = Obj(
 )
 
 OPS: Final = (
-    Op("POST", "/clouds", create, body=Obj(Field("cloud", Obj(*_OPTIONS))), response=wrap("cloud", _SHOWN), ok=201,
+    Op("POST", "/clouds", create, body=_NEW, response=wrap("cloud", _SHOWN), ok=201,
        errors=(409, 503), summary="Create a lab cloud"),
     Op("GET", "/clouds", index, response=wrap("clouds", Arr(_SHOWN)), errors=(409,), summary="List the lab clouds"),
     Op("GET", "/clouds/{id}", show, response=wrap("cloud", _SHOWN), errors=(409,), summary="Show a lab cloud"),

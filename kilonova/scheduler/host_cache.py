@@ -3,7 +3,8 @@
 It is refreshed by requests only, not in the background:
 
 - Aggregates are checked for changes at every request, because an outdated availability zone would misplace servers.
-- Hosts and heartbeats are checked at most once in `CHECK_EVERY` seconds; only changed rows are read.
+- Hosts and heartbeats are checked at most once in `CHECK_EVERY` seconds; only changed rows are read. A cloud with a
+  seed checks them at every request.
 - A `hosts_changed` message, or a provider that only Placement knows, has hosts read at once.
 - Everything is read again after `RELOAD_EVERY` seconds, in case a message was lost or clocks differ.
 """
@@ -17,7 +18,7 @@ from contextlib import contextmanager
 from datetime import datetime, timedelta
 
 from kilonova.cells.cells import Databases
-from kilonova.core import clock
+from kilonova.core import clock, seeds
 from kilonova.core.host_fit import NO_HARDWARE, HardwareRequest
 from kilonova.core.request_spec import FlavorSpec
 from kilonova.db.queries import host_states as queries
@@ -103,7 +104,7 @@ class HostCache:
         with self._lock:
             changed = self._refresh_aggregates()
             now = clock.monotonic()
-            if now - self._checked >= CHECK_EVERY:
+            if now - self._checked >= CHECK_EVERY or seeds.in_use():
                 self._checked = float("-inf")  # so that an exception does not put off the next check
                 changed = self._refresh_hosts(now) or changed
                 self._checked = now

@@ -79,11 +79,13 @@ class Database:
         max_overflow: int = 16,
         pool_timeout: float = 30.0,
         synchronous: str = "normal",
+        small: bool = False,
     ) -> None:
         """Opens no connection yet. Raises AddressUnusable.
 
         pool_size: connections that stay open. max_overflow: additional ones under load. pool_timeout: seconds to wait
-        for a free one. synchronous: SQLite's PRAGMA, `normal` or `full`.
+        for a free one. synchronous: SQLite's PRAGMA, `normal` or `full`. small: for an SQLite file, use little memory
+        and few descriptors at the cost of speed: reads and writes share their connections, whose caches are small.
         """
         self.url: URL = parse(url)
         self.dialect: str = self.url.get_backend_name()
@@ -92,8 +94,12 @@ class Database:
         self.on_announced: Callable[[Sequence[str]], None] | None = None
         """Gets the ids that a transaction has announced, on its thread and after its commit."""
         self._watch = None if self.dialect == "sqlite" else ServerWatch(self.url)
-        self._writer, self._reader = _engines(self.url, self._watch, pool_size, max_overflow, pool_timeout)
         self._spare: list[Connection] = []
+        self._most_spare = _SPARE if self.dialect == "sqlite" and not small else 0
+        if small:
+            self._writer = self._reader = _small_engine(self.url, pool_size + max_overflow, synchronous)
+            return
+        self._writer, self._reader = _engines(self.url, self._watch, pool_size, max_overflow, pool_timeout)
         if self._lock is not None:
             event.listen(self._writer, "connect", _with_pragmas(f"synchronous={synchronous}", "busy_timeout=0"))
 
@@ -110,7 +116,7 @@ class Database:
         except BaseException:
             connection.close()
             raise
-        if self.dialect == "sqlite" and len(self._spare) < _SPARE:
+        if len(self._spare) < self._most_spare:
             self._spare.append(connection)
         else:
             connection.close()
@@ -163,7 +169,7 @@ class Database:
     @property
     def in_use(self) -> int:
         """How many connections are in use now."""
-        pools: tuple[Any, ...] = (self._writer.pool, self._reader.pool)
+        pools: set[Any] = {self._writer.pool, self._reader.pool}
         taken: int = sum(pool.checkedout() for pool in pools)
         return taken - len(self._spare)
 
@@ -182,7 +188,7 @@ class Database:
         def refuse(*_: object) -> None:
             raise sa.exc.TimeoutError("the database is closed")
 
-        for engine in (self._writer, self._reader):
+        for engine in {self._writer, self._reader}:
             event.listen(engine, "do_connect", refuse)
         self.dispose()
 
@@ -229,6 +235,22 @@ def _engines(
         watch.attach(each)
         _ping_idle_connections(each)
     return writer, reader
+
+
+def _small_engine(url: URL, most_connections: int, synchronous: str) -> sa.Engine:
+    engine = make_engine(
+        url,
+        poolclass=QueuePool,
+        pool_size=2,
+        max_overflow=most_connections - 2,
+        pool_use_lifo=True,
+        pool_reset_on_return=None,
+        connect_args={"isolation_level": None, "check_same_thread": False, "cached_statements": 16},
+        **JSON_CODEC,
+    )
+    event.listen(engine, "connect", _prepare_sqlite)
+    event.listen(engine, "connect", _with_pragmas(f"synchronous={synchronous}", "cache_size=4", "shrink_memory"))
+    return engine
 
 
 _CREATION_TIMEOUT = 30.0

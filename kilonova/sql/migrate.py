@@ -9,7 +9,9 @@ revision's id.
 
 from __future__ import annotations
 
+import fnmatch
 import importlib.util
+import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -156,7 +158,8 @@ def stamp(database: Database) -> str | None:
 
 def revisions(scripts: str) -> list[str]:
     """The ids of a package's revisions, oldest first."""
-    return sorted(path.name.split("_")[0] for path in (_folder(scripts) / "versions").glob("[0-9]*_*.py"))
+    names = fnmatch.filter(os.listdir(_folder(scripts) / "versions"), "[0-9]*_*.py")
+    return sorted(name.split("_")[0] for name in names)
 
 
 def upgrade(database: Database, scripts: str, to: str = "head") -> None:
@@ -174,7 +177,8 @@ def upgrade(database: Database, scripts: str, to: str = "head") -> None:
 def _create(
     connection: Connection, metadata: sa.MetaData, head: str, seed: Callable[[own.Connection], None] | None
 ) -> None:
-    if _stamp(connection) is None:
+    new = _stamp(connection) is None
+    if new:
         present = set(sa.inspect(connection).get_table_names())
         for table in metadata.sorted_tables:
             if table.name in present:
@@ -182,7 +186,7 @@ def _create(
         text.set_exact_collation(connection)
         _version.create(connection, checkfirst=True)
         connection.execute(sa.insert(_version), {"version_num": INCOMPLETE})
-    metadata.create_all(connection)
+    metadata.create_all(connection, checkfirst=not new)
     if seed is not None:
         seed(own.Connection(connection.connection, connection.dialect))
     connection.execute(sa.update(_version), {"version_num": head})

@@ -31,7 +31,7 @@ class OwnFile:
         try:
             os.close(os.open(path, os.O_CREAT | os.O_RDWR, 0o600))
             self._db = sqlite3.connect(path, isolation_level=None, check_same_thread=False, timeout=LOCK_TIMEOUT)
-            for pragma in ("journal_mode=WAL", f"synchronous={synchronous}"):
+            for pragma in (f"synchronous={synchronous}", "journal_mode=WAL"):
                 self._db.execute(f"PRAGMA {pragma}")
             self._db.executescript(schema)
         except (OSError, sqlite3.Error) as error:

@@ -122,11 +122,16 @@ class SimulatedDriver:
         self._state = HostState(sizes.vcpus, sizes.memory_mb, sizes.local_gb, cells=cells, devices=devices)
         self._consoles = ConsoleServer(self._settings.consoles.listen, self._open_shell)
         self._migrations = SimulatedMigrations(self._store, self._settings.link, self._faults.check)
+        self.look_each = _LOOK_EACH
         self._closing = threading.Event()
         self._watcher: threading.Thread | None = None
 
     def capabilities(self) -> frozenset[str]:
         return _CAPABILITIES | _WITH_CELLS if self._state.cells else _CAPABILITIES
+
+    def end_delays(self) -> None:
+        """Let the calls that are under way finish at once, because the driver is about to be closed."""
+        self._closing.set()
 
     def close(self) -> None:
         self._closing.set()
@@ -424,7 +429,7 @@ class SimulatedDriver:
         self._watcher = threads.start("simulated-guests", partial(self._watch, changed))
 
     def _watch(self, changed: Changed) -> None:
-        while not self._closing.wait(_LOOK_EACH):
+        while not self._closing.wait(self.look_each):
             try:
                 for number, incident in self._store.ordered():
                     self._happen(incident, changed)
@@ -446,7 +451,7 @@ class SimulatedDriver:
         self._check(host)
         if delay:
             with turns.interrupted():
-                clock.sleep(delay)
+                clock.sleep_unless(self._closing, delay)
         self._faults.check(command, host)
 
     def _check(self, host: str) -> None:

@@ -1,7 +1,7 @@
 """Lab clouds: temporary clouds beside the main one, each below `/clouds/<id>` of its HTTP server.
 
 Each has its own databases, passwords, threads and simulated hosts, whatever the main cloud is configured to use. They
-end with the process.
+end with the process. When a client has taken a cloud with the default options, a spare one starts for the next client.
 """
 
 from __future__ import annotations
@@ -13,23 +13,23 @@ import threading
 from contextlib import ExitStack, suppress
 from contextvars import copy_context
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from kilonova.conf.all_in_one import AllInOne, Secrets
-from kilonova.core import clock, ids, turns
+from kilonova.conf.all_in_one import DEFAULT_HOSTS, AllInOne, Secrets
+from kilonova.core import clock, ids, threads, turns
 from kilonova.core.context import preserved
 from kilonova.core.errors import Conflict, NotFound
 from kilonova.lab.controls import LabCloud
 from kilonova.wiring.consoleproxy import own_proxy_options
-from kilonova.wiring.replaceable import ReplaceableCloud, not_running
+from kilonova.wiring.replaceable import CloudNotRunning, ReplaceableCloud, not_running
 from kilonova.wiring.shared import Shared
 
 LOG = logging.getLogger(__name__)
 
 PREFIX: Final = "/clouds"
 MAX_CLOUDS: Final = 250
-_FILES_OF_CLOUD: Final = 80  # open files of a cloud at work
-_FILES_OF_PROCESS: Final = 400  # for the main cloud and the connections of clients
+_FILES_OF_CLOUD: Final = 50  # open files of a cloud at work
+_FILES_OF_PROCESS: Final = 400  # for the main cloud, the spare one, and the connections of clients
 
 _OWN_SERVICES: Final[dict[str, Any]] = {
     "compute_driver": "simulated",
@@ -56,6 +56,11 @@ class TooManyClouds(Conflict):
     code, message = "too_many_clouds", "This process cannot serve more than {limit} lab clouds: {remedy}."
 
 
+class _Running(NamedTuple):
+    cloud: LabCloud
+    app: ReplaceableCloud
+
+
 class LabClouds:
     """The lab clouds of a process: see `lab.controls.Clouds`. main: the settings of the main cloud. Thread-safe."""
 
@@ -63,8 +68,11 @@ class LabClouds:
         self._main, self._shared, self._directory = main, shared, main.state_dir / "clouds"
         self._context = copy_context()  # for the clouds' threads, which must not inherit that of a request
         self._lock = threading.Lock()
-        self._running: dict[str, tuple[LabCloud, ReplaceableCloud]] = {}
-        self._places_taken = 0  # also by clouds that start or stop
+        self._running: dict[str, _Running] = {}
+        self._places_taken = 0  # also by clouds that start
+        self._spare_lock = threading.Lock()  # held while the spare cloud starts
+        self._spare: _Running | None = None
+        self._stopped = False
 
     def start(self) -> None:
         """Delete the files of the lab clouds of a process that was killed."""
@@ -72,52 +80,78 @@ class LabClouds:
 
     def stop(self) -> None:
         """Delete all lab clouds."""
+        self._stopped = True
+        if spare := self._take_spare():
+            _end(spare)
         for cloud in self.all():
             with suppress(NoSuchCloud):
                 self.delete(cloud.id)
 
     def create(self, hosts: int, seed: int | None) -> LabCloud:
-        """Start a new cloud. Raises TooManyClouds and CloudNotRunning."""
-        cloud_id = ids.secret_bytes(6).hex()
-        cloud = LabCloud(cloud_id, clock.utcnow(), self._settings(cloud_id, hosts, seed))
+        """A new cloud that runs. Raises TooManyClouds and CloudNotRunning."""
+        usual = (hosts, seed) == (DEFAULT_HOSTS, None)
         self._take_place()
         try:
-            with turns.interrupted(), preserved():
-                self._running[cloud_id] = cloud, self._context.copy().run(self._started, cloud.settings)
-        except Exception as error:
-            LOG.exception("A lab cloud could not start")
-            self._free_place(cloud)
-            raise not_running(error) from error
+            with turns.interrupted():
+                cloud, app = (self._take_spare() if usual else None) or self._new(hosts, seed)
+        except BaseException:
+            self._free_place()
+            raise
+        cloud = replace(cloud, created_at=clock.utcnow())
+        self._running[cloud.id] = _Running(cloud, app)
+        if usual:
+            with suppress(RuntimeError):  # the system has no thread to give
+                threads.start("spare-cloud", self._start_spare)
         return cloud
 
     def all(self) -> list[LabCloud]:
         """The clouds, oldest first."""
-        return [cloud for cloud, _ in list(self._running.values())]
+        return [running.cloud for running in list(self._running.values())]
 
     def get(self, cloud_id: str) -> LabCloud:
         """The description of a cloud. Raises NoSuchCloud."""
-        return self._find(cloud_id)[0]
+        return self._find(cloud_id).cloud
 
     def serving(self, cloud_id: str) -> ReplaceableCloud:
         """The application of a cloud. Raises NoSuchCloud."""
-        return self._find(cloud_id)[1]
+        return self._find(cloud_id).app
 
     def delete(self, cloud_id: str) -> None:
         """Stop a cloud and delete its files. Raises NoSuchCloud."""
         with self._lock:
-            cloud, running = self._find(cloud_id)
+            running = self._find(cloud_id)
             del self._running[cloud_id]
-        try:
-            with turns.interrupted(), preserved():
-                running.stop()
-        finally:
-            self._free_place(cloud)
+        self._free_place()
+        with turns.interrupted():
+            _end(running)
 
-    def _find(self, cloud_id: str) -> tuple[LabCloud, ReplaceableCloud]:
+    def _find(self, cloud_id: str) -> _Running:
         found = self._running.get(cloud_id)
         if found is None:
             raise NoSuchCloud(id=cloud_id[:64])
         return found
+
+    def _start_spare(self) -> None:
+        with self._spare_lock, suppress(CloudNotRunning):  # the next client that asks for one is told why
+            if self._spare is None and not self._stopped:
+                self._spare = self._new(DEFAULT_HOSTS, None)
+
+    def _take_spare(self) -> _Running | None:
+        with self._spare_lock:
+            spare, self._spare = self._spare, None
+        return spare
+
+    def _new(self, hosts: int, seed: int | None) -> _Running:
+        cloud_id = ids.secret_bytes(6).hex()
+        settings = self._settings(cloud_id, hosts, seed)
+        try:
+            with preserved():
+                app = self._context.copy().run(self._started, settings)
+        except Exception as error:
+            LOG.exception("A lab cloud could not start")
+            shutil.rmtree(settings.state_dir, ignore_errors=True)
+            raise not_running(error) from error
+        return _Running(LabCloud(cloud_id, clock.utcnow(), settings), app)
 
     def _settings(self, cloud_id: str, hosts: int, seed: int | None) -> AllInOne:
         return replace(
@@ -150,10 +184,16 @@ class LabClouds:
                 raise TooManyClouds(limit=limit, remedy=f"delete one{more_files}")
             self._places_taken += 1
 
-    def _free_place(self, cloud: LabCloud) -> None:
-        shutil.rmtree(cloud.settings.state_dir, ignore_errors=True)
+    def _free_place(self) -> None:
         with self._lock:
             self._places_taken -= 1
+
+
+def _end(running: _Running) -> None:
+    try:
+        running.app.stop()
+    finally:
+        shutil.rmtree(running.cloud.settings.state_dir, ignore_errors=True)
 
 
 def _raise_file_limit() -> int:

@@ -38,6 +38,7 @@ from kilonova.conf.load import ConfigError
 from kilonova.consoleproxy.app import ConsoleProxy
 from kilonova.core import clock, liveness
 from kilonova.core.metrics import Meters
+from kilonova.core.pool import Pool
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries.hosts import AgentDirectory
 from kilonova.http import middleware
@@ -56,6 +57,7 @@ from kilonova.scheduler.resource_request import resource_amounts
 from kilonova.sql import connectivity
 from kilonova.sql.migrate import prepare
 from kilonova.virt.driver import Driver
+from kilonova.virt.simulated import SimulatedDriver
 from kilonova.wiring.consoleproxy import console_proxy
 from kilonova.wiring.drivers import open_driver
 from kilonova.wiring.embedded import Embedded, EmbeddedSettings
@@ -77,6 +79,7 @@ _STEP_THREADS = 3
 """Threads for workflow steps. Steps wait for nothing outside this process, so more threads would only slow down API
 requests: with eight clients that create servers, by a third.
 """
+_LAB_INCIDENTS_EACH = 10.0  # seconds between the looks of a lab cloud for orders of `kilonova guest`
 _READY_TIMEOUT = 30.0  # seconds that the start waits for the simulated hosts to be registered
 
 
@@ -105,7 +108,8 @@ def assemble(settings: AllInOne, conf: Any, dbs: Databases, shared: Shared, cont
     tokens = embedded.tokens("nova")
     clients = clients_over(lambda group: rest_client(conf, group, transport, tokens))
     seal = PasswordSeal((*conf.password_keys, settings.secrets.password_key))
-    api, cell1, directory = _api_context(conf, dbs, clients, seal)
+    bus = LocalBus(None if settings.seed is None else Pool("bus", 1))  # one thread keeps the messages in order
+    api, cell1, directory = _api_context(conf, dbs, clients, seal, bus)
     apps, embedded_parts = embedded.build(clients, f"{settings.base_url}/compute/v2.1")
     auth_uri = embedded.settings.identity_url
     apps["placement"] = _placement(dbs, embedded, auth_uri, shared.placement_policy)
@@ -118,9 +122,8 @@ def assemble(settings: AllInOne, conf: Any, dbs: Databases, shared: Shared, cont
     lab = laboratory(settings, api, agent, directory, controls)
     apps |= lab_apps(lab, embedded)
     consoles = console_proxy(conf, api)
-    step_threads = _STEP_THREADS if settings.seed is None else 1  # one thread keeps the steps in order
     parts = [
-        *_control_plane(conf, api, cell1, directory, [*embedded_parts, hypervisors], step_threads),
+        *_control_plane(conf, api, cell1, directory, [*embedded_parts, hypervisors], _engine_settings(settings)),
         Part(lambda: None, consoles.close),
         *([Part(lambda: None, lab.faults.active.clear)] if lab else []),  # releases late answers
         dbs,
@@ -131,6 +134,12 @@ def assemble(settings: AllInOne, conf: Any, dbs: Databases, shared: Shared, cont
     root.app = mounted(apps, lambda: cloud.ready, meters=process_meters, base_url=settings.base_url)
     root.app = with_page(instrumented(root.app, lab), apps, conf, settings)
     return Assembly(cloud, root.app, consoles, api, embedded, dbs)
+
+
+def _engine_settings(settings: AllInOne) -> EngineSettings:
+    """With a seed, one thread keeps the steps in order. Lab clouds wake rarely, because there may be hundreds."""
+    usual = EngineSettings(threads=_STEP_THREADS if settings.seed is None else 1)
+    return replace(usual, lease_s=180.0, renew_s=60.0, poll_s=20.0) if settings.temporary else usual
 
 
 def _embedded_settings(settings: AllInOne, dbs: Databases, process_meters: Meters) -> EmbeddedSettings:
@@ -149,14 +158,14 @@ def _embedded_settings(settings: AllInOne, dbs: Databases, process_meters: Meter
 
 
 def _api_context(
-    conf: Any, dbs: Databases, clients: Clients, passwords: PasswordSeal
+    conf: Any, dbs: Databases, clients: Clients, passwords: PasswordSeal, bus: LocalBus
 ) -> tuple[ApiContext, str, AgentDirectory]:
     cells, cell1 = _cells(dbs)
     directory = AgentDirectory(lambda: [cell.database for cell in cells], _down_after(conf))
     settings = replace(compute_settings.from_conf(conf), only_compute_service=True)
     api = ApiContext(
         cells=cells,
-        bus=LocalBus(),
+        bus=bus,
         settings=settings,
         images=clients.images,
         network=clients.network,
@@ -200,7 +209,7 @@ def _metadata(conf: Any, api: ApiContext, secret: str, process_meters: Meters) -
 
 
 def _control_plane(
-    conf: Any, api: ApiContext, cell1: str, directory: AgentDirectory, used: list[Any], step_threads: int
+    conf: Any, api: ApiContext, cell1: str, directory: AgentDirectory, used: list[Any], engine: EngineSettings
 ) -> list[Any]:
     """The scheduler and the conductor of the only cell, and then `used`, the parts that workflows call."""
     cells, bus = api.cells, api.bus
@@ -214,7 +223,7 @@ def _control_plane(
         me=conf.host,
         host=conf.host,
         on_events=NetworkCache(api).handle_events,
-        settings=EngineSettings(threads=step_threads),
+        settings=engine,
     )
     reports = AgentReports(
         cells.database(cell1),
@@ -248,7 +257,9 @@ def _hypervisors(conf: Any, settings: AllInOne, api: ApiContext) -> tuple[Agent,
     """An agent for the simulated hypervisors, and the part that runs it."""
     directory, all_hosts = settings.state_dir, settings.seed is not None or settings.temporary
     driver = open_driver(conf, directory, AgentSources(api.bus, api.images))
-    identity = agent_identity(directory, "all-in-one")
+    if settings.temporary and isinstance(driver, SimulatedDriver):
+        driver.look_each = _LAB_INCIDENTS_EACH
+    identity = agent_identity(directory, "all-in-one", conf.sqlite_synchronous)
     agent = Agent(identity, api.bus, driver, api.placement, AgentSettings.from_conf(conf), directory)
     return agent, Part(lambda: _start_agent(agent, all_hosts), lambda: _stop_agent(agent, driver))
 
@@ -264,6 +275,8 @@ def _start_agent(agent: Agent, all_hosts: bool) -> None:
 
 
 def _stop_agent(agent: Agent, driver: Driver) -> None:
+    if isinstance(driver, SimulatedDriver):
+        driver.end_delays()
     agent.stop()
     driver.close()
 

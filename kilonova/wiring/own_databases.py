@@ -149,7 +149,7 @@ class Databases:
     def _open_file(self, url: str, schema: str) -> Database:
         directory, temporary = self._settings.database_dir.absolute(), self._settings.temporary
         directory.mkdir(parents=True, exist_ok=True)
-        database = Database(url, synchronous=self.conf.sqlite_synchronous)
+        database = Database(url, synchronous=self.conf.sqlite_synchronous, small=temporary)
         path = Path(database.url.database or "")
         if path.parent == directory:
             templates.create_missing(path, schema, durable=not temporary)

@@ -11,7 +11,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import copy_context
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from kilonova.conf.all_in_one import AllInOne
@@ -45,6 +45,14 @@ class CloudNotRunning(TryAgain):
     code, message = "cloud_not_running", "The cloud does not run: {reason}."
 
 
+@dataclass(frozen=True, slots=True)
+class _Replacement:
+    """A reset or restore whose cloud has not started yet. issued: the tokens of the clients."""
+
+    snapshot: str | None
+    issued: list[Row]
+
+
 class ReplaceableCloud:
     """A WSGI application, and the `lab.controls.CloudState` of its cloud.
 
@@ -70,7 +78,7 @@ class ReplaceableCloud:
         self._context = copy_context()  # for the cloud's threads, which must not inherit that of a request
         self._gate, self._lock = Gate(), threading.Lock()
         self._stopped = False
-        self._to_resume: list[Row] | None = None  # the tokens, between the end of one assembly and the next start
+        self._unfinished: _Replacement | None = None
         self._assemble(checked)
 
     def start(self) -> None:
@@ -89,7 +97,7 @@ class ReplaceableCloud:
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         self._gate.enter()
         try:
-            if self._to_resume is not None or self._stopped:
+            if self._unfinished is not None or self._stopped:
                 self._try_again()
             return self._app(environ, start_response)
         except CloudNotRunning as error:
@@ -134,7 +142,8 @@ class ReplaceableCloud:
         with turns.interrupted(), self._lock, preserved():
             if self._stopped:
                 raise CloudNotRunning(reason="it was stopped")
-            self._resume()
+            if self._unfinished is not None:
+                self._finish(self._unfinished, again=True)
             yield
 
     def _try_again(self) -> None:
@@ -156,29 +165,30 @@ class ReplaceableCloud:
             with self._gate.closed(_PATIENCE):
                 issued = tokens.export(self.current.embedded.databases["identity"])
                 self._files.prepare(snapshot)
-                self._to_resume = issued
+                self._unfinished = _Replacement(snapshot, issued)
                 self._settings = replace(self._settings, reset_admin=True)  # so that clouds.yaml stays valid
                 self._discard()
-                self._resume()
+                self._finish(self._unfinished)
 
     def _discard(self) -> None:
         self.current.cloud.stop()
         self.current.databases.retire()
         self._shared.cloud_discarded()
 
-    def _resume(self) -> None:
-        """Assemble and start the parts if they were discarded. Raises CloudNotRunning."""
-        if self._to_resume is None:
-            return
+    def _finish(self, replacement: _Replacement, *, again: bool = False) -> None:
+        """Assemble and start the new parts. again: an earlier try has used the files. Raises CloudNotRunning."""
         try:
+            if again:
+                self._files.exchange()
+                self._files.prepare(replacement.snapshot)
             self._context.run(self._assemble, lambda: None)
-            tokens.adopt(self.current.embedded.databases["identity"], self._to_resume)
+            tokens.adopt(self.current.embedded.databases["identity"], replacement.issued)
             self._context.run(self.start)
         except Exception as error:
             LOG.exception("The cloud at %s could not start; its next request tries again", self._settings.base_url)
             self._discard()
             raise not_running(error) from error
-        self._to_resume = None
+        self._unfinished = None
 
     def _assemble(self, checked: Callable[[], None]) -> None:
         settings = self._settings
@@ -200,6 +210,7 @@ class ReplaceableCloud:
             databases.retire()
             raise
         self.current = made
+        self._shared.cloud_assembled()
         self._app: WsgiApp = Repeatable(made.app, self._seed, made.api) if self._seed else made.app
 
 

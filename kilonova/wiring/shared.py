@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import gc
+import threading
 from functools import cached_property
-from itertools import count
 from typing import Any, Final
 
 from kilonova.api.scheduler import app as scheduler_api
@@ -22,7 +22,8 @@ class Shared:
 
     def __init__(self, conf: Any, placement_conf: Any, waits: TaskWaits | None) -> None:
         self.conf, self.placement_conf, self.waits = conf, placement_conf, waits
-        self._discarded = count(1)
+        self._lock = threading.Lock()
+        self._in_memory = self._discarded = 0  # clouds
 
     @cached_property
     def compute_policy(self) -> Policy:
@@ -36,7 +37,18 @@ class Shared:
     def scheduler_policy(self) -> Policy:
         return scheduler_policy.make_policy(scheduler_api.OPS, self.conf)
 
+    def cloud_assembled(self) -> None:
+        """Count a new cloud."""
+        with self._lock:
+            self._in_memory += 1
+
     def cloud_discarded(self) -> None:
-        """Free the memory of stopped clouds now and then. They are old cycles, which Python looks for very rarely."""
-        if next(self._discarded) % _COLLECT_AFTER == 0:
-            gc.collect()
+        """Free the memory of stopped clouds when they are half of all, because that pauses the running ones.
+
+        Their objects are old reference cycles, for which Python itself looks very rarely.
+        """
+        with self._lock:
+            self._discarded += 1
+            if self._discarded >= max(_COLLECT_AFTER, self._in_memory / 2):
+                self._in_memory, self._discarded = max(0, self._in_memory - self._discarded), 0
+                gc.collect()

@@ -19,7 +19,7 @@ def becomes(status: str) -> Any:
     return compute.wait_for_server(compute.get_server(server.id), status, interval=0.1)
 
 
-first = cloud.image.find_image("cirros-0.6.3-x86_64-disk")
+first = cloud.image.find_image("cirros-0.6.3-x86_64-disk", ignore_missing=False)
 second = next(image for image in cloud.image.images() if image.id != first.id)
 other = network.create_network(name="other")
 network.create_subnet(network_id=other.id, cidr="127.102.0.0/24", ip_version=4)
@@ -27,7 +27,7 @@ server = cloud.create_server("web", image=first, flavor="m1.nano", network="priv
 volume = cloud.create_volume(1)
 cloud.attach_volume(server, volume)
 
-compute.resize_server(server, compute.find_flavor("m1.small"))
+compute.resize_server(server, compute.find_flavor("m1.small", ignore_missing=False))
 becomes("VERIFY_RESIZE")
 compute.confirm_server_resize(server)
 assert becomes("ACTIVE").flavor.original_name == "m1.small"

@@ -21,6 +21,8 @@ _HOSTS = (
     .select_from(host_mappings.join(cell_mappings, cell_mappings.c.uuid == host_mappings.c.cell_uuid))
     .order_by(host_mappings.c.id)
 )
+_INSERT = cell_mappings.insert()
+_UPDATE = cell_mappings.update().where(cell_mappings.c.uuid == _CELL)
 _DELETE = cell_mappings.delete().where(cell_mappings.c.uuid == _CELL)
 _DELETE_HOSTS = host_mappings.delete().where(host_mappings.c.cell_uuid == _CELL)
 _DELETE_SERVERS = instance_mappings.delete().where(
@@ -51,7 +53,7 @@ def find(connection: Connection, uuid: str) -> Any | None:
 
 def insert(connection: Connection, row: Mapping[str, Any]) -> None:
     """Insert a cell."""
-    connection.execute(cell_mappings.insert(), dict(row))
+    connection.execute(_INSERT, dict(row))
 
 
 def change(connection: Connection, uuid: str, values: Mapping[str, Any]) -> None:
@@ -80,11 +82,8 @@ def ensure(database: Database, uuid: str, name: str, transport_url: str, databas
     """Insert a cell, or update its name and addresses."""
     values = {"name": name, "transport_url": transport_url, "database_connection": database_connection}
     with database.write() as connection:
-        changed = connection.execute(
-            sa.update(cell_mappings).where(cell_mappings.c.uuid == uuid).values(**values, updated_at=clock.utcnow())
-        )
-        if not changed.rowcount:
-            connection.execute(sa.insert(cell_mappings).values(uuid=uuid, **values))
+        if not connection.execute(_UPDATE, {"b_cell": uuid, **values, "updated_at": clock.utcnow()}).rowcount:
+            insert(connection, {"uuid": uuid, **values})
 
 
 def cell_of_host(database: Database, host: str) -> str | None:

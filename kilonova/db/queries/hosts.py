@@ -25,6 +25,10 @@ COMPUTE: Final = "nova-compute"
 _NEW_DISABLED: Final = "New compute services are disabled by the option enable_new_services."
 _CACHED_HOSTS: Final = 20_000
 _CACHE_SECONDS: Final = 10.0
+_INSERT_AGENT = agents.insert()
+_INSERT_NODE = compute_nodes.insert()
+_INSERT_SERVICE = services.insert()
+_INSERT_MAPPING = host_mappings.insert()
 
 
 class AgentSuperseded(Conflict):
@@ -137,7 +141,7 @@ def _write_agent(connection: Connection, agent: str, epoch: int, version: int, n
     if newest is not None:
         raise AgentSuperseded(agent=agent, epoch=newest)
     row = {"id": agent, "epoch": epoch, "version": version, "last_seen_up": now}
-    connection.execute(agents.insert(), row)
+    connection.execute(_INSERT_AGENT, row)
 
 
 # -- registration
@@ -230,7 +234,7 @@ def _register(
     fresh = [dict(node) | {"metrics": "[]"} for node in taken if node["host"] not in there]
     old = [_update_values(node) for node in taken if node["host"] in there]
     if fresh:
-        connection.execute(compute_nodes.insert(), fresh)
+        connection.execute(_INSERT_NODE, fresh)
     if old:
         connection.execute(_UPDATE_NODE, old)
     new = tuple(node["host"] for node in taken if node["host"] not in known or node["host"] not in there)
@@ -281,7 +285,7 @@ def _write_services(
         elif row.agent != agent or row.version != version:
             moved.append({"row": row.id, "agent": agent, "version": version})
     if fresh:
-        connection.execute(services.insert(), fresh)
+        connection.execute(_INSERT_SERVICE, fresh)
     if moved:
         connection.execute(_MOVE_SERVICE, moved)
     return [row["host"] for row in fresh]
@@ -413,7 +417,7 @@ def map_hosts(api_db: Database, cell_uuid: str, hosts: Sequence[str]) -> tuple[s
                 known = cells_of(connection, hosts)
                 new = tuple(host for host in hosts if host not in known)
                 if new:
-                    connection.execute(host_mappings.insert(), [{"host": host, "cell_uuid": cell_uuid} for host in new])
+                    connection.execute(_INSERT_MAPPING, [{"host": host, "cell_uuid": cell_uuid} for host in new])
                 return new
         except sa.exc.IntegrityError:  # a concurrent discovery has mapped the same hosts
             if attempt == 2:

@@ -15,6 +15,8 @@ from kilonova.db.cell_schema import agents, services
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
+_INSERT_OWN = services.insert()
+
 
 class ServiceNotFound(NotFound):
     code, message = "service_not_found", "Service {service} could not be found."
@@ -203,7 +205,7 @@ def _own(connection: Connection, host: str, binary: str, topic: str, version: in
         "version": version,
         "last_seen_up": now,
     }
-    key = connection.execute(services.insert(), values).inserted_primary_key
+    key = connection.execute(_INSERT_OWN, values).inserted_primary_key
     return int(key[0]) if key is not None else find_service(connection, host, binary).id
 
 

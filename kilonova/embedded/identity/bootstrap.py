@@ -119,9 +119,8 @@ def _stale(identity: Identity, connection: Connection, name: str, password: str,
 def _ensure(connection: Connection, rows: Rows, where: Row, values: Row) -> Row:
     found = rows.find(connection, where)
     if not found:
-        rows.insert(connection, {**where, **values})
-        found = rows.find(connection, where)
-    return found[0]
+        rows.insert(connection, where | values)
+    return found[0] if found else where | values
 
 
 def _give(connection: Connection, user: str, role: str, kind: str, target: str) -> None:

@@ -36,6 +36,7 @@ _TAKEN = (
     .order_by(ALLOCATIONS.c.key)
     .limit(_WINDOW)
 )
+_LOCK_SUBNETS_OF = _SUBNETS_OF.with_for_update()
 
 
 def key_of(address: str | Address | int) -> str:
@@ -83,7 +84,7 @@ def _spans(pools: Iterable[dict[str, str]]) -> list[tuple[int, int]]:
 
 def subnets_of(c: Connection, network_id: str, *, lock: bool = False) -> list[Row]:
     """The subnets of a network, oldest first."""
-    found = c.execute(_SUBNETS_OF.with_for_update() if lock else _SUBNETS_OF, {"network": network_id})
+    found = c.execute(_LOCK_SUBNETS_OF if lock else _SUBNETS_OF, {"network": network_id})
     return [dict(row) for row in found.mappings()]
 
 

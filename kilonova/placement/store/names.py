@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
+from functools import cache
+from typing import Any
 
 import sqlalchemy as sa
 
@@ -87,12 +89,17 @@ def consumer_type_id(transaction: Transaction, known: Mapping[str, int], name: s
 
 def add_missing(connection: Connection, table: sa.Table, names: Iterable[str]) -> int:
     """Insert the names that the table lacks, in the given order. Returns their number."""
-    have = set(connection.execute(sa.select(table.c.name)).scalars())
+    have = set(connection.execute(_all_names(table)).scalars())
     now = clock.utcnow()
     rows = [{"name": name, "created_at": now, "updated_at": now} for name in names if name not in have]
     if rows:
         connection.execute(sa.insert(table), rows)
     return len(rows)
+
+
+@cache
+def _all_names(table: sa.Table) -> sa.Select[Any]:
+    return sa.select(table.c.name)
 
 
 def standard_classes() -> list[str]:

@@ -1,0 +1,107 @@
+"""A client of the laboratory of one cloud, for tests."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from copy import deepcopy
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Final
+from urllib.error import HTTPError
+from urllib.parse import quote
+from urllib.request import ProxyHandler, Request, build_opener
+
+from kilonova.core import clock
+
+if TYPE_CHECKING:
+    from openstack.connection import Connection
+
+_TIMEOUT: Final = 120.0  # seconds
+_TOKEN_SECONDS: Final = 1800.0  # half of the life of a token
+_WITHOUT_PROXY: Final = build_opener(ProxyHandler({}))
+
+
+class LabError(RuntimeError):
+    """The cloud has refused a request, or could not start."""
+
+
+@dataclass
+class Lab:
+    """A running cloud. credentials: an entry for clouds.yaml for each of demo, alt_demo, admin and system_admin."""
+
+    url: str
+    credentials: Mapping[str, dict[str, Any]] = field(repr=False)
+    _token: str = field(default="", init=False, repr=False)
+    _token_until: float = field(default=float("-inf"), init=False, repr=False)
+
+    def connect(self, user: str = "demo", **options: Any) -> Connection:
+        """A new openstacksdk connection. It ignores clouds.yaml, the OS_* variables and proxies."""
+        try:
+            import openstack
+        except ModuleNotFoundError as error:
+            raise LabError("A connection needs openstacksdk: pip install 'kilonova[pytest]'") from error
+        entry = deepcopy(self.credentials[user]) | options
+        connection = openstack.connect(load_yaml_config=False, load_envvars=False, **entry)
+        connection.session.session.trust_env = False
+        return connection
+
+    def environ(self, user: str = "demo") -> dict[str, str]:
+        """The OS_* variables with which other programs, such as Terraform, log in."""
+        entry = dict(self.credentials[user])
+        return {f"OS_{name.upper()}": value for name, value in (entry.pop("auth") | entry).items()}
+
+    def add_fault(self, kind: str, **parameters: Any) -> int:
+        """Add a fault, with the parameters of `kilonova fault add`. Returns its id."""
+        return int(self.call("POST", "/faults", {"fault": {"kind": kind, **parameters}})["fault"]["id"])
+
+    def remove_fault(self, fault: int) -> None:
+        """End a fault."""
+        self.call("DELETE", f"/faults/{fault}")
+
+    def reset(self) -> None:
+        """Return the cloud to the state of its first start."""
+        self.call("POST", "/reset")
+
+    def save(self, name: str) -> None:
+        """Save the whole state as a snapshot, in the place of an earlier one with this name."""
+        self.call("POST", "/snapshots", {"snapshot": {"name": name, "replace": True}})
+
+    def restore(self, name: str) -> None:
+        """Return the cloud to the state of a snapshot."""
+        self.call("POST", f"/snapshots/{quote(name, safe='')}/restore")
+
+    @contextmanager
+    def new_cloud(self, **options: Any) -> Iterator[Lab]:
+        """A lab cloud beside this main cloud, which is deleted at the end of the block. options: hosts and seed."""
+        made = self.call("POST", "/clouds", {"cloud": options})["cloud"]
+        try:
+            yield Lab(made["url"], made["credentials"])
+        finally:
+            self.call("DELETE", f"/clouds/{made['id']}")
+
+    def call(self, method: str, path: str, body: Any = None) -> Any:
+        """Call the API at /lab as the administrator. Returns the body of the response. Raises LabError."""
+        if clock.monotonic() >= self._token_until:
+            self._token, self._token_until = self._log_in(), clock.monotonic() + _TOKEN_SECONDS
+        return _send(method, f"{self.url}/lab{path}", body, {"X-Auth-Token": self._token})[1]
+
+    def _log_in(self) -> str:
+        auth = self.credentials["admin"]["auth"]
+        user = {"name": auth["username"], "password": auth["password"], "domain": {"id": auth["user_domain_id"]}}
+        project = {"name": auth["project_name"], "domain": {"id": auth["project_domain_id"]}}
+        asked = {"identity": {"methods": ["password"], "password": {"user": user}}, "scope": {"project": project}}
+        headers, _ = _send("POST", f"{auth['auth_url']}/v3/auth/tokens?nocatalog", {"auth": asked}, {})
+        return str(headers["X-Subject-Token"])
+
+
+def _send(method: str, url: str, body: Any, headers: dict[str, str]) -> tuple[Any, Any]:
+    """The headers and the body of the response. Raises LabError."""
+    data = None if body is None else json.dumps(body).encode()
+    request = Request(url, data, headers | {"Content-Type": "application/json"}, method=method)
+    try:
+        with _WITHOUT_PROXY.open(request, timeout=_TIMEOUT) as response:
+            return response.headers, json.loads(response.read() or "null")
+    except HTTPError as error:
+        with error:
+            raise LabError(f"{method} {url} has failed with status {error.code}: {error.read().decode()}") from None

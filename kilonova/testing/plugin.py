@@ -1,0 +1,59 @@
+"""The pytest plugin: `def test_x(cloud)` gets an openstacksdk connection to a new cloud.
+
+pytest imports this module at every start, so it imports the rest only when a test asks for a fixture. Fixtures use
+only those whose names begin with `kilonova_`, so that a project can have a fixture `cloud` of its own.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+import pytest
+
+if TYPE_CHECKING:
+    from openstack.connection import Connection
+
+    from kilonova.testing.lab import Lab
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    """Declare the setting of the plugin."""
+    parser.addini("kilonova_config", "kilonova.conf files for the clouds of the tests", type="paths")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Declare the marker of the plugin."""
+    config.addinivalue_line("markers", "kilonova(hosts=4, seed=None): the options of the test's Kilonova cloud")
+
+
+@pytest.fixture(scope="session")
+def kilonova_process(pytestconfig: pytest.Config, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
+    """The main cloud of a Kilonova process, which serves the clouds of all tests of this pytest process."""
+    from kilonova.testing.process import running
+
+    with running(tmp_path_factory.mktemp("kilonova"), pytestconfig.getini("kilonova_config")) as main:
+        yield main
+
+
+@pytest.fixture
+def kilonova_lab(kilonova_process: Lab, request: pytest.FixtureRequest) -> Iterator[Lab]:
+    """The test's Kilonova cloud: its URL, credentials, faults and snapshots."""
+    markers = reversed(list(request.node.iter_markers("kilonova")))  # the closest one wins
+    options = {name: value for marker in markers for name, value in marker.kwargs.items()}
+    with kilonova_process.new_cloud(**options) as lab:
+        yield lab
+
+
+@pytest.fixture
+def cloud(kilonova_lab: Lab) -> Iterator[Connection]:
+    """An openstacksdk connection to the test's Kilonova cloud, as the user demo."""
+    with kilonova_lab.connect("demo") as connection:
+        yield connection
+
+
+@pytest.fixture
+def admin_cloud(kilonova_lab: Lab) -> Iterator[Connection]:
+    """An openstacksdk connection to the test's Kilonova cloud, as the administrator."""
+    with kilonova_lab.connect("admin") as connection:
+        yield connection

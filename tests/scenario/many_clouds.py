@@ -1,0 +1,76 @@
+"""Clients of lab clouds, and short forms of the requests that tests of the laboratory send."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any
+
+from kilonova.clients.rest import Transport
+from tests.http.compute.cloud import BASE, Client, login, until
+from tests.scenario.stage import IMAGE, NETWORK, Stage
+
+LAB = "/lab"
+
+
+@dataclass(frozen=True)
+class _Redirected:
+    transport: Transport
+    url: str
+
+    def send(self, method: str, url: str, headers: Any, body: Any) -> Any:
+        return self.transport.send(method, url.replace(BASE, self.url), headers, body)
+
+
+@dataclass(frozen=True)
+class Extra:
+    """A lab cloud as the API shows it, and its first users."""
+
+    shown: dict[str, Any]
+    admin: Client
+    demo: Client
+
+
+@contextmanager
+def lab_cloud(main: Stage, **options: int) -> Iterator[Extra]:
+    """A lab cloud for the time of the block."""
+    shown = main.admin.ok("POST", "/clouds", {"cloud": options}, service=LAB, status=201)["cloud"]
+    transport: Any = _Redirected(main.transport, shown["url"])
+    try:
+        people = (
+            login(transport, one, one, shown["credentials"][one]["auth"]["password"]) for one in ("admin", "demo")
+        )
+        yield Extra(shown, *people)
+    finally:
+        main.admin.ok("DELETE", f"/clouds/{shown['id']}", service=LAB, status=204)
+
+
+def reset(admin: Client) -> None:
+    admin.ok("POST", "/reset", service=LAB, status=204)
+
+
+def save(admin: Client, name: str) -> None:
+    admin.ok("POST", "/snapshots", {"snapshot": {"name": name, "replace": True}}, service=LAB, status=201)
+
+
+def restore(admin: Client, name: str) -> None:
+    admin.ok("POST", f"/snapshots/{name}/restore", service=LAB, status=204)
+
+
+def order(client: Client, name: str, **values: Any) -> dict[str, Any]:
+    """Ask for a server in the private network, and do not wait for it."""
+    (image,) = client.get("/images?name=blank-x86_64-disk", service=IMAGE)["images"]
+    (network,) = client.get("/networks?name=private", service=NETWORK)["networks"]
+    server = {"name": name, "flavorRef": "42", "imageRef": image["id"], "networks": [{"uuid": network["id"]}]}
+    return dict(client.ok("POST", "/servers", {"server": server | values})["server"])
+
+
+def built(client: Client) -> dict[str, str]:
+    """The status of each server by its name, when none is building any more."""
+
+    def statuses() -> dict[str, str]:
+        return {one["name"]: one["status"] for one in client.get("/servers/detail")["servers"]}
+
+    until(lambda: "BUILD" not in statuses().values(), 60)
+    return statuses()

@@ -1,0 +1,77 @@
+"""The pytest plugin, in a pytest of its own, as another project uses it."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+_TESTS = """
+import openstack, pytest
+
+def create(cloud, **more):
+    return cloud.create_server("web", image="cirros-0.6.3-x86_64-disk", flavor="m1.nano", network="private", **more)
+
+@pytest.mark.parametrize("_again", range(2))
+def test_each_test_has_a_new_cloud(cloud, _again):
+    assert cloud.list_servers() == []
+    assert create(cloud, wait=True, auto_ip=False).status == "ACTIVE"
+
+@pytest.mark.kilonova(hosts=2, seed=1)
+def test_options_and_faults(cloud, admin_cloud, kilonova_lab):
+    assert [one.name for one in admin_cloud.compute.hypervisors()] == ["rack-0001", "rack-0002"]
+    fault = kilonova_lab.add_fault("api-error", operation="POST /servers", status=409)
+    with pytest.raises(openstack.exceptions.ConflictException):
+        create(cloud)
+    kilonova_lab.remove_fault(fault)
+    create(cloud)
+
+def test_uploads_and_consoles_work_below_the_prefix(cloud, kilonova_lab):
+    image = cloud.image.create_image("large", data=b"x" * 500_000, disk_format="raw", container_format="bare")
+    kilonova_lab.save("a")
+    kilonova_lab.reset()
+    kilonova_lab.restore("a")
+    assert len(cloud.image.download_image(image).content) == 500_000
+    assert cloud.session.get(kilonova_lab.url + "/console/serial.html").ok
+
+def test_commands(cloud, kilonova_lab, monkeypatch, capsys):
+    from kilonova.cmd.main import main
+
+    monkeypatch.delenv("OS_CLOUD")
+    for name, value in kilonova_lab.environ("admin").items():
+        monkeypatch.setenv(name, value)
+    create(cloud)
+    for command, servers in (("snapshot save a", 1), ("reset", 0), ("snapshot restore a", 1), ("snapshot list", 1)):
+        assert (main(command.split()), len(list(cloud.compute.servers()))) == (0, servers)
+    assert "| a " in capsys.readouterr().out
+    assert [main(["snapshot", "delete", "a"]) for _ in range(2)] == [0, 1]
+    assert "kilonova: There is no snapshot a." in capsys.readouterr().err
+"""
+_UNUSED = """
+import sys
+
+def test_nothing():
+    loaded = {name for name in sys.modules if name.startswith(("kilonova", "openstack"))}
+    assert loaded == {"kilonova", "kilonova.testing", "kilonova.testing.plugin"}
+"""
+
+
+def _pytest(directory: Path, tests: str, *options: str) -> None:
+    (directory / "test_theirs.py").write_text(tests)
+    (directory / "pytest.ini").write_text("[pytest]\nkilonova_config = kilonova.conf\n")
+    (directory / "kilonova.conf").write_text("[simulated]\nhost_prefix = rack-\n")
+    command = [sys.executable, "-m", "pytest", "-pkilonova.testing.plugin", f"--basetemp={directory}/tmp", *options]
+    environ = os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_ADDOPTS": "", "OS_CLOUD": "production"}
+    done = subprocess.run(command, cwd=directory, env=environ, capture_output=True, text=True, timeout=300, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_tests_get_clouds_also_with_xdist_and_the_processes_end(tmp_path: Path) -> None:
+    _pytest(tmp_path, _TESTS, "-pxdist.plugin", "-n2")
+    assert list(tmp_path.rglob("state.json")) != []
+    assert list(tmp_path.rglob("process.json")) == []
+
+
+def test_the_plugin_imports_nothing_for_tests_without_a_cloud(tmp_path: Path) -> None:
+    _pytest(tmp_path, _UNUSED)
