@@ -84,6 +84,7 @@ class HostCache:
         self._aggregates = Aggregates()
         self._aggregate_mark: queries.Mark = ()
         self._checked = float("-inf")
+        self._interrupted = False  # an error has ended a refresh, so the snapshot may lack rows that were read
         self._stale: set[str] = set()  # names of hosts to be read before the next request
         self._unknown: frozenset[str] = frozenset()  # providers that only Placement has
         self._serviceless: dict[str, set[tuple[str, str]]] = {}  # cell to (host, node) without a compute service
@@ -102,7 +103,8 @@ class HostCache:
     def snapshot(self) -> Snapshot:
         """The current snapshot; refreshes the cache first if that is due."""
         with self._lock:
-            changed = self._refresh_aggregates()
+            changed, self._interrupted = self._interrupted, True
+            changed = self._refresh_aggregates() or changed
             now = clock.monotonic()
             if now - self._checked >= CHECK_EVERY or seeds.in_use():
                 self._checked = float("-inf")  # so that an exception does not put off the next check
@@ -112,6 +114,7 @@ class HostCache:
                 changed = self._read_stale() or changed
             if changed:
                 self._snapshot = self._build_snapshot()
+            self._interrupted = False
             return self._snapshot
 
     def find_hosts(self, snapshot: Snapshot, providers: Iterable[str]) -> Snapshot:
