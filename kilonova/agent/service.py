@@ -109,6 +109,7 @@ class Agent:
         self._migrations = LiveMigrations(bus, settings, lambda: self._timetable.hasten("resume"))
         self._timetable = Timetable(self._tasks())
         self._known = threading.Event()
+        self._all_queued = False  # for the tracker
         self._failures = 0
         self._ask_at = clock.monotonic()
         self._refresh: set[str] = set()
@@ -152,7 +153,7 @@ class Agent:
     @property
     def settled(self) -> bool:
         """Whether placement has everything of all hosts."""
-        return self._known.is_set() and self._tracker.idle
+        return self._all_queued and self._tracker.idle
 
     def stop(self) -> None:
         """Finish what runs, then stop. Guests stay as they are."""
@@ -330,8 +331,9 @@ class Agent:
         self._note(self._reporter.tell(others))
         if not self._known.is_set():
             LOG.info("The agent %s serves %s hosts (epoch %s)", self.id, len(self._hosts), self.epoch)
-        self._tracker.update(others)
         self._known.set()
+        self._tracker.update(others)
+        self._all_queued = True
 
     def _send_refresh(self) -> float | None:
         with self._lock:

@@ -16,7 +16,6 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, replace
-from importlib import import_module
 from ipaddress import IPv4Network, ip_network
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -44,8 +43,8 @@ if TYPE_CHECKING:
     from kilonova.wiring import Cloud
 
 _started = clock.monotonic()
-_NOT_FOR_START = ("numpy", "oslo_utils.strutils")
-"""Their imports would take an eighth of a start."""
+_RARELY_USED = ("oslo_utils.strutils",)
+"""oslo.policy imports it for debug messages. It compiles patterns for 80 ms."""
 _NEEDED_FILES = 256
 """A cloud without clients has 80 open files, most of them databases. Its clients may have half of the limit."""
 
@@ -129,7 +128,7 @@ def run(arguments: argparse.Namespace) -> int:
 def _serve(settings: AllInOne, directory: StateDir, become_ready: Callable[[], None], detached: bool) -> int:
     stopped = _stop_on_signals()
     gc.disable()  # takes a tenth of the start, and finds hardly any garbage
-    with deferred(*_NOT_FOR_START), _readable_errors(settings):
+    with deferred(*_RARELY_USED), _readable_errors(settings):
         cloud = _build(settings)
     if cloud.only_files:
         turns.enable()
@@ -144,8 +143,6 @@ def _serve(settings: AllInOne, directory: StateDir, become_ready: Callable[[], N
         lines = greeting(settings, cloud.base_url, clock.monotonic() - _started, detached=detached)
         print(*lines, sep="\n", flush=True)
         become_ready()
-        with _readable_errors(settings):
-            import_module("numpy")  # now, so that the first server need not wait for it
         wait_until(stopped)
     finally:
         cloud.stop()

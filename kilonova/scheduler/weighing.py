@@ -11,9 +11,9 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from copy import copy
-from typing import TYPE_CHECKING, TypeAlias
 
 import numpy as np
+import numpy.typing as npt
 
 from kilonova.scheduler.aggregate_values import aggregate_override
 from kilonova.scheduler.host_state import HostState
@@ -22,11 +22,8 @@ from kilonova.scheduler.plugins import Weigher
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.settings import SchedulerSettings
 
-if TYPE_CHECKING:  # so that the import of this module does not use numpy: see cmd/deferred_imports.py
-    import numpy.typing as npt
-
-Floats: TypeAlias = "npt.NDArray[np.float64]"
-Indices: TypeAlias = "npt.NDArray[np.intp]"
+Floats = npt.NDArray[np.float64]
+Indices = npt.NDArray[np.intp]
 
 
 def normalise(raw: Floats, minimum: Floats, maximum: Floats) -> Floats:

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 _TIMEOUT: Final = 120.0  # seconds
 _TOKEN_SECONDS: Final = 1800.0  # half of the life of a token
+_WATCHING: Final = {"X-Kilonova-Page": "1"}  # keeps the login out of faults and recordings
 _WITHOUT_PROXY: Final = build_opener(ProxyHandler({}))
 
 
@@ -40,7 +41,7 @@ class Lab:
         try:
             import openstack
         except ModuleNotFoundError as error:
-            raise LabError("A connection needs openstacksdk: pip install 'kilonova[pytest]'") from error
+            raise LabError("A connection needs openstacksdk: pip install openstacksdk") from error
         entry = deepcopy(self.credentials[user]) | options
         connection = openstack.connect(load_yaml_config=False, load_envvars=False, **entry)
         connection.session.session.trust_env = False
@@ -91,7 +92,7 @@ class Lab:
         user = {"name": auth["username"], "password": auth["password"], "domain": {"id": auth["user_domain_id"]}}
         project = {"name": auth["project_name"], "domain": {"id": auth["project_domain_id"]}}
         asked = {"identity": {"methods": ["password"], "password": {"user": user}}, "scope": {"project": project}}
-        headers, _ = _send("POST", f"{auth['auth_url']}/v3/auth/tokens?nocatalog", {"auth": asked}, {})
+        headers, _ = _send("POST", f"{auth['auth_url']}/v3/auth/tokens?nocatalog", {"auth": asked}, _WATCHING)
         return str(headers["X-Subject-Token"])
 
 

@@ -92,8 +92,7 @@ def streamed_operations(*prefixes: str) -> Router:
     """The operations that read their request body as a stream, by their whole path below each prefix."""
     services: dict[str, tuple[AnyOp, ...]] = {"image": images.OPS, "lab": comparisons.OPS}
     rows = [(f"/{name}{op.path}", op) for name, ops in services.items() for op in ops if op.stream]
-    streamed = [op for op in images.OPS if op.stream]
-    return Router([replace(op, path=f"{prefix}/image{op.path}") for prefix in prefixes for op in streamed])
+    return Router(replace(op, path=prefix + path) for prefix in prefixes for path, op in rows)
 
 
 class _EmbeddedIdentity:

@@ -131,7 +131,8 @@ def test_a_backup_of_a_busy_cloud_is_a_cloud_without_contradictions(
 
 def test_a_backup_holds_the_cloud_and_nothing_that_others_may_read(backups: list[Path]) -> None:
     names = {path.name for path in backups[0].iterdir()}
-    assert names == {"agent.db", "backup.json", "databases", "guests.db", "images", "secrets.json", "state.json"}
+    documents = ("backup.json", "secrets.json", "starts.json", "state.json")
+    assert names == {"agent.db", "databases", "guests.db", "images", *documents}
     assert all(path.stat().st_mode & 0o077 == 0 for path in [backups[0], *backups[0].rglob("*")])
 
 

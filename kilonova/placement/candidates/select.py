@@ -10,12 +10,14 @@ from kilonova.placement.candidates.request import Query, RequestGroup, Slot
 from kilonova.placement.candidates.snapshot import Mask, Rows, Snapshot
 from kilonova.placement.candidates.snapshot_update import word_masks
 
+_NONE = np.zeros(0, np.int32)
+
 
 def fitting(snapshot: Snapshot, class_id: int, amount: int) -> Rows:
     """The rows whose inventory of a class has this amount free and allows it by min_unit, max_unit and step_size."""
     column = snapshot.columns.get(class_id)
     if column is None:
-        return np.zeros(0, np.int32)
+        return _NONE
     fits = column.free >= amount
     if column.largest_min_unit > amount:
         fits &= column.min_unit <= amount
