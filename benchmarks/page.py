@@ -17,7 +17,7 @@ from playwright.sync_api import Page
 from tests.browser.cloud import Cloud, running
 from tests.browser.tabs import chromium, open_tab
 
-_SECONDS = 30
+_SECONDS = 60  # the period of the cloud's own regular work
 _FIRST_PAINT = "performance.getEntriesByName('first-contentful-paint')[0].startTime"
 _BYTES = """performance.getEntries().filter((entry) => entry.transferSize && entry.initiatorType !== "fetch")
     .reduce((sum, entry) => sum + entry.transferSize, 0)"""
@@ -36,7 +36,9 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as directory, running(Path(directory), arguments.hosts) as cloud:
         for done in range(0, arguments.servers, 100):
             cloud.create_server("s", "m1.xlarge", min_count=min(100, arguments.servers - done), networks="none")
-        with chromium() as browser, open_tab(browser, cloud.page_url()) as page:
+        with chromium() as browser, open_tab(browser, f"{cloud.url}/healthz") as page:
+            time.sleep(3)  # the browser is still starting
+            page.goto(cloud.page_url())
             _measure_browser(page, cloud)
             page.screenshot(path=arguments.screenshot)
             page.keyboard.press("Escape")

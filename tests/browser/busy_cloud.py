@@ -34,6 +34,8 @@ def fill(cloud: Cloud) -> None:
     cloud.call("POST", f"{_COMPUTE}/flavors", {"flavor": flavor})
     specs = {"aggregate_instance_extra_specs:gpu": "true"}
     cloud.call("POST", f"{_COMPUTE}/flavors/gpu/os-extra_specs", {"extra_specs": specs})
+    quota = {"quota_set": {"instances": 200}}
+    cloud.call("PUT", f"{_COMPUTE}/os-quota-sets/{cloud.session('demo')['project']['id']}", quota)
     firsts = [_create(cloud, *row) for row in _SERVERS]
     for server in firsts[:3]:
         act(cloud, server, {"os-stop": None})

@@ -32,7 +32,8 @@ def open_tab(browser: Browser, url: str) -> Iterator[Page]:
         page.on("console", lambda message: messages.append(message.text))
         page.goto(url)
         yield page
-        assert errors + [text for text in messages if "Content Security Policy" in text] == []
+        errors += [text for text in messages if "Content Security Policy" in text]
+        assert not errors, errors
 
 
 def sign_in(page: Page, user: str, password: str) -> None:

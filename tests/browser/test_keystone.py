@@ -9,29 +9,37 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, expect
 
+from kilonova.conf.load import load
+from kilonova.http.server import HttpServer
+from kilonova.http.server_settings import server_settings
+from kilonova.wiring.compute_api import api_app
+from kilonova.wiring.region import region
 from tests.browser.tabs import open_tab, sign_in
 from tests.deploy import peers
 from tests.deploy.deployment import Deployment, Ports, configuration, make_tables
 from tests.deploy.processes import end
 from tests.http.compute.cloud import PASSWORD
 
+NO_BROKER = "rabbit://nobody:nothing@127.0.0.1:9/"
 IDENTITY = "/identity/v3"
 
 
 @pytest.fixture
 def deployment(tmp_path: Path) -> Iterator[Deployment]:
-    """Keystone and one API process on SQLite, without a broker."""
+    """Keystone and the application of `kilonova api` on SQLite, without a broker."""
     ports, url, keystone = Ports.free(), f"sqlite:///{tmp_path}/{{}}.db".format, frozenset({"keystone"})
-    config = configuration(tmp_path, ports, url, "fake:///", peers=keystone, pool="")
+    config = configuration(tmp_path, ports, url, NO_BROKER, peers=keystone, pool="")
     made = Deployment(tmp_path, ports, config, url, (), keystone)
     with ExitStack() as stack:
         stack.callback(end, [peers.keystone(tmp_path / "keystone", url("identity"), ports.keystone)])
         _add_service_user(made)
-        make_tables(config, url, {"cell1": "fake:///"})
-        api = made.add("api", "api", "--port", str(ports.compute))
-        api.start()
-        stack.callback(end, [api])
-        api.says("ready")
+        make_tables(config, url, {"cell1": NO_BROKER})
+        conf = load([config])
+        shared = region(conf, for_clients=True)
+        stack.callback(shared.close)
+        server = HttpServer(api_app(conf, shared), "127.0.0.1", ports.compute, server_settings(conf))
+        server.start()
+        stack.callback(server.stop)
         yield made
 
 

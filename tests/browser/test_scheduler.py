@@ -89,6 +89,7 @@ def test_a_user_sees_the_project_and_no_name_of_a_host(user_page: Page, screensh
     user_page.get_by_role("button", name="spare-1").click()
     expect(user_page.locator(".answer")).to_contain_text("group")
     expect(user_page.get_by_role("link", name="Who may land where")).to_have_count(0)
+    expect(user_page.locator(".fit")).to_contain_text("quota of servers")
     assert "sim-0" not in user_page.content()
     screenshot(user_page, "project")
 
@@ -98,6 +99,8 @@ def test_the_page_with_its_curves_is_smaller_than_150_kb(page: Page) -> None:
     page.get_by_text("Curves").click()
     expect(page.locator(".curve canvas")).to_have_count(2)
     assert page.evaluate(TRANSFERRED) < 150_000
+    page.get_by_text("Curves").click()
+    expect(page.locator(".curve")).to_have_count(0)
 
 
 def test_a_square_blinks_while_it_builds_and_flies_when_it_migrates(page: Page, cloud: Cloud) -> None:

@@ -20,6 +20,7 @@ export function CloudView({ chosen }) {
   const map = useMap({ ...excerpt, hosts: grouped ? notableHosts(shown.steps) : "" });
   cloudState.current = map.data && JSON.stringify(map.data.zones);
   useEffect(() => setGrouped(Boolean(map.data?.grouped)), [map.data]);
+  useEffect(() => void (shown.decision?.id && revealWinner()), [shown.decision?.id]);
   return html`
     <div class="scheduler">
       <section class="panel ask">
@@ -34,6 +35,12 @@ export function CloudView({ chosen }) {
       </div>
       <${Hosts} map=${map.data} error=${map.error} fateOf=${shown.fateOf} ...${{ excerpt, setExcerpt }} />
     </div>`;
+}
+
+/** Scroll to the chosen host, but only where the decision stays in sight beside it. */
+function revealWinner() {
+  if (getComputedStyle(document.querySelector(".scheduler .side")).position !== "sticky") return;
+  document.querySelector(".host.winner")?.scrollIntoView({ block: "nearest" });
 }
 
 /** The unfolded decision, recorded or simulated. position: the step up to which it is played; null shows all. */

@@ -5,6 +5,7 @@ import { Problem } from "../widgets.js";
 import { total } from "./hosts.js";
 
 const HEIGHT = 150;
+const WHOLE = [1, 10, 100, 1e3, 1e4, 1e5].flatMap((power) => [power, 2 * power, 5 * power]); // between ticks
 const MOST_POINTS = 2000;
 
 const vendored = (name) => new URL(`../vendor/uplot/${name}`, import.meta.url);
@@ -59,7 +60,7 @@ function options(element, x, y) {
       x: { time, range: (_, low, high) => [low, Math.max(high, low + (time ? 60 : 10))] },
       y: { range: (_, low, high) => [0, Math.max(4, 1.1 * high)] },
     },
-    axes: [{ ...axis, size: 28, space: 80, ...(time && { values: "{HH}:{mm}:{ss}" }) }, axis],
+    axes: [{ ...axis, size: 28, space: 80, ...(time ? { values: "{HH}:{mm}:{ss}" } : { incrs: WHOLE }) }, axis],
     series: [{ label: x }, time ? { ...line, paths: window.uPlot.paths.stepped({ align: 1 }) } : line],
   };
 }

@@ -1,4 +1,5 @@
 /** The hosts by zone. A large cloud shows only its zones, until one is opened or a host is searched for. */
+import { session } from "../api.js";
 import { count, number } from "../format.js";
 import { html, useMemo, useState } from "../ui.js";
 import { Problem } from "../widgets.js";
@@ -6,6 +7,7 @@ import { HostCard, HostDialog, percent, RESOURCES, ZoneCard } from "./cards.js";
 import { Legend, useMotion } from "./squares.js";
 
 const FEW_HOSTS = 24; // they get larger cards
+const BLOCK = 60; // cards that the browser skips together; each number of columns in view.css divides it
 
 /** The sum of a value over all zones of a map. */
 export const total = (map, value) => map.zones.reduce((sum, zone) => sum + value(zone), 0);
@@ -29,9 +31,21 @@ export function Hosts({ map, error, fateOf, excerpt, setExcerpt }) {
       ${map && html`<${Paging} ...${{ map, excerpt, choose }} />`}
       ${cards}
       <${Legend} />
+      ${map && session.keys && total(map, (zone) => zone.server_count) === 0 && html`<${FirstSteps} />`}
       ${host && html`<${HostDialog} host=${host} fate=${fateOf(host.name)} onClose=${() => setOpened(null)} />`}
     </section>`;
 }
+
+const FirstSteps = () => html`
+  <div class="panel stack first-steps">
+    <h2>Your cloud is running. Watch its scheduler work:</h2>
+    <ol>
+      <li>Press <b>Create</b> above. Each new server appears as a square on its host.</li>
+      <li>Click its decision and press <b>Play</b>, to see stage by stage why that host won.</li>
+      <li>Ask <b>What if?</b> for 1,000 servers, or break a host in the <a href="#/laboratory">laboratory</a>.</li>
+    </ol>
+    <p class="muted">For a larger cloud, start it with <code>kilonova up --hosts 24</code>.</p>
+  </div>`;
 
 function Totals({ map }) {
   const used = ({ key, label }) => html`
@@ -53,13 +67,16 @@ function Paging({ map: { matching, limit }, excerpt: { zone, offset }, choose })
     </div>`;
 }
 
+const blocksOf = (hosts) => [...Map.groupBy(hosts, (_, index) => Math.floor(index / BLOCK)).values()];
+
 function Cards({ map, fateOf, choose, onOpen }) {
+  const size = map.hosts.length <= FEW_HOSTS ? "roomy" : "compact";
   const zoneCard = (zone) => html`<${ZoneCard} zone=${zone} onOpen=${(name) => choose({ zone: name })} />`;
   const hostCard = (host) => html`<${HostCard} key=${host.name} fate=${fateOf(host.name)} ...${{ host, onOpen }} />`;
   const group = ([zone, hosts]) => html`
     <div key=${zone}>
       <h3>${zone} <span class="muted">${map.grouped ? "from this decision" : count(hosts.length, "host")}</span></h3>
-      <ul class="cards ${map.hosts.length <= FEW_HOSTS ? "roomy" : ""}">${hosts.map(hostCard)}</ul>
+      ${blocksOf(hosts).map((block) => html`<ul class="cards ${size}">${block.map(hostCard)}</ul>`)}
     </div>`;
   return html`
     ${map.grouped && html`<ul class="cards zones">${map.zones.map(zoneCard)}</ul>`}

@@ -41,7 +41,7 @@ export function useMotion(hosts) {
   }, [hosts]);
 }
 
-/** A copy of the square makes the flight, because a card clips what leaves it. */
+/** A copy of the square makes the flight, because a block of cards clips what leaves it. */
 function fly(square, source) {
   const place = (element) => {
     const { x, y } = element.getBoundingClientRect();
