@@ -1,6 +1,6 @@
 /** Curves of the number of servers and of the time that decisions take. uPlot is loaded when they are opened. */
 import { loadScript, loadStyle, usePoll } from "../hooks.js";
-import { html, useEffect, useMemo, useRef, useState } from "../ui.js";
+import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "../ui.js";
 import { Problem } from "../widgets.js";
 import { total } from "./hosts.js";
 
@@ -32,7 +32,7 @@ export function Curves({ map, decisions }) {
 
 function Curve({ title, x, y, points }) {
   const [box, plot] = [useRef(), useRef()];
-  useEffect(() => {
+  useLayoutEffect(() => {
     const element = box.current;
     plot.current = new window.uPlot(options(element, x, y), [[], []], element);
     const observer = new ResizeObserver(() => plot.current.setSize({ width: element.clientWidth, height: HEIGHT }));
@@ -42,7 +42,7 @@ function Curve({ title, x, y, points }) {
       plot.current.destroy();
     };
   }, []);
-  useEffect(() => plot.current.setData([0, 1].map((axis) => points.map((point) => point[axis]))), [points]);
+  useLayoutEffect(() => plot.current.setData([0, 1].map((axis) => points.map((point) => point[axis]))), [points]);
   const redraw = () => plot.current.redraw(); // the colour has a transition, which tells of a new colour scheme
   return html`<h3>${title}</h3><div ref=${box} class="curve" onTransitionEnd=${redraw} />`;
 }
@@ -57,7 +57,7 @@ function options(element, x, y) {
     width: element.clientWidth,
     height: HEIGHT,
     scales: {
-      x: { time, range: (_, low, high) => [low, Math.max(high, low + (time ? 60 : 10))] },
+      x: { time, range: (_, low, high) => [low ?? 0, Math.max(high, low + (time ? 60 : 10))] },
       y: { range: (_, low, high) => [0, Math.max(4, 1.1 * high)] },
     },
     axes: [{ ...axis, size: 28, space: 80, ...(time ? { values: "{HH}:{mm}:{ss}" } : { incrs: WHOLE }) }, axis],
