@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 
 from kilonova.agent import inventory
@@ -58,7 +58,7 @@ class Reporter:
         self._lock = threading.Lock()
         self._changed: set[str] = set()
         self._refused: set[str] = set()
-        self._silent = frozenset[str]()
+        self._silent = self._full = frozenset[str]()
         self._skew = ClockSkew("this host", "the control plane's")
 
     def beat(self, in_hand: tuple[str, ...], *, ask: bool, first: bool) -> BeatReply:
@@ -81,6 +81,12 @@ class Reporter:
         with self._sending:
             before, self._silent = self._silent, frozenset(hosts)
             return before - self._silent
+
+    def set_full(self, hosts: Collection[str]) -> frozenset[str]:
+        """Report exactly these hosts as full from now on. Returns those for which that is a change."""
+        with self._sending:
+            before, self._full = self._full, frozenset(hosts)
+            return before ^ self._full
 
     def mark(self, host: str) -> None:
         """The host's usage has changed: report it with the next beat."""
@@ -113,6 +119,7 @@ class Reporter:
         batch = []
         for host in hosts:
             state, used, free = self._inventory.state(host), usage.get(host, _EMPTY), left.get(host, NOTHING)
+            state = replace(state, full=True) if host in self._full else state
             if not always and self._computed.get(host) == (state, used, free, self._prints.get(host)):
                 continue
             record = inventory.host_report(self._inventory.identity(host), state, used, self._settings, free)

@@ -187,8 +187,9 @@ class Agent:
         self._timetable.hasten("resume")
 
     def set_full(self, hosts: Collection[str]) -> None:
-        """Tell placement that exactly these hosts are full, whatever the driver says of them."""
+        """Report that exactly these hosts are full, whatever the driver says of them."""
         self._tracker.set_full(hosts, _FULL_WAIT)
+        self._note(self._reporter.tell(sorted(self._reporter.set_full(hosts))))
 
     def set_silent(self, hosts: Collection[str]) -> None:
         """Stop reporting exactly these hosts. Those that were silent until now are reported at once."""

@@ -14,6 +14,8 @@ def test_the_map_follows_a_reset_and_a_restart_and_groups_a_large_cloud(browser:
     with running(tmp_path, hosts=2) as cloud, open_tab(browser, cloud.page_url()) as page:
         cloud.create_server("before")
         expect(page.get_by_title("before: ACTIVE")).to_be_visible()
+        cloud.call("POST", "lab/faults", {"fault": {"kind": "host-full", "host": "sim-0002"}})
+        expect(page.locator("#host-sim-0002")).to_contain_text("100%")
         cloud.call("POST", "lab/reset")
         expect(page.get_by_role("heading", name="2 hosts, 0 servers")).to_be_visible()
 
