@@ -34,6 +34,8 @@ def main() -> None:
     parser.add_argument("--screenshot", type=Path, help="save a picture of the page in this file")
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as directory, running(Path(directory), arguments.hosts) as cloud:
+        while len(cloud.call("GET", "placement/resource_providers")["resource_providers"]) < arguments.hosts:
+            time.sleep(5)
         for done in range(0, arguments.servers, 100):
             cloud.create_server("s", "m1.xlarge", min_count=min(100, arguments.servers - done), networks="none")
         with chromium() as browser, open_tab(browser, f"{cloud.url}/healthz") as page:

@@ -9,7 +9,8 @@ const WHOLE = [1, 10, 100, 1e3, 1e4, 1e5].flatMap((power) => [power, 2 * power, 
 const MOST_POINTS = 2000;
 
 const vendored = (name) => new URL(`../vendor/uplot/${name}`, import.meta.url);
-const loadLibrary = () => Promise.all([loadScript(vendored("uPlot.iife.min.js")), loadStyle(vendored("uPlot.min.css"))]);
+const loadLibrary = () =>
+  Promise.all([loadScript(vendored("uPlot.iife.min.js")), loadStyle(vendored("uPlot.min.css"))]);
 
 export function Curves({ map, decisions }) {
   const [open, setOpen] = useState(false);
