@@ -33,6 +33,7 @@ _NEXT: Final = ".next"  # the complete new state, while the old one is deleted
 _ARRIVING: Final = ".arriving"  # the same, while its files are moved to their places
 _REPLACED: Final = ".replaced"  # a snapshot, until its successor has its name
 _ROOM: Final = 16 * 1024**2  # bytes that must be free for a cloud to start and work
+_NOT_SAVED: Final = ("identity_tokens",)  # or a crash during a restore would make revoked tokens valid again
 
 
 class SnapshotNameInvalid(Invalid):
@@ -144,7 +145,7 @@ class StateFiles:
                         _link(image, draft / _IMAGES / image.name)
 
         databases = (*(here / _DATABASES).glob("*.db"), here / "guests.db", here / "agent.db")
-        copy_together({path: draft / path.relative_to(here) for path in databases}, link_images)
+        copy_together({path: draft / path.relative_to(here) for path in databases}, link_images, emptied=_NOT_SAVED)
         (draft / _STARTS).write_bytes(msgspec.json.encode(self.starts()))
 
     def _folder(self, name: str) -> Path:

@@ -7,7 +7,7 @@ stays valid after the locks are released, however long the copying takes.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Final
@@ -29,11 +29,18 @@ class DatabaseDamaged(Unavailable):
     code, message = "database_damaged", "The database {path} is damaged and cannot be copied: {reason}."
 
 
-def copy_together(files: Mapping[Path, Path], while_locked: Callable[[], None], *, timeout: float = 30.0) -> None:
+def copy_together(
+    files: Mapping[Path, Path],
+    while_locked: Callable[[], None],
+    *,
+    timeout: float = 30.0,
+    emptied: Collection[str] = (),
+) -> None:
     """Copy each file (key) to a new file (value), all as of the same moment.
 
-    while_locked: called while all files are locked against writes. timeout: seconds to wait for the write locks. Raises
-    DatabasesBusy and DatabaseDamaged, and OSError if a copy cannot be written.
+    while_locked: called while all files are locked against writes. timeout: seconds to wait for the write locks.
+    emptied: tables that have no rows in the copies. Raises DatabasesBusy and DatabaseDamaged, and OSError if a copy
+    cannot be written.
     """
     with ExitStack() as stack:
         readers = {path: stack.enter_context(closing(_open(path))) for path in files}
@@ -41,6 +48,13 @@ def copy_together(files: Mapping[Path, Path], while_locked: Callable[[], None], 
         for path, target in files.items():
             with closing(sqlite3.connect(target)) as copy, _translated_errors(path):
                 readers[path].backup(copy, pages=_PAGES)
+                _empty(copy, emptied)
+
+
+def _empty(copy: sqlite3.Connection, tables: Collection[str]) -> None:
+    for table in tables:
+        if copy.execute("SELECT 1 FROM sqlite_master WHERE name = ?", (table,)).fetchall():
+            copy.executescript(f'DELETE FROM "{table}"; PRAGMA wal_checkpoint(TRUNCATE)')
 
 
 def _open(path: Path) -> sqlite3.Connection:

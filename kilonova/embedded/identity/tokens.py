@@ -141,22 +141,29 @@ def has_any(connection: Connection, user_id: str) -> bool:
 
 
 def export(database: Database) -> list[Row]:
-    """The tokens that have not expired, for `adopt`."""
+    """The tokens that have not expired, each with the name of its user, for `adopt`."""
     with database.read() as connection:
-        return TOKENS.find(connection, None, _UNEXPIRED, now=clock.utcnow())
+        names = _user_names(connection)
+        rows = TOKENS.find(connection, None, _UNEXPIRED, now=clock.utcnow())
+    return [{"token": row, "user": names[row["user_id"]]} for row in rows if row["user_id"] in names]
 
 
 def adopt(database: Database, exported: Iterable[Row]) -> None:
     """Replace all tokens by those of another state of the same cloud, as far as their users exist in this one.
 
-    So clients stay logged in when a snapshot is restored, and revoked tokens stay revoked.
+    So clients stay logged in when a snapshot is restored, and revoked tokens stay revoked. A user must have the same
+    id and name, because a cloud with a seed gives the same id to different users in different states.
     """
     with database.write() as connection:
-        users = {user["id"] for user in USERS.find(connection)}
+        names = _user_names(connection)
         connection.execute(_DELETE_ALL)
         for row in exported:
-            if row["user_id"] in users:
-                TOKENS.insert(connection, row)
+            if names.get(row["token"]["user_id"]) == row["user"]:
+                TOKENS.insert(connection, row["token"])
+
+
+def _user_names(connection: Connection) -> dict[str, tuple[str, str]]:
+    return {user["id"]: (user["domain_id"], user["name"]) for user in USERS.find(connection)}
 
 
 def _assemble(connection: Connection, row: Row) -> Token | None:

@@ -62,7 +62,8 @@ class ImageFiles:
 
         Raises StorageFull and what the source raises; the file is gone then.
         """
-        part = self.path(image_id).with_suffix(f".{ids.new_hex()}.part")
+        unique = ids.secret_bytes(16).hex()  # not from a seed: an upload from before a reset may still run
+        part = self.path(image_id).with_suffix(f".{unique}.part")
         md5, sha512, size = hashlib.md5(usedforsecurity=False), hashlib.sha512(), 0
         head = b""
         try:
@@ -83,7 +84,7 @@ class ImageFiles:
         return Stored(part, head, size, md5.hexdigest(), sha512.hexdigest())
 
     def keep(self, image_id: str, stored: Stored) -> None:
-        """Rename the temporary file to the image's file."""
+        """Rename the temporary file to the image's file. Raises FileNotFoundError if a reset has removed it."""
         stored.part.replace(self.path(image_id))
 
     def discard(self, stored: Stored) -> None:

@@ -110,7 +110,10 @@ def fill(api: ImageContext, row: Row, source: Source, expected: int | None = Non
         with api.database.write() as connection:
             IMAGES.update(connection, {"id": image_id, "status": "saving"}, {"status": "queued", "size": None})
         raise
-    api.files.keep(image_id, stored)
+    try:
+        api.files.keep(image_id, stored)
+    except FileNotFoundError as error:
+        raise DeletedMeanwhile(id=image_id) from error
     values = stamped(
         {
             "status": "active",
