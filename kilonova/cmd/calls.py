@@ -62,13 +62,21 @@ def _stop(arguments: argparse.Namespace) -> int:
 def _save(arguments: argparse.Namespace) -> int:
     recording = lab_api.call(lab_api.client(arguments), "GET", "/recording/calls")
     try:
-        arguments.file.write_text(json.dumps(recording, indent=1) + "\n")
+        _write(arguments.file, json.dumps(recording, indent=1) + "\n")
     except OSError as error:
         raise FileUnusable(path=str(arguments.file), reason=(error.strerror or str(error)).lower()) from error
     print(f"Saved {counted(len(recording['calls']), 'call')} to {arguments.file}.")
     if recording["truncated"]:
         print("Later calls are missing, because the recording had reached its largest size.")
     return 0
+
+
+def _write(path: Path, text: str) -> None:
+    """Write a file, so that an earlier recording survives a full disk or a crash."""
+    if path.is_symlink() or (path.exists() and not path.is_file()):  # such as /dev/stdout, which must not be replaced
+        path.write_text(text)
+    else:
+        state_dir.write_private(path, text)
 
 
 def _diff(arguments: argparse.Namespace) -> int:

@@ -13,7 +13,7 @@ from kilonova.core.context import Context
 from kilonova.http.client_address import IN_PROCESS
 from kilonova.http.masking import masked_url
 from kilonova.http.middleware import WsgiApp
-from kilonova.http.op import BODY, SERVICE
+from kilonova.http.op import BODY, OPERATION, SERVICE
 from kilonova.sql.trace import StatementTrace
 
 _HEADERS: Final = {
@@ -24,6 +24,10 @@ _HEADERS: Final = {
 }
 """The headers that are needed to repeat a call, besides the token."""
 _LONGEST_HEADER: Final = 200
+_LOGINS_AND_DRY_RUNS: Final = {
+    "identity": ("POST /v3/auth/tokens", "DELETE /v3/auth/tokens"),
+    "scheduler": ("POST /simulate", "POST /capacity", "POST /board"),
+}
 
 
 @dataclass(slots=True)
@@ -58,10 +62,14 @@ class Exchange:
 
 
 def only_watches(environ: Mapping[str, Any]) -> bool:
-    """Whether Kilonova's own page or commands sent the request to log in or to look at the cloud."""
+    """Whether Kilonova's own page or commands sent the request to log in or to look at the cloud.
+
+    Any client can send their header, so it must not hide a change.
+    """
     if "HTTP_X_KILONOVA_PAGE" not in environ:
         return False
-    return environ["REQUEST_METHOD"] == "GET" or environ.get(SERVICE) in ("scheduler", "identity")
+    harmless = _LOGINS_AND_DRY_RUNS.get(environ.get(SERVICE, ""), ())
+    return environ["REQUEST_METHOD"] == "GET" or environ.get(OPERATION) in harmless
 
 
 def observed(app: WsgiApp, *observers: Callable[[Exchange], None]) -> WsgiApp:

@@ -17,28 +17,34 @@ _SECRET_KEYS: Final = (
 )  # fmt: skip
 """Endings of the keys whose values are secret."""
 _IN_URL: Final = re.compile(r"((?:token|password|secret)(?:=|%3D)|/os-console-auth-tokens/)[^&?\s]+", re.IGNORECASE)
+_AFTER_USER: Final = re.compile(r"(://[^/:@\s]*:)[^/\s]+(?=@)")
+_DEEPEST: Final = 16  # levels of a document; the time to compare two can double with each
 
 
 def masked_url(url: str) -> str:
-    """A URL or path without the tokens in it."""
-    return _IN_URL.sub(rf"\1{MASK}", url)
+    """A URL or path without the tokens and passwords in it."""
+    return _IN_URL.sub(rf"\1{MASK}", _AFTER_USER.sub(rf"\1{MASK}", url))
 
 
 def masked_json(data: bytes) -> bytes | None:
-    """A JSON text without its secrets. None if it is not JSON, because then nobody knows where they are."""
+    """A JSON text without its secrets. None if it cannot be searched: it is not JSON, or is nested too deeply."""
     try:
-        return json.dumps(_masked(json.loads(data), ""))
-    except (ValueError, TypeError, RecursionError):  # the last two for documents that are nested too deeply
+        return json.dumps(_masked(json.loads(data), "", 0))
+    except ValueError:
         return None
 
 
-def _masked(value: Any, key: str) -> Any:
-    if isinstance(value, dict):  # the id of a token is the token itself
-        return {name: _masked(item, key if name == "id" else name) for name, item in value.items()}
+def _masked(value: Any, key: str, depth: int) -> Any:
+    if depth > _DEEPEST:
+        raise ValueError("nested too deeply")
+    if isinstance(value, dict):
+        # The id of a token is the token itself, and a JSON patch names the key of its value in `path`.
+        keys = {"id": key, "value": str(value.get("path"))}
+        return {name: _masked(item, keys.get(name) or name, depth + 1) for name, item in value.items()}
     if isinstance(value, list):
-        return [_masked(item, key) for item in value]
+        return [_masked(item, key, depth + 1) for item in value]
     if value and key.lower().endswith(_SECRET_KEYS):
         return MASK
     if not isinstance(value, str):
         return value
-    return MASK if "PRIVATE KEY" in value else masked_url(value) if "?" in value else value
+    return MASK if "PRIVATE KEY" in value else masked_url(value) if "?" in value or "@" in value else value

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 import threading
 from collections import deque
@@ -27,6 +28,8 @@ _LONGEST_PATH: Final = 2000
 _LONGEST_BODY: Final = 8000
 _LONGEST_ERROR: Final = 500
 _BODY_NOT_KEPT: Final = b"@body"  # curl reads the file of this name
+_PERSONAL: Final = re.compile(r"^/+identity/|/os-keypairs")
+"""Paths of resources that belong to a user, not to a project."""
 
 
 @dataclass(slots=True)
@@ -47,6 +50,7 @@ class LoggedRequest:
     statements: StatementTrace
     has_token: bool
     project_id: str | None
+    user_id: str | None
     user_name: str | None
     by_admin: bool
     number: int = 0
@@ -59,11 +63,15 @@ class LoggedRequest:
             words += ["-H", f"{name}: {value}"]
         if self.body:
             words += ["--data-binary", self.body.decode()]
-        return shlex.join(words) + (' -H "X-Auth-Token: $OS_TOKEN"' if self.has_token else "")
+        return " ".join(map(_quoted, words)) + (' -H "X-Auth-Token: $OS_TOKEN"' if self.has_token else "")
 
     def is_visible_to(self, ctx: Context) -> bool:
-        """Users see the calls in their project, except those of administrators, which may name hosts."""
-        return ctx.is_admin or (self.project_id is not None and self.project_id == ctx.project_id and not self.by_admin)
+        """Users see the calls in their project, but no personal ones of others, and none of administrators."""
+        if ctx.is_admin:
+            return True
+        if self.by_admin or self.project_id is None or self.project_id != ctx.project_id:
+            return False
+        return self.user_id == ctx.user_id or not _PERSONAL.search(self.path)
 
 
 class RequestLog:
@@ -100,6 +108,11 @@ def with_request_log(app: WsgiApp, *observers: Callable[[Exchange], None]) -> Ws
     return call
 
 
+def _quoted(word: str) -> str:
+    """Quote a word for POSIX shells and for fish, where a backslash escapes a quote or a backslash even in quotes."""
+    return r"\\".join(shlex.quote(part) for part in re.split(r"\\(?=['\\]|\Z)", word))
+
+
 def _logged(exchange: Exchange) -> LoggedRequest:
     environ, caller = exchange.environ, exchange.caller
     return LoggedRequest(
@@ -117,6 +130,7 @@ def _logged(exchange: Exchange) -> LoggedRequest:
         statements=exchange.statements,
         has_token="HTTP_X_AUTH_TOKEN" in environ,
         project_id=caller.project_id if caller else None,
+        user_id=caller.user_id if caller else None,
         user_name=caller.user_name if caller else None,
         by_admin=caller is not None and (caller.is_admin or "admin" in caller.roles),
     )

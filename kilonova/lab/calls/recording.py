@@ -11,6 +11,9 @@ CLOUD: Final = "{cloud}"
 NAMED: Final = {"images": "/image/v2/images", "networks": "/networking/v2.0/networks"}
 """Collections whose ids a script may know without asking, with their paths. A replay finds their members by name."""
 
+_HeaderName = Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9-]+\Z")]
+_HeaderValue = Annotated[str, msgspec.Meta(pattern=r"^[\t -\xff]*\Z")]
+
 
 class Caller(msgspec.Struct, frozen=True, omit_defaults=True):
     """The user of a call, and the scope of the token: a project, the system, or none."""
@@ -28,11 +31,11 @@ class Call(msgspec.Struct, frozen=True, omit_defaults=True):
     data_size: the bytes of a request body that is not JSON, such as an image. Its content is not recorded.
     """
 
-    method: Annotated[str, msgspec.Meta(pattern="^[A-Z]+$")]
+    method: Annotated[str, msgspec.Meta(pattern=r"^[A-Z_-]+\Z")]
     path: Annotated[str, msgspec.Meta(pattern="^/")]  # so that a file cannot send tokens to another host
     status: int
     caller: Caller | None = None
-    headers: dict[str, str] = {}
+    headers: dict[_HeaderName, _HeaderValue] = {}
     body: Any = None
     data_size: int = 0
     response: Any = None

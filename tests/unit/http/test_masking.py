@@ -15,6 +15,8 @@ from kilonova.http.masking import masked_json, masked_url
         b'{"application_credential":{"id":"1","secret":"SECRET"}}',
         b'{"personality":[{"path":"/a","contents":"SECRET"}],"metadata":{"DB_PASSWORD":"SECRET"}}',
         b'{"url":"ws://a/?token=SECRET&b=1","pci_passthrough:alias":"gpu:1"}',
+        b'[{"op":"add","path":"/db_password","value":"SECRET"},{"op":"add","path":"/name","value":"a"}]',
+        b'{"source":"https://user:SECRET@host:8080/a@b"}',
     ],
 )
 def test_only_the_secrets_of_a_document_are_masked(text: bytes) -> None:
