@@ -1,9 +1,9 @@
 /** Faults on demand. The API describes each kind of fault with its parameters, and the forms follow from that. */
 import { api } from "../api.js";
+import { compute, hostNames, images } from "../compute.js";
 import { count } from "../format.js";
 import { FormDialog } from "../forms.js";
 import { usePoll } from "../hooks.js";
-import { compute, hostNames, images } from "../servers/compute.js";
 import { html, useState } from "../ui.js";
 import { Problem } from "../widgets.js";
 import { Item, Panel, useResource } from "./panel.js";

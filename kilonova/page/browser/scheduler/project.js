@@ -1,5 +1,6 @@
 /** The scheduler for users: which servers of the project share a host, and why a server got one or none. */
 import { api } from "../api.js";
+import { compute } from "../compute.js";
 import { count } from "../format.js";
 import { usePoll } from "../hooks.js";
 import { html, useMemo, useState } from "../ui.js";
@@ -17,7 +18,7 @@ const QUOTAS = [
 ];
 
 export function ProjectView({ chosen }) {
-  const load = (signal) => api(`compute/v2.1/servers/detail?limit=${MOST_SERVERS}`, { signal });
+  const load = (signal) => compute(`servers/detail?limit=${MOST_SERVERS}`, { signal });
   const { data, error } = usePoll(load, INTERVAL);
   const servers = data?.servers ?? [];
   const hosts = useMemo(() => data && byHost(servers), [data]);
@@ -71,7 +72,7 @@ function Summary({ id, status }) {
 /** How many more servers of a flavor the project's quotas allow. */
 function Quota() {
   const { data: flavors = [] } = usePoll(loadFlavors);
-  const { data, error } = usePoll((signal) => api("compute/v2.1/limits", { signal }), 2 * INTERVAL);
+  const { data, error } = usePoll((signal) => compute("limits", { signal }), 2 * INTERVAL);
   const [id, setId] = useState();
   const flavor = flavors.find((row) => row.id === id) ?? flavors[0];
   return html`

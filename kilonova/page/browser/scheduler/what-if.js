@@ -1,5 +1,6 @@
 /** The form that describes a server, and how many more of that kind fit. */
-import { api, session } from "../api.js";
+import { session } from "../api.js";
+import { compute, post, proxied } from "../compute.js";
 import { count, memory, number } from "../format.js";
 import { usePoll } from "../hooks.js";
 import { html, useState } from "../ui.js";
@@ -11,18 +12,17 @@ const RESOURCES = { VCPU: "vCPUs run", MEMORY_MB: "memory runs", DISK_GB: "disk 
 
 /** The flavors that the user may see, smallest first. */
 export async function loadFlavors(signal) {
-  return (await api("compute/v2.1/flavors/detail?is_public=none&sort_key=memory_mb", { signal })).flavors;
+  return (await compute("flavors/detail?is_public=none&sort_key=memory_mb", { signal })).flavors;
 }
 
 export const flavorOption = ({ id, name, vcpus, ram }) => html`
   <option key=${id} value=${id}>${name} · ${count(vcpus, "vCPU")}, ${memory(ram)}</option>`;
 
 async function loadChoices(signal) {
-  const headers = { "OpenStack-API-Version": "compute 2.35" }; // the last that lists images; Glance is another origin
   const [flavors, { images }, { server_groups: groups }] = await Promise.all([
     loadFlavors(signal),
-    api("compute/v2.1/images?status=active", { signal, headers }).catch(() => ({ images: [] })),
-    api("compute/v2.1/os-server-groups?all_projects=true", { signal }),
+    proxied("images?status=active", { signal }).catch(() => ({ images: [] })),
+    compute("os-server-groups?all_projects=true", { signal }),
   ]);
   return { flavors, images, groups };
 }
@@ -118,6 +118,6 @@ async function createServers({ request, flavor, choices, count: amount }) {
     networks: "none",
     min_count: amount,
   };
-  await api("compute/v2.1/servers", { body: { server, "os:scheduler_hints": request.hints } });
+  await post("servers", { server, "os:scheduler_hints": request.hints });
   unfold();
 }

@@ -6,7 +6,7 @@
  * values as its body. shown(server): whether the button is there at all.
  */
 import { session } from "../api.js";
-import { attachedVolumes, flavors, freeVolumes, images, interfaces, networks, post, remove } from "./compute.js";
+import { attachedVolumes, flavors, freeVolumes, images, interfaces, networks, post, remove } from "../compute.js";
 
 export const act = (server, name, body = null) => post(`servers/${server.id}/action`, { [name]: body });
 

@@ -3,11 +3,11 @@
  *
  * The last two are the console proxy's own pages in a frame, so xterm.js and noVNC are loaded only on demand.
  */
+import { post } from "../compute.js";
 import { usePoll } from "../hooks.js";
 import { html, useEffect, useRef } from "../ui.js";
 import { Problem } from "../widgets.js";
 import { act } from "./action-rows.js";
-import { post } from "./compute.js";
 
 const LOG_LINES = 1000;
 

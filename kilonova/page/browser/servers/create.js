@@ -1,8 +1,8 @@
 /** The button and the form that create servers. */
 import { session } from "../api.js";
+import { flavors, groups, images, keypairs, networks, post, zones } from "../compute.js";
 import { FormDialog } from "../forms.js";
 import { html, useState } from "../ui.js";
-import { flavors, groups, images, keypairs, networks, post, zones } from "./compute.js";
 
 const NETWORK_MODES = { auto: "Automatic", none: "No network" };
 const networkChoices = async () => [...Object.entries(NETWORK_MODES), ...(await networks())];

@@ -1,8 +1,8 @@
 /** The facts of a server: flavor, image, place, addresses and volumes. */
+import { attachedVolumes, flavorSize, HOST, proxied } from "../compute.js";
 import { usePoll } from "../hooks.js";
 import { html } from "../ui.js";
 import { Problem } from "../widgets.js";
-import { attachedVolumes, flavorSize, HOST, proxied } from "./compute.js";
 
 const NONE = html`<span class="muted">None</span>`;
 const line = (value, note) => html`<div>${value} <small class="muted">${note}</small></div>`;

@@ -1,9 +1,9 @@
 /** The list of servers. The API searches and pages it, so that it works in a cloud of any size. */
 import { session } from "../api.js";
+import { compute, HOST, TASK } from "../compute.js";
 import { usePoll } from "../hooks.js";
 import { html, useState } from "../ui.js";
 import { Problem, Status } from "../widgets.js";
-import { compute, HOST, TASK } from "./compute.js";
 import { CreateServer } from "./create.js";
 
 const PAGE_SIZE = 50;

@@ -1,10 +1,10 @@
 /** One server: its facts, its actions, and tabs for its story and its consoles. A deleted server has only its story. */
 import { api } from "../api.js";
+import { compute, TASK } from "../compute.js";
 import { usePoll } from "../hooks.js";
 import { html } from "../ui.js";
 import { Problem, Status } from "../widgets.js";
 import { Actions, reasonOf } from "./actions.js";
-import { compute, TASK } from "./compute.js";
 import { ConsoleLog, Screen, SerialConsole } from "./consoles.js";
 import { Facts } from "./facts.js";
 import { Story } from "./story.js";

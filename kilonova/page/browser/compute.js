@@ -1,6 +1,6 @@
 /** Calls of the Compute API, and the lists from which forms offer their options. */
-import { api } from "../api.js";
-import { memory, number } from "../format.js";
+import { api } from "./api.js";
+import { memory, number } from "./format.js";
 
 export const HOST = "OS-EXT-SRV-ATTR:host";
 export const TASK = "OS-EXT-STS:task_state";
@@ -10,7 +10,8 @@ export const post = (path, body) => compute(path, { method: "POST", body });
 export const remove = (path) => compute(path, { method: "DELETE" });
 
 /** Other services may be at addresses that the page must not call. Up to 2.35, Compute passes requests on to them. */
-export const proxied = (path) => compute(path, { headers: { "OpenStack-API-Version": "compute 2.35" } });
+export const proxied = (path, options) =>
+  compute(path, { ...options, headers: { "OpenStack-API-Version": "compute 2.35" } });
 
 export const flavorSize = ({ vcpus, ram, disk }) => `${vcpus} vCPU, ${memory(ram)}, ${number(disk)} GB disk`;
 
