@@ -17,6 +17,9 @@ export const Status = ({ status }) => html`<span class="badge ${toneOf(status)}"
 /** The message of an error, if there is one. */
 export const Problem = ({ error }) => (error ? html`<p class="problem" role="alert">${error.message}</p>` : null);
 
+/** The same for data that is polled, without a lost connection, which the header of the page shows already. */
+export const PollProblem = ({ error }) => (error?.status === 0 ? null : html`<${Problem} error=${error} />`);
+
 /** Copies a text. Where the browser forbids that, as on plain HTTP, it shows the text for copying by hand. */
 export function CopyButton({ text, label = "Copy" }) {
   const [copied, setCopied] = useState(false);

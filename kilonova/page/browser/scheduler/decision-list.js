@@ -1,7 +1,7 @@
 /** The latest decisions, of which one can be unfolded. */
 import { timeOfDay } from "../format.js";
 import { html, useEffect, useRef } from "../ui.js";
-import { Problem } from "../widgets.js";
+import { PollProblem } from "../widgets.js";
 
 /** In the address, it stands for the simulated decision. */
 export const WHAT_IF = "what-if";
@@ -33,7 +33,7 @@ export function DecisionList({ decisions: { data, error }, chosen, onlyFailed, s
           <input type="checkbox" checked=${onlyFailed} onChange=${() => setOnlyFailed(!onlyFailed)} />Without a host
         </label>
       </div>
-      <${Problem} error=${error?.status ? error : null} />
+      <${PollProblem} error=${error} />
       <${Rows} rows=${rows} chosen=${chosen}>${children}<//>
       ${data?.length === 0 && html`<p class="empty">None yet. Create a server, or ask “what if” above.</p>`}
     </section>`;

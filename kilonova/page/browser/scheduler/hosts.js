@@ -2,7 +2,7 @@
 import { session } from "../api.js";
 import { count, number } from "../format.js";
 import { html, useMemo, useState } from "../ui.js";
-import { Problem } from "../widgets.js";
+import { PollProblem } from "../widgets.js";
 import { HostCard, HostDialog, percent, RESOURCES, ZoneCard } from "./cards.js";
 import { Legend, useMotion } from "./squares.js";
 
@@ -26,7 +26,7 @@ export function Hosts({ map, error, fateOf, excerpt, setExcerpt }) {
         <input type="search" aria-label="Find a host" placeholder="Find a host" maxlength="255" value=${excerpt.search}
           onInput=${(event) => choose({ search: event.target.value })} />
       </div>
-      <${Problem} error=${error?.status ? error : null} />
+      <${PollProblem} error=${error} />
       ${map?.cells_down.map((name) => html`<p class="problem">The cell ${name} is down. Its hosts are missing.</p>`)}
       ${map && html`<${Paging} ...${{ map, excerpt, choose }} />`}
       ${cards}

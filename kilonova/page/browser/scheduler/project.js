@@ -4,7 +4,7 @@ import { compute } from "../compute.js";
 import { count } from "../format.js";
 import { usePoll } from "../hooks.js";
 import { html, useMemo, useState } from "../ui.js";
-import { Problem, Status } from "../widgets.js";
+import { PollProblem, Status } from "../widgets.js";
 import { Rows } from "./decision-list.js";
 import { Legend, Squares, useMotion } from "./squares.js";
 import { Fit, flavorOption, loadFlavors } from "./what-if.js";
@@ -38,7 +38,7 @@ export function ProjectView({ chosen }) {
       <section class="stack hosts">
         <h2>${servers.length === MOST_SERVERS && "The newest "}${count(servers.length, "server")} of this project</h2>
         <p class="muted">Servers on one card share a host. Only administrators see the names and the fill of hosts.</p>
-        <${Problem} error=${error?.status ? error : null} />
+        <${PollProblem} error=${error} />
         <ul class="cards">${hosts?.map(card)}</ul>
         <${Legend} />
       </section>
