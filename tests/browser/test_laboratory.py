@@ -88,6 +88,10 @@ def test_calls_are_recorded_downloaded_compared_and_replayed(page: Page, cloud: 
     button(page, "Replay").click()
     expect(page.get_by_role("alert")).to_contain_text("status: was 200, is 404")
 
+    page.get_by_label("Saved recording").set_input_files(__file__)
+    button(page, "Replay").click()
+    expect(page.get_by_role("alert")).to_contain_text("test_laboratory.py cannot be used: it is not valid JSON.")
+
 
 def test_another_cloud_is_created_and_deleted(page: Page, cloud: Cloud) -> None:
     follow(page, "Laboratory")

@@ -62,8 +62,9 @@ const Notes = ({ board: { base, columns, omitted } }) => html`
 function Names({ onChange }) {
   function submit(event) {
     event.preventDefault();
-    const lists = [...new FormData(event.target)].map(([kind, text]) => [kind, text.trim().split(/\s*,\s*/)]);
-    onChange(Object.fromEntries(lists.filter(([, list]) => list[0])));
+    const namesIn = (text) => text.trim().split(/\s*,\s*/).filter(Boolean);
+    const lists = [...new FormData(event.target)].map(([kind, text]) => [kind, namesIn(text)]);
+    onChange(Object.fromEntries(lists.filter(([, list]) => list.length)));
   }
   const field = (label) => html`<label>${label}<input name=${label.toLowerCase()} placeholder="name, name" /></label>`;
   return html`

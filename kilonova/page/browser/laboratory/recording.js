@@ -29,7 +29,7 @@ function SavedRecording({ task, comparable }) {
   const [lines, setLines] = useState([]);
   async function send(operation) {
     setLines([]);
-    const { differences } = await api(`lab/recording/${operation}`, { body: JSON.parse(await file.text()) });
+    const { differences } = await api(`lab/recording/${operation}`, { body: await readJson(file) });
     setLines(differences);
     return differences.length ? "" : "No difference.";
   }
@@ -46,6 +46,15 @@ function SavedRecording({ task, comparable }) {
     </div>
     ${file && html`<p class="muted">${task.busy ? WORKING : ADVICE}</p>`}
     ${lines.length > 0 && html`<pre role="alert">${lines.join("\n")}</pre>`}`;
+}
+
+async function readJson(file) {
+  const text = await file.text();
+  try {
+    return JSON.parse(text);
+  } catch {
+    throw new Error(`${file.name} cannot be used: it is not valid JSON.`);
+  }
 }
 
 /** A plain link would not send the token. */

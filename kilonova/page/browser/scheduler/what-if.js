@@ -104,7 +104,8 @@ export function WhatIf({ question, zones, onAsk }) {
       <label>Hints<input placeholder="key=value" title="key=value" pattern=".+=.+" ...${bound("hints")} /></label>
       <button class="primary">What if?</button>
       ${session.services.includes("lab") && html`
-        <button type="button" title="Create these servers, without a network" onClick=${create}>Create</button>`}
+        <button type="button" title="Create these servers, without a network" disabled=${!question.request}
+          onClick=${create}>Create</button>`}
       <${Problem} error=${refusal ?? question.error} />
     </form>`;
 }
