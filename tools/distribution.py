@@ -53,7 +53,7 @@ def build(root: Path, target: Path) -> list[Path]:
         copy_tracked(root, source)
         archive = _setuptools("build_sdist", source, built, committed_at)
         name = archive.name.removesuffix(".tar.gz")
-        shutil.unpack_archive(archive, unpacked)  # the wheel is built from the archive, which proves that complete
+        shutil.unpack_archive(archive, unpacked)  # build the wheel from it, as pip would
         _setuptools("build_wheel", unpacked / name, built, committed_at)
         bill = bill_of_materials(source, name.partition("-")[2], int(committed_at))
         (built / f"{name}.cdx.json").write_text(json.dumps(bill, indent=2) + "\n")

@@ -1,4 +1,4 @@
-"""Access to the scheduler's API of a running cloud.
+"""Access to the APIs of a running cloud: the scheduler's, Compute's and the laboratory's.
 
 Credentials come from --os-cloud, the OS_* variables, or else from the state directory of `kilonova up`. After
 `kilonova env` they come from its state directory too, so that `openstack` acts as demo and these commands as admin.
@@ -144,7 +144,7 @@ def beside_compute(arguments: argparse.Namespace, name: str, environ: Mapping[st
 
 
 def call(api: RestClient, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
-    """Call one of the two APIs; returns the body. Raises NotAdministrator and the errors of `clients.rest`."""
+    """Call an API; returns the body. Raises NotAdministrator and the errors of `clients.rest`."""
     from kilonova.clients.rest import RemoteForbidden
 
     try:

@@ -92,7 +92,7 @@ function Input({ name, type = "text", required, initial, min, suggestions }) {
 }
 
 function Select({ name, options, optional, initial }) {
-  const { data, error } = usePoll(async () => (Array.isArray(options) ? options : options()), 0, []);
+  const { data, error } = usePoll(async () => (Array.isArray(options) ? options : options()));
   const option = ([value, label]) => html`
     <option key=${value} value=${value} defaultSelected=${value === initial}>${label}</option>`;
   return html`

@@ -1,12 +1,13 @@
 /** Loading of data and style sheets, for all views. */
 import { useEffect, useState } from "./ui.js";
 
-const REST = 10; // a poll rests this many times as long as it took, so that a busy cloud is asked less often
-const LONGEST_REST = 10_000;
+const BACKOFF = 10; // a poll waits this many times as long as it took, so that a busy cloud is asked less often
+const MAX_BACKOFF = 10_000;
 const RETRY = 2000;
 
 /**
  * Call `load(signal, previous)` now, when `dependencies` change, and every `interval` milliseconds (0: not again).
+ * Even without an interval, it tries again after status 503 or a lost connection.
  * Hidden tabs do not poll. Returns {data, error, reload}; the last data stays until there is new data.
  */
 export function usePoll(load, interval = 0, dependencies = []) {
@@ -35,7 +36,7 @@ async function poll(load, interval, signal, report) {
     if (signal.aborted) return;
     report(error ? { error } : { data, error });
     if (!interval && ![0, 503].includes(error?.status)) return;
-    await sleep(Math.max(interval || RETRY, Math.min(REST * (performance.now() - started), LONGEST_REST)));
+    await sleep(Math.max(interval || RETRY, Math.min(BACKOFF * (performance.now() - started), MAX_BACKOFF)));
     if (document.hidden) await new Promise((wake) => addEventListener("visibilitychange", wake, { once: true }));
   }
 }

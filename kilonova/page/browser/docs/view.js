@@ -11,7 +11,7 @@ await loadStyle(new URL("view.css", import.meta.url));
 const TONES = { POST: "good", PUT: "warn", PATCH: "warn", DELETE: "bad" };
 
 export default function Docs({ path: [chosen = ""] }) {
-  const { data, error } = usePoll(loadDocuments, 0, []);
+  const { data, error } = usePoll(loadDocuments);
   const [search, setSearch] = useState("");
   const documents = (data ?? []).map((document) => narrowed(document, search));
   const shown = documents.filter(({ service, operations }) => operations.length && (!chosen || service === chosen));

@@ -13,21 +13,21 @@ const FIELDS = [
 
 export function Clouds() {
   const clouds = useResource("clouds");
-  const [doomed, setDoomed] = useState(null);
-  if (clouds.error?.status === 409) return null; // this cloud is one of them
+  const [deleting, setDeleting] = useState(null);
+  if (clouds.error?.status === 409) return null; // only the main cloud can have further clouds
   const item = ({ id, url, hosts, seed, credentials }) => html`
     <${Item} key=${id} title=${html`<a href="${url}/" target="_blank">${url}</a>`}
       note="${count(hosts, "host")}${seed === null ? "" : `, seed ${seed}`}">
       <${CopyButton} text=${JSON.stringify({ clouds: credentials }, null, 2)} label="Copy clouds.yaml" />
       <${CopyButton} text=${credentials.admin.auth.password} label="Copy password of admin" />
-      <button class="danger" onClick=${() => setDoomed(id)}>Delete</button>
+      <button class="danger" onClick=${() => setDeleting(id)}>Delete</button>
     <//>`;
   return html`
     <${Panel} title="More clouds" text=${TEXT} resource=${clouds}>
       <${Form} fields=${FIELDS} verb="Create cloud" onSubmit=${(cloud) => clouds.change("POST", "", { cloud })} />
       <ul>${clouds.data?.map(item)}</ul>
-      ${doomed && html`
-        <${FormDialog} title="Delete cloud ${doomed}?" text="Everything in it is lost." verb="Delete" danger
-          onSubmit=${() => clouds.change("DELETE", `/${doomed}`)} onClose=${() => setDoomed(null)} />`}
+      ${deleting && html`
+        <${FormDialog} title="Delete cloud ${deleting}?" text="Everything in it is lost." verb="Delete" danger
+          onSubmit=${() => clouds.change("DELETE", `/${deleting}`)} onClose=${() => setDeleting(null)} />`}
     <//>`;
 }

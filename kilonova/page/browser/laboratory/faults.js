@@ -33,7 +33,7 @@ export function Faults() {
 }
 
 function Kinds({ onAdd }) {
-  const { data, error } = usePoll(() => api("lab/fault-kinds"), 0, []);
+  const { data, error } = usePoll(() => api("lab/fault-kinds"));
   const [chosen, setChosen] = useState(null);
   const button = (kind) => html`
     <button onClick=${() => setChosen(kind)}>

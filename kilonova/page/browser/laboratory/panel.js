@@ -10,7 +10,7 @@ import { Problem } from "../widgets.js";
  * `report` shows the message of a change that the panel has made itself.
  */
 export function useResource(name) {
-  const { data, error, reload } = usePoll(() => api(`lab/${name}`), 2000, []);
+  const { data, error, reload } = usePoll(() => api(`lab/${name}`), 2000);
   const task = useTask();
   async function change(method, path = "", body = undefined) {
     await api(`lab/${name}${path}`, { method, body });

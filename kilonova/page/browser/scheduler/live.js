@@ -4,7 +4,7 @@ import { sleep, usePoll } from "../hooks.js";
 
 const INTERVAL = 700;
 const DRY_RUN_LIFETIME = 60_000; // the map does not show every change that matters, such as new extra specs
-const TYPING = 120; // milliseconds in which a further key replaces a question before it is sent
+const DEBOUNCE = 120; // milliseconds to wait for more typing before a dry run is sent
 
 /** The map of hosts. excerpt: the query parameters zone, search, offset and hosts. */
 export function useMap(excerpt) {
@@ -38,7 +38,7 @@ export function useDecision(reference, identity) {
 export function useDryRun(name, body, cloudState) {
   async function load(signal, previous) {
     if (!body) return null;
-    if (!previous) await sleep(TYPING);
+    if (!previous) await sleep(DEBOUNCE);
     const state = cloudState.current;
     if (previous && previous.state === state && Date.now() < previous.until) return previous;
     const answer = await api(`scheduler/${name}`, { body: { [name]: body }, signal });

@@ -3,6 +3,7 @@
  *
  * A step has: stage (of the document), text (what happened), and optionally bar {name, before, after, reasons},
  * fates (pairs of a host and its {kind, label, text}), and others (the fate of all hosts that no step names).
+ * A fate is what the decision did with a host: kind is the CSS class of its card, label its badge, text its tooltip.
  */
 import { count, memory, number } from "../format.js";
 

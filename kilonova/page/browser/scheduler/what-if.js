@@ -8,7 +8,7 @@ import { Problem } from "../widgets.js";
 import { unfold } from "./decision-list.js";
 import { useDryRun } from "./live.js";
 
-const RESOURCES = { VCPU: "vCPUs run", MEMORY_MB: "memory runs", DISK_GB: "disk runs" };
+const RUNS_OUT = { VCPU: "vCPUs run out", MEMORY_MB: "memory runs out", DISK_GB: "disk runs out" };
 
 /** The flavors that the user may see, smallest first. */
 export async function loadFlavors(signal) {
@@ -59,13 +59,13 @@ function parseHints(text) {
 export function Capacity({ question, cloudState }) {
   const { data, error } = useDryRun("capacity", question.request, cloudState);
   const capacity = error ? null : data?.capacity;
-  return html`<${Fit} fits=${capacity?.fits} flavor=${question.flavor} note=${error?.message ?? limit(capacity)} />`;
+  return html`<${Fit} fits=${capacity?.fits} flavor=${question.flavor} note=${error?.message ?? noteOn(capacity)} />`;
 }
 
-function limit(capacity) {
+function noteOn(capacity) {
   if (!capacity?.fits) return capacity?.answer;
   const first = capacity.limits[0]?.name;
-  const cause = first in RESOURCES ? `${RESOURCES[first]} out first` : first && `limited by ${first}`;
+  const cause = first in RUNS_OUT ? `${RUNS_OUT[first]} first` : first && `limited by ${first}`;
   return [`on ${count(capacity.hosts, "host")}`, cause].filter(Boolean).join("; ");
 }
 
@@ -93,9 +93,9 @@ export function WhatIf({ question, zones, onAsk }) {
     onAsk();
   }
   const create = () => createServers(question).then(() => setRefusal(null), setRefusal);
-  const entered = (event) => event.currentTarget.contains(event.relatedTarget) || reload();
+  const reloadOnEntry = (event) => event.currentTarget.contains(event.relatedTarget) || reload();
   return html`
-    <form class="fields what-if" aria-label="What if" onInput=${ask} onSubmit=${ask} onFocusIn=${entered}>
+    <form class="fields what-if" aria-label="What if" onInput=${ask} onSubmit=${ask} onFocusIn=${reloadOnEntry}>
       <label class="wide">Flavor<select ...${bound("flavor")}>${choices.flavors.map(flavorOption)}</select></label>
       <label class="narrow">Servers<input type="number" min="1" max="1000" ...${bound("count")} /></label>
       <label>Zone${select("zone", "any", zones)}</label>
