@@ -8,13 +8,13 @@ from __future__ import annotations
 import argparse
 import json
 import os
-from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
 
 from kilonova.cmd import lab_api, os_cloud, scheduler_api, state_dir
 from kilonova.cmd.scheduler_api import FileUnusable
+from kilonova.cmd.subcommands import Subcommands
 from kilonova.core.wording import counted
 from kilonova.lab.calls.recording import Recording
 from kilonova.lab.calls.steps import diff, steps_of
@@ -22,20 +22,16 @@ from kilonova.lab.calls.steps import diff, steps_of
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the subcommands."""
-    verbs = parser.add_subparsers(metavar="ACTION", required=True)
-
-    def verb(name: str, act: Callable[[argparse.Namespace], int], text: str, **files: str) -> argparse.ArgumentParser:
-        child = verbs.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
-        child.set_defaults(act=act)
-        for file, meaning in files.items():
-            child.add_argument(file, metavar=file.upper(), type=Path, help=meaning)
-        return child
-
-    start = verb("start", _start, "start a new recording of all API calls")
-    save = verb("save", _save, "write the calls so far to a file", file="it is replaced if it exists")
-    stop = verb("stop", _stop, "stop recording; the calls can still be saved")
-    verb("diff", _diff, "compare two recordings", old="a saved recording", new="another one")
-    replay = verb("replay", _replay, "send the calls again and compare the responses", file="a saved recording")
+    add = Subcommands(parser).add
+    start = add("start", _start, "start a new recording of all API calls")
+    save = add("save", _save, "write the calls so far to a file")
+    save.add_argument("file", metavar="FILE", type=Path, help="it is replaced if it exists")
+    stop = add("stop", _stop, "stop recording; the calls can still be saved")
+    compare = add("diff", _diff, "compare two recordings")
+    compare.add_argument("old", metavar="OLD", type=Path, help="a saved recording")
+    compare.add_argument("new", metavar="NEW", type=Path, help="another one")
+    replay = add("replay", _replay, "send the calls again and compare the responses")
+    replay.add_argument("file", metavar="FILE", type=Path, help="a saved recording")
     waiting = "how long a call waits for the recorded state (default: %(default)s)"
     replay.add_argument("--timeout", type=int, default=30, metavar="SECONDS", help=waiting)
     for child in (start, save, stop, replay):
@@ -44,23 +40,23 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the subcommand."""
-    return int(arguments.act(arguments))
+    return int(arguments.handler(arguments))
 
 
 def _start(arguments: argparse.Namespace) -> int:
-    lab_api.call(lab_api.client(arguments), "POST", "/recording")
+    lab_api.call(arguments, "POST", "/recording")
     print("Recording all API calls. `kilonova calls save FILE` writes them to a file.")
     return 0
 
 
 def _stop(arguments: argparse.Namespace) -> int:
-    lab_api.call(lab_api.client(arguments), "DELETE", "/recording")
+    lab_api.call(arguments, "DELETE", "/recording")
     print("Stopped recording. `kilonova calls save FILE` still writes the calls.")
     return 0
 
 
 def _save(arguments: argparse.Namespace) -> int:
-    recording = lab_api.call(lab_api.client(arguments), "GET", "/recording/calls")
+    recording = lab_api.call(arguments, "GET", "/recording/calls")
     try:
         _write(arguments.file, json.dumps(recording, indent=1) + "\n")
     except OSError as error:

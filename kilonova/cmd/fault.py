@@ -7,6 +7,7 @@ import json
 from typing import Final
 
 from kilonova.cmd import lab_api, scheduler_api, tables
+from kilonova.cmd.subcommands import Subcommands
 from kilonova.lab.faults.kinds import KINDS, Kind
 
 _TYPES: Final = {"string": str, "integer": int, "number": float}
@@ -14,20 +15,15 @@ _TYPES: Final = {"string": str, "integer": int, "number": float}
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the subcommands."""
-    verbs = parser.add_subparsers(metavar="ACTION", required=True)
-    kinds = verbs.add_parser("add", help="set a fault").add_subparsers(dest="kind", metavar="KIND", required=True)
+    add = Subcommands(parser).add
+    kinds = add("add", _add, "set a fault").add_subparsers(dest="kind", metavar="KIND", required=True)
     for kind in KINDS.values():
         _configure_kind(kinds.add_parser(kind.name, help=kind.summary, description=kind.summary), kind)
-    listing = verbs.add_parser("list", help="list the faults that are set")
-    listing.set_defaults(act=_list)
-    scheduler_api.options(listing)
-    remove = verbs.add_parser("remove", help="remove a fault; what it delays goes on at once")
+    scheduler_api.options(add("list", _list, "list the faults that are set"))
+    remove = add("remove", _remove, "remove a fault; what it delays goes on at once")
     remove.add_argument("id", type=int, metavar="ID", help="its number in the list")
-    remove.set_defaults(act=_remove)
     scheduler_api.cloud_options(remove)
-    clear = verbs.add_parser("clear", help="remove all faults")
-    clear.set_defaults(act=_clear)
-    scheduler_api.cloud_options(clear)
+    scheduler_api.cloud_options(add("clear", _clear, "remove all faults"))
 
 
 def _configure_kind(parser: argparse.ArgumentParser, kind: Kind) -> None:
@@ -42,20 +38,19 @@ def _configure_kind(parser: argparse.ArgumentParser, kind: Kind) -> None:
             metavar=row.name.upper(),
             help=f"{row.help} ({'; '.join(notes)})" if notes else row.help,
         )
-    parser.set_defaults(act=_add)
     scheduler_api.options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the subcommand."""
-    arguments.act(arguments)
+    arguments.handler(arguments)
     return 0
 
 
 def _add(arguments: argparse.Namespace) -> None:
     names = ("kind", *(row.name for row in KINDS[arguments.kind].parameters))
     given = {name: value for name in names if (value := getattr(arguments, name)) is not None}
-    fault = lab_api.call(lab_api.client(arguments), "POST", "/faults", {"fault": given})["fault"]
+    fault = lab_api.call(arguments, "POST", "/faults", {"fault": given})["fault"]
     if arguments.format == "json":
         print(json.dumps(fault, indent=2))
         return
@@ -67,7 +62,7 @@ def _add(arguments: argparse.Namespace) -> None:
 
 
 def _list(arguments: argparse.Namespace) -> None:
-    faults = lab_api.call(lab_api.client(arguments), "GET", "/faults")["faults"]
+    faults = lab_api.call(arguments, "GET", "/faults")["faults"]
     if arguments.format == "json":
         print(json.dumps(faults, indent=2))
     elif faults:
@@ -78,10 +73,10 @@ def _list(arguments: argparse.Namespace) -> None:
 
 
 def _remove(arguments: argparse.Namespace) -> None:
-    lab_api.call(lab_api.client(arguments), "DELETE", f"/faults/{arguments.id}")
+    lab_api.call(arguments, "DELETE", f"/faults/{arguments.id}")
     print(f"Removed fault {arguments.id}.")
 
 
 def _clear(arguments: argparse.Namespace) -> None:
-    lab_api.call(lab_api.client(arguments), "DELETE", "/faults")
+    lab_api.call(arguments, "DELETE", "/faults")
     print("Removed all faults.")

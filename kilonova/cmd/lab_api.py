@@ -18,13 +18,12 @@ class NoLaboratory(NotFound):
     message = "This cloud has no laboratory. Only `kilonova up` has one, and only on a loopback address."
 
 
-def client(arguments: argparse.Namespace) -> RestClient:
-    """A client of the laboratory in the cloud that `scheduler_api.cloud_options` select."""
-    return scheduler_api.beside_compute(arguments, "lab")
+def call(arguments: argparse.Namespace, method: str, path: str, body: Mapping[str, Any] | None = None) -> Any:
+    """Call the laboratory of the cloud that `scheduler_api.cloud_options` select; returns the body.
 
-
-def call(api: RestClient, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
-    """Call the API; returns the body. Raises NoLaboratory, NotAdministrator and the errors of `clients.rest`."""
+    Raises NoLaboratory, NotAdministrator and the errors of `clients.rest`.
+    """
+    api = scheduler_api.beside_compute(arguments, "lab")
     try:
         return scheduler_api.call(api, method, path, body)
     except (Invalid, NotFound, Conflict) as error:
@@ -32,7 +31,7 @@ def call(api: RestClient, method: str, path: str, body: Mapping[str, Any] | None
             _require_laboratory(api)
         if error.details.get("service") != api.service:
             raise
-        raise type(error)(error.details["reason"], **error.details) from error  # its sentence needs no introduction
+        raise type(error)(error.details["reason"], **error.details) from error  # only the laboratory's own message
 
 
 def _require_laboratory(api: RestClient) -> None:

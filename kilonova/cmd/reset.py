@@ -14,6 +14,6 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Reset the cloud, and return when it runs again."""
-    lab_api.call(lab_api.client(arguments), "POST", "/reset")
+    lab_api.call(arguments, "POST", "/reset")
     print("The cloud is as it was after its first start. It has kept its address, its passwords and its snapshots.")
     return 0
