@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urljoin
 
-from kilonova.cmd import os_cloud, state_dir
+from kilonova.cmd import os_cloud, state_dir, tables
 from kilonova.core.errors import Forbidden, Invalid
 
 if TYPE_CHECKING:
@@ -45,9 +45,7 @@ class NotAdministrator(Forbidden):
 def options(parser: argparse.ArgumentParser) -> None:
     """Add the options that select the cloud and the output format."""
     cloud_options(parser)
-    parser.add_argument(
-        "-f", "--format", choices=("table", "json"), default="table", help="output format (default: table)"
-    )
+    tables.options(parser)
 
 
 def cloud_options(parser: argparse.ArgumentParser) -> None:
