@@ -45,13 +45,15 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _start(arguments: argparse.Namespace) -> int:
     lab_api.call(arguments, "POST", "/recording")
-    print("Recording all API calls. `kilonova calls save FILE` writes them to a file.")
+    print(
+        f"Recording all API calls. `kilonova calls save FILE{scheduler_api.same_cloud(arguments)}` writes them."
+    )
     return 0
 
 
 def _stop(arguments: argparse.Namespace) -> int:
     lab_api.call(arguments, "DELETE", "/recording")
-    print("Stopped recording. `kilonova calls save FILE` still writes the calls.")
+    print(f"Stopped recording. `kilonova calls save FILE{scheduler_api.same_cloud(arguments)}` writes the calls.")
     return 0
 
 

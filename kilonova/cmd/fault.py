@@ -58,7 +58,8 @@ def _add(arguments: argparse.Namespace) -> None:
     if times := given.get("times"):
         print("It happens once." if times == 1 else f"It happens the next {times} times.")
     else:
-        print(f"It lasts until you remove it with `kilonova fault remove {fault['id']}`.")
+        command = f"kilonova fault remove {fault['id']}{scheduler_api.same_cloud(arguments)}"
+        print(f"It lasts until you remove it with `{command}`.")
 
 
 def _list(arguments: argparse.Namespace) -> None:

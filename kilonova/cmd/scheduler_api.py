@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import logging
 import os
+import shlex
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -59,6 +60,12 @@ def cloud_options(parser: argparse.ArgumentParser) -> None:
         "else the OS_* variables; else the default state directory)",
     )
     add("--region", help="region of the endpoint (default: that of the credentials)")
+
+
+def same_cloud(arguments: argparse.Namespace) -> str:
+    """The `cloud_options` that the user gave, each after a space, for a command that a message suggests."""
+    given = {"state-dir": arguments.state_dir, "os-cloud": arguments.os_cloud, "region": arguments.region}
+    return "".join(f" --{name} {shlex.quote(str(value))}" for name, value in given.items() if value)
 
 
 def decision_options(parser: argparse.ArgumentParser) -> None:

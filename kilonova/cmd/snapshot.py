@@ -47,7 +47,7 @@ def _list(arguments: argparse.Namespace) -> None:
         rows = [(one["name"], one["created_at"], _mebibytes(one)) for one in found]
         tables.show(("Name", "Created At", "Size MiB"), rows, arguments.format)
     else:
-        print("There are no snapshots. `kilonova snapshot save NAME` saves one.")
+        print(f"There are no snapshots. `kilonova snapshot save NAME{scheduler_api.same_cloud(arguments)}` saves one.")
 
 
 def _delete(arguments: argparse.Namespace) -> None:

@@ -191,7 +191,9 @@ def test_wrong_faults_are_refused_with_the_reason(cloud: Stage, monkeypatch: pyt
 
 def test_the_command_works_while_identity_fails(cloud: Stage, capsys: pytest.CaptureFixture[str]) -> None:
     assert command(cloud, "fault", "add", "api-error", "--service", "identity", "--status", 503) == 0
-    number = capsys.readouterr().out.split()[1].rstrip(":")
+    printed = capsys.readouterr().out
+    number = printed.split()[1].rstrip(":")
+    assert f"`kilonova fault remove {number} --state-dir {cloud.directory}`" in printed
     assert command(cloud, "fault", "list") == 0
     assert "The identity API answers every operation of clients with 503." in capsys.readouterr().out
     assert [command(cloud, "fault", "remove", number) for _ in range(2)] == [0, 1]
