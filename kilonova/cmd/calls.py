@@ -45,9 +45,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _start(arguments: argparse.Namespace) -> int:
     lab_api.call(arguments, "POST", "/recording")
-    print(
-        f"Recording all API calls. `kilonova calls save FILE{scheduler_api.same_cloud(arguments)}` writes them."
-    )
+    print(f"Recording all API calls. `kilonova calls save FILE{scheduler_api.same_cloud(arguments)}` writes them.")
     return 0
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from argparse import Namespace
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -11,7 +12,7 @@ from typing import Any
 import pytest
 
 from kilonova.clients.rest import FixedToken, RestClient
-from kilonova.cmd import lab_api
+from kilonova.cmd import lab_api, scheduler_api
 from kilonova.core import clock
 from kilonova.http.transport import WsgiTransport
 from kilonova.lab.faults import active
@@ -216,12 +217,12 @@ def test_a_restart_waits_for_no_fault_and_ends_all(tmp_path: Path) -> None:
         boot(cloud.demo)
 
 
-def test_a_cloud_that_other_machines_reach_has_no_laboratory(tmp_path: Path) -> None:
+def test_a_cloud_that_other_machines_reach_has_no_laboratory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     cloud = all_in_one(replace(settings(tmp_path), host="192.0.2.1"))
+    client = RestClient("lab", cloud.base_url + LAB, WsgiTransport(cloud.app), FixedToken(""))
+    monkeypatch.setattr(scheduler_api, "beside_compute", lambda *_: client)  # no socket can listen at that address
     try:
         with pytest.raises(lab_api.NoLaboratory):
-            lab_api.call(
-                RestClient("lab", cloud.base_url + LAB, WsgiTransport(cloud.app), FixedToken("")), "GET", "/faults"
-            )
+            lab_api.call(Namespace(), "GET", "/faults")
     finally:
         cloud.stop()
