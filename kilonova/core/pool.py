@@ -81,3 +81,20 @@ class Pool:
             finally:
                 with self._lock:
                     self._idle += 1
+
+
+class Borrowed:
+    """An `Executor` that uses a pool with one thread, which its owner closes later."""
+
+    def __init__(self, pool: Pool) -> None:
+        self._pool = pool
+
+    def submit(self, function: Callable[..., object], *arguments: Any) -> None:
+        """As `Pool.submit`."""
+        self._pool.submit(function, *arguments)
+
+    def close(self, seconds: float = 5.0) -> None:
+        """Wait up to `seconds` for the functions that are queued or running."""
+        done = threading.Event()
+        self._pool.submit(done.set)
+        done.wait(seconds)

@@ -38,7 +38,7 @@ from kilonova.conf.load import ConfigError
 from kilonova.consoleproxy.app import ConsoleProxy
 from kilonova.core import clock, liveness
 from kilonova.core.metrics import Meters
-from kilonova.core.pool import Pool
+from kilonova.core.pool import Borrowed, Pool
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries.hosts import AgentDirectory
 from kilonova.http import middleware
@@ -79,6 +79,8 @@ _STEP_THREADS = 3
 """Threads for workflow steps. Steps wait for nothing outside this process, so more threads would only slow down API
 requests: with eight clients that create servers, by a third.
 """
+_QUIET_ENGINE = EngineSettings(threads=_STEP_THREADS, lease_s=180.0, renew_s=60.0, poll_s=20.0)
+"""Wakes rarely: there may be hundreds of lab clouds, and with a seed a poll could start new workflows out of order."""
 _LAB_INCIDENTS_EACH = 10.0  # seconds between the looks of a lab cloud for orders of `kilonova guest`
 _READY_TIMEOUT = 30.0  # seconds that the start waits for the simulated hosts to be registered
 
@@ -108,8 +110,9 @@ def assemble(settings: AllInOne, conf: Any, dbs: Databases, shared: Shared, cont
     tokens = embedded.tokens("nova")
     clients = clients_over(lambda group: rest_client(conf, group, transport, tokens))
     seal = PasswordSeal((*conf.password_keys, settings.secrets.password_key))
-    bus = LocalBus(None if settings.seed is None else Pool("bus", 1))  # one thread keeps the messages in order
-    api, cell1, directory = _api_context(conf, dbs, clients, seal, bus)
+    # With a seed, one thread handles all messages and workflow steps, so that none can overtake another.
+    in_order = None if settings.seed is None else Pool("in-order", 1, service="conductor")
+    api, cell1, directory = _api_context(conf, dbs, clients, seal, LocalBus(in_order))
     apps, embedded_parts = embedded.build(clients, f"{settings.base_url}/compute/v2.1")
     auth_uri = embedded.settings.identity_url
     apps["placement"] = _placement(dbs, embedded, auth_uri, shared.placement_policy)
@@ -122,8 +125,9 @@ def assemble(settings: AllInOne, conf: Any, dbs: Databases, shared: Shared, cont
     lab = laboratory(settings, api, agent, directory, controls)
     apps |= lab_apps(lab, embedded)
     consoles = console_proxy(conf, api)
+    conductor = _conductor(conf, api, settings, in_order)
     parts = [
-        *_control_plane(conf, api, cell1, directory, [*embedded_parts, hypervisors], _engine_settings(settings)),
+        *_control_plane(conf, api, cell1, directory, [*embedded_parts, hypervisors], conductor),
         Part(lambda: None, consoles.close),
         *([Part(lambda: None, lab.faults.active.clear)] if lab else []),  # releases late answers
         dbs,
@@ -136,10 +140,17 @@ def assemble(settings: AllInOne, conf: Any, dbs: Databases, shared: Shared, cont
     return Assembly(cloud, root.app, consoles, api, embedded, dbs)
 
 
-def _engine_settings(settings: AllInOne) -> EngineSettings:
-    """With a seed, one thread keeps the steps in order. Lab clouds wake rarely, because there may be hundreds."""
-    usual = EngineSettings(threads=_STEP_THREADS if settings.seed is None else 1)
-    return replace(usual, lease_s=180.0, renew_s=60.0, poll_s=20.0) if settings.temporary else usual
+def _conductor(conf: Any, api: ApiContext, settings: AllInOne, in_order: Pool | None) -> Conductor:
+    return Conductor(
+        api,
+        WORKFLOWS,
+        ServerRecorder(ActionNotifications(api)),
+        me=conf.host,
+        host=conf.host,
+        on_events=NetworkCache(api).handle_events,
+        settings=_QUIET_ENGINE if settings.temporary or in_order else EngineSettings(threads=_STEP_THREADS),
+        pool=Borrowed(in_order) if in_order else None,
+    )
 
 
 def _embedded_settings(settings: AllInOne, dbs: Databases, process_meters: Meters) -> EmbeddedSettings:
@@ -209,22 +220,13 @@ def _metadata(conf: Any, api: ApiContext, secret: str, process_meters: Meters) -
 
 
 def _control_plane(
-    conf: Any, api: ApiContext, cell1: str, directory: AgentDirectory, used: list[Any], engine: EngineSettings
+    conf: Any, api: ApiContext, cell1: str, directory: AgentDirectory, used: list[Any], conductor: Conductor
 ) -> list[Any]:
     """The scheduler and the conductor of the only cell, and then `used`, the parts that workflows call."""
     cells, bus = api.cells, api.bus
     others = ExternalServices(api.identity, api.network, api.placement)
     scheduling = make_scheduler(conf, cells, api.placement, others, conf.host)
     notifier = api.notifications
-    conductor = Conductor(
-        api,
-        WORKFLOWS,
-        ServerRecorder(ActionNotifications(api)),
-        me=conf.host,
-        host=conf.host,
-        on_events=NetworkCache(api).handle_events,
-        settings=engine,
-    )
     reports = AgentReports(
         cells.database(cell1),
         cells.api,
