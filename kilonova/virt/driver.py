@@ -16,7 +16,7 @@ from kilonova.bus.calls import GUEST_NOT_FOUND, SHARE_FAILED
 from kilonova.bus.consoles import ConsoleAddress, ConsoleKind
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest import Disk, GuestSpec, Image, Share, Version, Vif
-from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound, Unsupported
+from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound, TryAgain, Unsupported
 from kilonova.virt.host import Held, HostIdentity, HostState, Usage
 
 T = TypeVar("T")
@@ -33,6 +33,12 @@ class HostUnknown(NotFound):
 
 class GuestNotFound(NotFound):
     code, message = GUEST_NOT_FOUND, "The hypervisor has no guest {server}."
+
+
+class HypervisorSilent(TryAgain):
+    """The hypervisor has died or hangs. Any call may raise it, and may have been carried out all the same."""
+
+    code, message = "hypervisor_silent", "The hypervisor of the host does not answer."
 
 
 class GuestFailed(KilonovaError):

@@ -1,0 +1,63 @@
+"""Turns the errors of libvirt, of programs and of files into those of the driver protocol."""
+
+from __future__ import annotations
+
+import logging
+import re
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any, Final
+
+from kilonova.core.errors import KilonovaError
+from kilonova.virt.driver import GuestFailed, GuestNotFound, HypervisorSilent
+from kilonova.virt.libvirt.binding import libvirt
+
+LOG = logging.getLogger(__name__)
+
+_PLACE: Final = re.compile(
+    r"""(?<=')/[^']*(?=') | (?<=")/[^"]*(?=")   # a quoted path, which may have spaces
+    | [\w+]+://[^\s'"]+ | (?<![\w/])/[^\s'":,]+ # a URI, a path
+    | \b\d{1,3}(\.\d{1,3}){3}\b""",
+    re.VERBOSE,
+)
+_LONGEST_REASON: Final = 300
+
+
+@contextmanager
+def translated(server: str, failure: type[KilonovaError] = GuestFailed) -> Iterator[None]:
+    """Raise HypervisorSilent for a lost connection, GuestNotFound for a missing domain, and else `failure`."""
+    try:
+        yield
+    except (libvirt.libvirtError, OSError, subprocess.SubprocessError) as error:
+        if connection_lost(error):
+            raise HypervisorSilent from error
+        if isinstance(error, libvirt.libvirtError) and error.get_error_code() == libvirt.VIR_ERR_NO_DOMAIN:
+            raise GuestNotFound(server=server) from error
+        LOG.warning("The hypervisor failed for %s: %s %s", server, error, getattr(error, "stderr", None) or "")
+        raise failure(reason=reason(error)) from error
+
+
+@contextmanager
+def ignoring(*codes: int) -> Iterator[None]:
+    """Suppress the errors of libvirt that have one of these codes."""
+    try:
+        yield
+    except libvirt.libvirtError as error:
+        if error.get_error_code() not in codes:
+            raise
+
+
+def connection_lost(error: Any) -> bool:
+    """Whether the daemon died or hung during a call, which it may or may not have carried out."""
+    if not isinstance(error, libvirt.libvirtError):
+        return isinstance(error, HypervisorSilent)
+    of_transport = error.get_error_domain() in (libvirt.VIR_FROM_RPC, libvirt.VIR_FROM_REMOTE)
+    broken = (libvirt.VIR_ERR_SYSTEM_ERROR, libvirt.VIR_ERR_INTERNAL_ERROR, libvirt.VIR_ERR_RPC)
+    return of_transport and error.get_error_code() in broken
+
+
+def reason(error: BaseException) -> str:
+    """The error for the owner of a server, without the paths and addresses of the host."""
+    text = getattr(error, "stderr", None) or getattr(error, "strerror", None) or error
+    return _PLACE.sub("…", " ".join(str(text).split()))[:_LONGEST_REASON]

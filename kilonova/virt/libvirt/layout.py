@@ -1,0 +1,110 @@
+"""The files of a guest on its host.
+
+    INSTANCES/_base/            the image cache
+    INSTANCES/SERVER/           the current version of a guest
+    INSTANCES/SERVER.SUFFIX/    its other version during a resize, with the definition of its domain
+
+Several hosts may share INSTANCES. So each directory names the host that owns it, and no other host deletes it.
+A file whose name ends in `.part` is being written.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from kilonova.virt.driver import Keep
+
+IMAGE_CACHE: Final = "_base"
+PARTIAL: Final = ".part"
+RESCUE_FILES: Final = "*.rescue"
+
+_OWNER: Final = "owner"
+_DELETED_TO_KEEP: Final[Mapping[Keep, tuple[str, ...]]] = {
+    "all": (),
+    "root": ("disk.eph*", "disk.swap"),
+    "ephemeral": ("disk", "disk.config", "kernel", "ramdisk", "console.log*", "nvram.fd", "tpm"),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class GuestDirectory:
+    """The directory of one version of a guest. It need not exist."""
+
+    path: Path
+
+    @property
+    def root_disk(self) -> Path:
+        """The disk that was made from the image."""
+        return self.path / "disk"
+
+    @property
+    def console_log(self) -> Path:
+        """What the guest wrote on its serial port."""
+        return self.path / "console.log"
+
+    @property
+    def nvram(self) -> Path:
+        """The variables of its UEFI firmware."""
+        return self.path / "nvram.fd"
+
+    @property
+    def tpm(self) -> Path:
+        """The state of its TPM, between `tpm.stow` and the next start."""
+        return self.path / "tpm"
+
+    @property
+    def domain_xml(self) -> Path:
+        """The definition of a version that is not the current one, and so is unknown to libvirt."""
+        return self.path / "domain.xml"
+
+    @property
+    def owner(self) -> str | None:
+        """The name of the host that may delete the directory."""
+        try:
+            return (self.path / _OWNER).read_text().strip() or None
+        except FileNotFoundError:
+            return None
+
+    def belongs_to(self, host: str) -> bool:
+        """Whether no other host owns it."""
+        return self.owner in (None, host)
+
+    def claim(self, host: str) -> None:
+        """Create the directory if it is missing, and make the host its owner."""
+        self.path.mkdir(parents=True, exist_ok=True)
+        if self.owner != host:
+            partial = self.path / (_OWNER + PARTIAL)
+            partial.write_text(host + "\n")
+            partial.replace(self.path / _OWNER)
+
+    def files(self) -> set[Path]:
+        """What it contains, except for the name of its owner."""
+        return set(self.path.glob("*")) - {self.path / _OWNER}
+
+    def delete(self, keep: Keep = "nothing") -> None:
+        """Delete the directory, or the files that are not to be kept."""
+        if keep != "nothing":
+            self.delete_files(RESCUE_FILES, *_DELETED_TO_KEEP[keep])
+            return
+        for path in (*self.files(), self.path):  # the owner goes last, so that an interrupted deletion is found again
+            delete(path)
+
+    def delete_files(self, *patterns: str) -> None:
+        """Delete the files whose names match."""
+        for pattern in patterns:
+            for path in list(self.path.glob(pattern)):
+                delete(path)
+
+
+def delete(path: Path) -> None:
+    """Delete a file or a tree. One that is not there is done."""
+    with suppress(FileNotFoundError):
+        if path.is_dir() and not path.is_symlink():
+            shutil.rmtree(path)
+        else:
+            path.unlink()

@@ -1,0 +1,33 @@
+"""Carries the state of a guest's emulated TPM between libvirt's place for it and the guest's directory.
+
+In the directory it moves, stays and is deleted with the disks. While it is there, it is the copy that counts.
+"""
+
+from __future__ import annotations
+
+import shutil
+
+from kilonova.virt.libvirt import layout
+from kilonova.virt.libvirt.hypervisor import Hypervisor
+
+
+def stow(host: Hypervisor, server: str) -> None:
+    """Take the state of a guest that is off from libvirt. It is dropped unless the host owns the guest's directory."""
+    live, directory = host.tpm_path / server, host.directory(server)
+    if live.exists() and directory.owner == host.name and not directory.tpm.exists():
+        partial = directory.tpm.with_suffix(layout.PARTIAL)
+        layout.delete(partial)
+        shutil.copytree(live, partial)
+        partial.rename(directory.tpm)
+    layout.delete(live)
+
+
+def restore(host: Hypervisor, server: str) -> None:
+    """Give libvirt the stowed state of a guest that is about to start."""
+    live, stowed = host.tpm_path / server, host.directory(server).tpm
+    if stowed.exists():
+        partial = stowed.with_suffix(layout.PARTIAL)
+        layout.delete(live)
+        layout.delete(partial)
+        shutil.copytree(stowed, live)
+        layout.delete(stowed.rename(partial))
