@@ -59,7 +59,7 @@ def _variables(path: Path, environ: Mapping[str, str], *, admin: bool) -> dict[s
     url = urlsplit(found["OS_AUTH_URL"])
     if url.scheme == "https" and environ.get("OS_CACERT"):  # only the user knows the authority of --tls-cert
         found.setdefault("OS_CACERT", environ["OS_CACERT"])
-    return found | {state_dir.VARIABLE: str(path)} | _around_proxy(str(url.hostname), environ)
+    return found | {state_dir.VARIABLE: str(path)} | around_proxy(str(url.hostname), environ)
 
 
 def _wait_for_start(path: Path) -> None:
@@ -69,7 +69,7 @@ def _wait_for_start(path: Path) -> None:
     state_dir.require_running(path)
 
 
-def _around_proxy(host: str, environ: Mapping[str, str]) -> dict[str, str]:
+def around_proxy(host: str, environ: Mapping[str, str]) -> dict[str, str]:
     """If a proxy is set: its exceptions with the cloud's host, in both spellings, because clients differ."""
     if not any(value for name, value in environ.items() if name.lower() in ("http_proxy", "https_proxy", "all_proxy")):
         return {}

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 from urllib.error import HTTPError
-from urllib.parse import quote
+from urllib.parse import quote, urlsplit
 from urllib.request import ProxyHandler, Request, build_opener
 
+from kilonova.cmd import client_files, env
 from kilonova.core import clock
 
 if TYPE_CHECKING:
@@ -42,15 +44,17 @@ class Lab:
             import openstack
         except ModuleNotFoundError as error:
             raise LabError("A connection needs openstacksdk: pip install openstacksdk") from error
-        entry = deepcopy(self.credentials[user]) | options
+        entry = self._entry(user) | options
         connection = openstack.connect(load_yaml_config=False, load_envvars=False, **entry)
         connection.session.session.trust_env = False
         return connection
 
     def environ(self, user: str = "demo") -> dict[str, str]:
-        """The OS_* variables with which other programs, such as Terraform, log in."""
-        entry = dict(self.credentials[user])
-        return {f"OS_{name.upper()}": value for name, value in (entry.pop("auth") | entry).items()}
+        """The whole environment for another program, such as Terraform, with the OS_* variables of only this cloud."""
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith("OS_")}
+        direct = env.around_proxy(str(urlsplit(self.url).hostname), inherited)
+        # Clients prefer OS_CLOUD to the rest. An empty value also protects a caller who merges this into os.environ.
+        return inherited | direct | client_files.variables(self._entry(user)) | {"OS_CLOUD": ""}
 
     def add_fault(self, kind: str, **parameters: Any) -> int:
         """Add a fault, with the parameters of `kilonova fault add`. Returns its id."""
@@ -86,6 +90,11 @@ class Lab:
         if clock.monotonic() >= self._token_until:
             self._token, self._token_until = self._log_in(), clock.monotonic() + _TOKEN_SECONDS
         return _send(method, f"{self.url}/lab{path}", body, {"X-Auth-Token": self._token})[1]
+
+    def _entry(self, user: str) -> dict[str, Any]:
+        if user not in self.credentials:
+            raise LabError(f"There are no credentials for {user!r}. Choose one of: {', '.join(self.credentials)}.")
+        return deepcopy(self.credentials[user])
 
     def _log_in(self) -> str:
         auth = self.credentials["admin"]["auth"]

@@ -6,6 +6,7 @@ only those whose names begin with `kilonova_`, so that a project can have a fixt
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
@@ -43,6 +44,16 @@ def kilonova_lab(kilonova_process: Lab, request: pytest.FixtureRequest) -> Itera
     options = {name: value for marker in markers for name, value in marker.kwargs.items()}
     with kilonova_process.new_cloud(**options) as lab:
         yield lab
+
+
+@pytest.fixture
+def kilonova_env(kilonova_lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Point the OS_* variables at the test's Kilonova cloud, as the user demo, for code that connects by itself."""
+    wanted = kilonova_lab.environ()
+    for name in os.environ.keys() - wanted.keys():
+        monkeypatch.delenv(name)
+    for name, value in wanted.items() - os.environ.items():
+        monkeypatch.setenv(name, value)
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 _TESTS = """
-import openstack, pytest
+import os, openstack, pytest
 
 def create(cloud, **more):
     return cloud.create_server("web", image="cirros-0.6.3-x86_64-disk", flavor="m1.nano", network="private", **more)
@@ -35,10 +35,13 @@ def test_uploads_and_consoles_work_below_the_prefix(cloud, kilonova_lab):
     assert len(cloud.image.download_image(image).content) == 500_000
     assert cloud.session.get(kilonova_lab.url + "/console/serial.html").ok
 
+def test_code_that_connects_by_itself_gets_the_cloud_of_the_test(cloud, kilonova_env):
+    assert openstack.connect().current_project_id == cloud.current_project_id
+    assert "OS_ACCESS_TOKEN" not in os.environ
+
 def test_commands(cloud, kilonova_lab, monkeypatch, capsys):
     from kilonova.cmd.main import main
 
-    monkeypatch.delenv("OS_CLOUD")
     for name, value in kilonova_lab.environ("admin").items():
         monkeypatch.setenv(name, value)
     create(cloud)
@@ -62,7 +65,8 @@ def _pytest(directory: Path, tests: str, *options: str) -> None:
     (directory / "pytest.ini").write_text("[pytest]\nkilonova_config = kilonova.conf\n")
     (directory / "kilonova.conf").write_text("[simulated]\nhost_prefix = rack-\n")
     command = [sys.executable, "-m", "pytest", "-pkilonova.testing.plugin", f"--basetemp={directory}/tmp", *options]
-    environ = os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_ADDOPTS": "", "OS_CLOUD": "production"}
+    environ = os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_ADDOPTS": ""}
+    environ |= {"OS_CLOUD": "production", "OS_ACCESS_TOKEN": "of production"}
     done = subprocess.run(command, cwd=directory, env=environ, capture_output=True, text=True, timeout=300, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 
