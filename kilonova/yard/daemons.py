@@ -1,0 +1,75 @@
+"""The daemons that the keeper keeps running. Their records are files, so the next keeper takes them over."""
+
+from __future__ import annotations
+
+import json
+import os
+import threading
+from contextlib import suppress
+from pathlib import Path
+
+from kilonova.yard import processes
+from kilonova.yard.layout import OUTER_NETWORK, PRIVATE, Layout
+
+_RECORDS = PRIVATE / "daemons"
+_RESTART_INTERVAL = 1.0  # seconds from one start of a daemon to the next, at least
+
+
+def namespace_file(netns: str | None) -> Path:
+    """The file of a namespace that `ip netns add` made, or of the outer one."""
+    return Path("/run/netns", netns) if netns else OUTER_NETWORK
+
+
+def _wanted(name: str) -> Path:
+    return _RECORDS / f"{name}.json"
+
+
+def _record(name: str) -> Path:
+    return _RECORDS / f"{name}.process"
+
+
+class Daemons:
+    def __init__(self, layout: Layout) -> None:
+        self._layout = layout
+        self._lock = threading.RLock()
+        _RECORDS.mkdir(exist_ok=True)
+
+    def ensure(self, name: str, argv: list[str], netns: str | None, env: dict[str, str]) -> None:
+        wanted = {"argv": argv, "env": env, "netns": netns, "inode": namespace_file(netns).stat().st_ino}
+        with self._lock:
+            if not _wanted(name).exists() or json.loads(_wanted(name).read_text()) != wanted:
+                self.end(name)
+                processes.write(_wanted(name), wanted)
+            if not processes.running(_record(name)):
+                self._start(name)
+
+    def end(self, name: str) -> None:
+        with self._lock:
+            processes.end([processes.running(_record(name))])
+            for file in (_wanted(name), _record(name), self._layout.log(name)):
+                file.unlink(missing_ok=True)
+
+    def signal(self, name: str, number: int) -> None:
+        if process := processes.running(_record(name)):
+            process.signal(number)
+
+    def pids(self) -> dict[str, int]:
+        with self._lock:
+            found = {file.stem: processes.recorded(_record(file.stem)) for file in _RECORDS.glob("*.json")}
+        return {name: process.pid for name, process in found.items() if process}
+
+    def supervise(self) -> None:
+        """Start the daemons that have died. One that cannot start now is tried again at the next call."""
+        processes.reap()
+        with self._lock:
+            for name in [file.stem for file in _RECORDS.glob("*.json")]:
+                with suppress(OSError):
+                    last = processes.recorded(_record(name))
+                    if last is None or (not last.runs() and last.age() > _RESTART_INTERVAL):
+                        self._start(name)
+                    processes.limit_log(self._layout.log(name))
+
+    def _start(self, name: str) -> None:
+        wanted = json.loads(_wanted(name).read_text())
+        argv = ["nsenter", f"--net={namespace_file(wanted['netns'])}", "--", *wanted["argv"]]
+        processes.start(argv, _record(name), self._layout.log(name), os.environ | wanted["env"])

@@ -1,0 +1,147 @@
+"""The keeper: the process inside the yard that runs programs there and lends sockets of its networks.
+
+It uses only the standard library, to stay small, and keeps nothing in memory, so it may be killed at any time.
+
+A connection carries one request. The keeper sends one byte to show that it is alive. The client sends a line of JSON,
+`[operation, arguments]`, and gets `{"result": …}` or `{"error": …, "errno": …}`. A socket travels as SCM_RIGHTS.
+`client.Yard` documents the operations.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import fcntl
+import json
+import os
+import shlex
+import socket
+import socketserver
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+from kilonova.yard import processes, uplink
+from kilonova.yard.daemons import Daemons, namespace_file
+from kilonova.yard.layout import MOUNTS, OUTER_NETWORK, PRIVATE, READY, Layout
+
+_CLONE_NEWNET = 0x40000000
+_LIBC = ctypes.CDLL(None, use_errno=True)
+_SUPERVISION_INTERVAL = 0.5  # seconds
+
+# lo gives up the rest of 127.0.0.0/8, so that floating IPs in that range can be routed.
+_LOOPBACK = "link set lo up\naddress del 127.0.0.1/8 dev lo\naddress add 127.0.0.1/32 dev lo\n"
+_IPV4_SWITCHES = ("ip_forward", "conf/all/route_localnet", "conf/default/route_localnet")
+
+
+def _enter(netns: str | None) -> None:
+    """Move the calling thread, which ends with its request, to a named network namespace."""
+    if netns:
+        with namespace_file(netns).open("rb") as namespace:
+            if _LIBC.setns(namespace.fileno(), _CLONE_NEWNET):
+                raise OSError(ctypes.get_errno(), f"cannot enter the network namespace {netns}")
+
+
+def _run(argv: list[str], netns: str | None = None, input: str | None = None, timeout: float = 60) -> str:
+    _enter(netns)
+    done = subprocess.run(argv, input=input or "", capture_output=True, errors="replace", timeout=timeout)
+    if done.returncode:
+        raise OSError(f"{shlex.join(argv)} ended with code {done.returncode}: {(done.stderr or done.stdout).strip()}")
+    return done.stdout
+
+
+def _listen(host: str, port: int, netns: str | None) -> socket.socket:
+    _enter(netns)
+    family, *_, address = socket.getaddrinfo(host, port, flags=socket.AI_NUMERICHOST)[0]
+    return socket.create_server(address, family=family)
+
+
+def _connect(host: str, port: int, netns: str | None, timeout: float) -> socket.socket:
+    _enter(netns)
+    connection = socket.create_connection((host, port), timeout)
+    connection.settimeout(None)
+    return connection
+
+
+def _prepare(layout: Layout) -> None:
+    """Set new namespaces up. If the keeper dies before the last line, they end with it."""
+    _run(["mount", "-n", "-t", "tmpfs", "-o", "mode=755", "yard", "/run"])
+    for folder in (PRIVATE, Path("/run/netns"), Path("/run/lock")):
+        folder.mkdir()
+    layout.marker.touch()
+    OUTER_NETWORK.touch()
+    _run(["mount", "-n", "--bind", f"/proc/{os.getpid()}/ns/net", str(OUTER_NETWORK)])
+    for switch in _IPV4_SWITCHES:
+        Path("/proc/sys/net/ipv4", switch).write_text("1")
+    _run(["ip", "-batch", "-"], input=_LOOPBACK + uplink.IP_COMMANDS)
+    MOUNTS.write_text(os.readlink("/proc/self/ns/mnt"))
+    READY.write_text(str(processes.find(os.getpid())))
+
+
+class _Request(socketserver.StreamRequestHandler):
+    server: _Keeper
+
+    def handle(self) -> None:
+        with suppress(ConnectionError):  # the client has gone
+            self.wfile.write(b"\n")
+            if line := self.rfile.readline():
+                self.wfile.write(json.dumps(self._answer(line)).encode())
+
+    def _answer(self, line: bytes) -> dict[str, object]:
+        try:
+            operation, arguments = json.loads(line)
+            result = self.server.operations[operation](**arguments)
+        except Exception as error:
+            return {"error": str(error), "errno": getattr(error, "errno", None)}
+        if isinstance(result, socket.socket):
+            with result:
+                socket.send_fds(self.connection, [b" "], [result.fileno()])
+            return {"result": None}
+        return {"result": result}
+
+
+class _Keeper(socketserver.ThreadingUnixStreamServer):
+    daemon_threads = True
+
+    def __init__(self, layout: Layout, listener: socket.socket) -> None:
+        super().__init__("", _Request, bind_and_activate=False)
+        self.socket.close()
+        self.socket, self._layout, self._daemons = listener, layout, Daemons(layout)
+        self._supervised = 0.0
+        self.operations: dict[str, Callable[..., object]] = {
+            "run": _run,
+            "connect": _connect,
+            "listen": _listen,
+            "ensure": self._daemons.ensure,
+            "end": self._daemons.end,
+            "signal": self._daemons.signal,
+            "daemons": self._daemons.pids,
+            "identity": READY.read_text,
+        }
+        self._daemons.ensure("anchor", ["sleep", "infinity"], None, {})  # holds an empty yard while no keeper does
+
+    def service_actions(self) -> None:
+        now = time.clock_gettime(time.CLOCK_BOOTTIME)
+        if now - self._supervised < _SUPERVISION_INTERVAL:
+            return
+        self._supervised = now
+        if not self._layout.directory.exists():  # nobody could find the guests again
+            self._layout.clear()
+            sys.exit()
+        self._daemons.supervise()
+
+
+def main(directory: str, runtime_dir: str, listener: str) -> None:
+    layout = Layout(Path(directory), Path(runtime_dir))
+    os.umask(0o077)
+    # systemd-tmpfiles removes no old files from a directory that is locked.
+    fcntl.flock(os.open(runtime_dir, os.O_RDONLY), fcntl.LOCK_SH)
+    if not layout.marker.exists():
+        _prepare(layout)
+    _Keeper(layout, socket.socket(fileno=int(listener))).serve_forever(_SUPERVISION_INTERVAL)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,142 @@
+"""A libvirt session daemon in the yard for each host. It has Unix sockets only, so no guest can reach it."""
+
+from __future__ import annotations
+
+import os
+import socket
+import uuid
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from kilonova.yard import processes
+from kilonova.yard.client import Yard
+from kilonova.yard.layout import PRIVATE, search_path
+
+EMULATOR: Final = "qemu-system-x86_64"
+MIGRATION_ADDRESS: Final = "127.0.0.1"
+"""Where QEMU processes reach each other: the loopback of the outer namespace."""
+MAX_HOSTS: Final = 64
+
+_FIRST_PORT, _PORTS_PER_HOST = 61000, 64  # for migrations; above the ports that Linux gives to clients
+_START_TIMEOUT: Final = 60  # seconds
+
+# As root, libvirtd would act as the system's daemon. In a second user namespace it is user 1, whom every system
+# knows, and neither it nor QEMU has any right over the yard's networks.
+_AS_USER: Final = ("unshare", "--user", "--map-user=1", "--map-group=1")
+
+_MIGRATION_FIREWALL: Final = f"""
+table inet yard
+flush table inet yard
+table inet yard {{
+  chain input {{
+    type filter hook input priority -10
+    iifname != "lo" tcp dport {_FIRST_PORT}-65535 drop
+  }}
+}}
+"""
+_HIDE: Final = 'umask 777; touch "$0"; for f; do [ "$f" -ef "$0" ] || mount -n --bind "$0" "$f"; done'
+
+
+@dataclass(frozen=True, slots=True)
+class Libvirtd:
+    """How to reach the daemon of a host."""
+
+    socket: Path
+    socket_dir: Path
+    """A private directory with a short path for the sockets of the host's guests."""
+
+    @property
+    def uri(self) -> str:
+        """For clients outside the yard, and for the other daemons in a peer-to-peer migration."""
+        return f"qemu+unix:///session?socket={self.socket}"
+
+    def answers(self) -> bool:
+        with socket.socket(socket.AF_UNIX) as probe:
+            return probe.connect_ex(str(self.socket)) == 0
+
+
+def start(yard: Yard, name: str, number: int, home: Path, *, kvm: bool = False) -> Libvirtd:
+    """Start the daemon of the host with this name and number (from 1), unless it runs, and wait for its socket.
+
+    `home` gets the folders `libvirt`, with the definitions and saved states of guests, and `cache`, with QEMU's logs.
+    """
+    config, runtime, sockets = (yard.runtime_dir / f"{kind}{number}" for kind in "crs")
+    for folder in (home / "libvirt", runtime, sockets):
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    _link(config, home.resolve())  # libvirt puts sockets below its configuration too
+    _configure(home / "libvirt", name, number)
+    _share_capabilities(home / "cache/libvirt/qemu/capabilities", kvm)
+    yard.run(["sh", "-ec", _HIDE, str(PRIVATE / "hidden"), *_not_to_probe(kvm)])
+    yard.run(["nft", "-f", "-"], input=_MIGRATION_FIREWALL)
+    folders = {
+        "HOME": config,
+        "XDG_CONFIG_HOME": config,
+        "XDG_CACHE_HOME": config / "cache",
+        "XDG_RUNTIME_DIR": runtime,
+    }
+    yard.ensure(f"libvirtd-{name}", [*_AS_USER, "libvirtd"], env={key: str(path) for key, path in folders.items()})
+    daemon = Libvirtd(runtime / "libvirt/libvirt-sock", sockets)
+    if not processes.wait_until(daemon.answers, _START_TIMEOUT):
+        raise yard.start_failure(f"libvirtd-{name}")
+    return daemon
+
+
+def guests(yard: Yard) -> int:
+    """How many guests run or are paused in the yard. This needs neither a keeper nor libvirt."""
+    found = set()
+    for member in yard.layout.members():
+        with suppress(OSError, ValueError):
+            argv = Path(f"/proc/{member.pid}/cmdline").read_bytes().split(b"\0")
+            found.add(argv[argv.index(b"-uuid") + 1])  # a guest that migrates has two processes
+    return len(found)
+
+
+def _configure(folder: Path, name: str, number: int) -> None:
+    first_port = _FIRST_PORT + (number - 1) * _PORTS_PER_HOST
+    files = {
+        "libvirtd.conf": [
+            f'host_uuid = "{uuid.uuid5(uuid.NAMESPACE_DNS, name)}"',  # libvirt migrates only between different ones
+            "keepalive_interval = -1",  # a control plane that was stopped for a while keeps its connection
+            'log_outputs = "3:stderr"',
+            'log_filters = "4:util.netdev"',  # it looks for the machine's interfaces, which /sys shows
+        ],
+        "qemu.conf": [
+            'stdio_handler = "file"',  # guests would not survive the death of virtlogd
+            'security_driver = "none"',
+            "max_core = 0",
+            f"migration_port_min = {first_port}",
+            f"migration_port_max = {first_port + _PORTS_PER_HOST - 1}",
+        ],
+    }
+    for file, lines in files.items():
+        path, text = folder / file, "\n".join(lines) + "\n"
+        if not path.exists() or path.read_text() != text:
+            path.write_text(text)
+
+
+def _not_to_probe(kvm: bool) -> list[str]:
+    """Files to hide from libvirt, which takes seconds to probe each emulator.
+
+    With a /dev/kvm that opens but does not work, it would even discard the result at every use.
+    """
+    emulators = {file.resolve() for folder in search_path().split(":") for file in Path(folder).glob("qemu-system-*")}
+    others = [str(file) for file in emulators if file.is_file() and not file.name.startswith(EMULATOR)]
+    return others + (["/dev/kvm"] if not kvm and os.path.exists("/dev/kvm") else [])
+
+
+def _share_capabilities(cache: Path, kvm: bool) -> None:
+    """Let all hosts and clouds of this user share the result of the probe. libvirt notices when it is out of date."""
+    with suppress(OSError, RuntimeError):  # without a home to write to, each host probes for itself
+        caches = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache").absolute()
+        shared = caches / "kilonova" / ("capabilities-kvm" if kvm else "capabilities-qemu")
+        for folder in (shared, cache.parent):
+            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        _link(cache, shared)
+
+
+def _link(link: Path, target: Path) -> None:
+    if not link.is_symlink() or link.readlink() != target:
+        link.unlink(missing_ok=True)
+        link.symlink_to(target)

@@ -1,0 +1,51 @@
+"""The uplink: slirp4netns turns the packets that leave the yard into connections of an ordinary process.
+
+It takes no address or route from the machine and reads /etc/resolv.conf again and again. So it starts off line, and
+follows a laptop to another network. Its device belongs to the yard and keeps its routes when the process dies.
+"""
+
+from __future__ import annotations
+
+import os
+import select
+
+from kilonova.yard import processes
+from kilonova.yard.layout import Layout, search_path
+
+DEVICE = "uplink0"
+NETWORK = "198.19.255.0/24"
+"""From the range for benchmarks (RFC 2544), which neither tenants nor the Internet use."""
+GATEWAY, NAME_SERVER, ADDRESS = "198.19.255.2", "198.19.255.3", "198.19.255.100"
+
+# slirp4netns would connect to these for a guest: the machine's loopback, and the metadata service of its own cloud.
+_NEVER = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16")
+IP_COMMANDS = f"""\
+tuntap add {DEVICE} mode tap
+address add {ADDRESS}/24 dev {DEVICE}
+link set {DEVICE} up
+route add default via {GATEWAY}
+""" + "".join(f"route add unreachable {network} metric 9999\n" for network in _NEVER)
+
+_START_TIMEOUT = 30  # seconds
+
+
+def start(layout: Layout, keeper: int) -> bool:
+    """Start slirp4netns for the namespace of the process `keeper`. False if it fails; its log has the reason."""
+    # Its sandbox shows only /etc and /run, and some containers forbid it.
+    sees_resolver = os.path.realpath("/etc/resolv.conf").startswith(("/etc/", "/run/"))
+    return (sees_resolver and _start(layout, keeper, "--enable-sandbox")) or _start(layout, keeper)
+
+
+def _start(layout: Layout, keeper: int, *options: str) -> bool:
+    reading, writing = os.pipe()
+    argv = ["slirp4netns", f"--cidr={NETWORK}", "--disable-host-loopback", "--enable-seccomp", *options]
+    argv += [f"--ready-fd={writing}", str(keeper), DEVICE]
+    with open(reading, "rb", buffering=0) as ready:
+        with open(writing, "wb"):
+            processes.start(argv, layout.record("uplink"), layout.log("uplink"), {"PATH": search_path()}, [writing])
+        poll = select.poll()
+        poll.register(ready, select.POLLIN)
+        if poll.poll(_START_TIMEOUT * 1000) and ready.read(1):
+            return True
+    processes.end([processes.running(layout.record("uplink"))])
+    return False

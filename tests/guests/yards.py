@@ -1,0 +1,31 @@
+"""Fixtures: an empty yard for each test module, and libvirt daemons in it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+import pytest
+
+from kilonova.yard import libvirtd as daemons
+from kilonova.yard.client import Yard
+
+
+@pytest.fixture(scope="module")
+def yard(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Yard]:
+    made = Yard(tmp_path_factory.mktemp("state") / "yard")
+    try:
+        yield made.open()
+    finally:
+        made.destroy()
+
+
+@pytest.fixture(scope="module")
+def libvirtd(yard: Yard) -> Callable[[str], daemons.Libvirtd]:
+    """Starts the daemon of a host. Hosts are numbered from 1, in the order of their first use."""
+    numbers: dict[str, int] = {}
+
+    def start(name: str) -> daemons.Libvirtd:
+        number = numbers.setdefault(name, len(numbers) + 1)
+        return daemons.start(yard, name, number, yard.directory.parent / "hosts" / name)
+
+    return start
