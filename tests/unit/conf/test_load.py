@@ -129,7 +129,7 @@ def contract() -> dict[tuple[str, str], dict[str, Any]]:
 # Options of ours that Nova's own list does not have: other libraries' or Kilonova's.
 OURS = {
     ("DEFAULT", "transport_url"), ("DEFAULT", "rpc_response_timeout"), ("DEFAULT", "restrict_zones"),
-    ("DEFAULT", "sqlite_synchronous"), ("DEFAULT", "password_keys"),
+    ("DEFAULT", "sqlite_synchronous"), ("DEFAULT", "password_keys"), ("api", "page"),
     ("scheduler", "decisions_kept"), ("scheduler", "decisions_kept_seconds"),
     ("scheduler", "log_hosts"), ("scheduler", "request_filters"), ("filter_scheduler", "project_tags_allowed"),
     *(("console", f"max_connections{each}") for each in ("", "_per_project", "_per_token")),
