@@ -22,16 +22,9 @@ class AgentSources:
     def image(self, image: str) -> ImageData:
         """The record is read first, so that an image that cannot be read is refused before any bytes come."""
         record = self._images.show(image)
-        checksum = None
-        if record.get("os_hash_value"):
-            checksum = (str(record["os_hash_algo"]), str(record["os_hash_value"]))
-        elif record.get("checksum"):
-            checksum = ("md5", str(record["checksum"]))
         with phases.timed(phases.IMAGE_DOWNLOAD):
             pieces = _timed(self._images.download(image))
-        return ImageData(
-            str(record.get("disk_format")), str(record.get("container_format")), record.get("size"), checksum, pieces
-        )
+        return ImageData.of(record, pieces)
 
     def upload(self, image: str, data: ImageData) -> None:
         """The formats are set first: the image service takes no bytes without them."""

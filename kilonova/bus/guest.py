@@ -41,6 +41,17 @@ class Disk(msgspec.Struct, frozen=True, omit_defaults=True):
     tag: str | None = None
     format: str | None = None
 
+    @property
+    def connection_type(self) -> str:
+        """How hosts reach the volume, as "iscsi"."""
+        return str((self.connection or {}).get("driver_volume_type", ""))
+
+    @property
+    def connection_data(self) -> dict[str, Any]:
+        """The parameters of the connection. Cinder's attachments have them beside the type, and not under "data"."""
+        connection = self.connection or {}
+        return connection.get("data") or connection
+
 
 class FixedIp(msgspec.Struct, frozen=True, omit_defaults=True):
     """An address of an interface."""

@@ -1,6 +1,7 @@
 """Names of the image properties that compute knows. The API shows only these of a server's image."""
 
-from typing import Final
+from collections.abc import Mapping
+from typing import Any, Final, Literal
 
 _PRESENT = (
     "hw_architecture", "hw_auto_disk_config", "hw_boot_menu", "hw_cdrom_bus", "hw_cpu_cores", "hw_cpu_max_cores",
@@ -33,3 +34,11 @@ _LEGACY = (
 PRESENT_NAMES: Final = frozenset(_PRESENT)
 KNOWN_PROPERTIES: Final = frozenset((*_PRESENT, *_LEGACY))
 """With the names that older images use."""
+
+
+def boot_images(properties: Mapping[str, Any]) -> dict[Literal["kernel", "ramdisk"], str]:
+    """The ids of the kernel and the ramdisk that an image names, for a start without a boot loader."""
+    kernel, ramdisk = properties.get("kernel_id"), properties.get("ramdisk_id")
+    if not kernel or kernel == "nokernel":
+        return {}
+    return {"kernel": str(kernel), "ramdisk": str(ramdisk)} if ramdisk else {"kernel": str(kernel)}

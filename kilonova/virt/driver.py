@@ -7,7 +7,7 @@ Drivers know guests and hosts; they must not know workflows, databases, the API,
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Literal, Protocol, TypeVar, runtime_checkable
@@ -17,6 +17,7 @@ from kilonova.bus.consoles import ConsoleAddress, ConsoleKind
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest import Disk, GuestSpec, Image, Share, Version, Vif
 from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound, TryAgain, Unsupported
+from kilonova.core.image_data import ImageData as ImageData
 from kilonova.virt.host import Held, HostIdentity, HostState, Usage
 
 T = TypeVar("T")
@@ -94,17 +95,6 @@ class GuestState:
 
 Changed = Callable[[str, GuestState, str], None]
 """`changed(host, guest, reason)`: the reason as a few words for people, as "shut down by the guest"."""
-
-
-@dataclass(frozen=True, slots=True)
-class ImageData:
-    """An image's bytes in pieces, and what its record says of them. size in bytes; checksum as (algorithm, hex)."""
-
-    disk_format: str
-    container_format: str
-    size: int | None
-    checksum: tuple[str, str] | None
-    pieces: Iterator[bytes]
 
 
 class Sources(Protocol):

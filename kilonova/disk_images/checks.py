@@ -1,0 +1,151 @@
+"""Checks an image from a user before a guest gets it.
+
+An image can name other files, which QEMU would open and show to the guest. So Python code reads the header first, and
+qemu-img sees only images that have their declared format and name no other file.
+"""
+
+from __future__ import annotations
+
+import logging
+import struct
+from pathlib import Path
+from typing import Final
+
+from oslo_utils.imageutils import format_inspector
+from oslo_utils.imageutils.format_inspector import FileInspector
+
+from kilonova.core.errors import Invalid
+from kilonova.disk_images import qemu_img
+
+LOG = logging.getLogger(__name__)
+
+QEMU_FORMATS: Final = {
+    "raw": "raw", "gpt": "raw", "iso": "raw", "ami": "raw", "aki": "raw", "ari": "raw",
+    "qcow2": "qcow2", "vmdk": "vmdk", "vdi": "vdi", "vhd": "vpc", "vhdx": "vhdx",
+}  # fmt: skip
+"""The supported disk formats of the image service, each with QEMU's name for it."""
+
+_RAW_CONTENTS: Final = frozenset(("raw", "gpt", "iso", "luks"))  # what the inspectors may find in a raw disk
+_UNSAFE: Final = {
+    "backing_file": "it names a backing file",
+    "data_file": "it names an external data file",
+    "unknown_features": "it uses unknown features of its format",
+    "descriptor": "it is not a single file of the type monolithicSparse or streamOptimized",
+}
+_DAMAGED: Final = "it is truncated or damaged"
+_SECTOR: Final = 512
+_HEADER: Final = 64 << 10  # bytes; QEMU looks for the parent of a VMDK in the first 21 sectors
+_VHD_TYPE, _VHD_DIFFERENCING = slice(60, 64), b"\0\0\0\4"
+_MBR_PARTITIONS: Final = slice(446, 510)
+
+
+class ImageRefused(Invalid):
+    """No host will accept the image."""
+
+    code, message = "image_refused", "The image cannot be used, because {why}."
+
+
+def detect_format(path: Path) -> str:
+    """The disk format that a file's content has, by the image service's name."""
+    return _format_of(_inspect(path))
+
+
+def check(path: Path, disk_format: str, *, limit: int | None = None) -> int:
+    """Return the size of the disk in an image, in bytes. limit: the largest size allowed. Raises ImageRefused."""
+    format, found = qemu_format(disk_format), _inspect(path)
+    if found.keys() - _RAW_CONTENTS != (set() if format == "raw" else {disk_format}):
+        raise ImageRefused(why=f"its disk format is {disk_format}, but its content is {_format_of(found)}")
+    if format == "raw":
+        size = path.stat().st_size
+        check_fits(size, limit)
+        if size < _least_raw_size(path, found):
+            raise ImageRefused(why=_DAMAGED)
+        return size
+    _check_names_no_file(path, found[disk_format])
+    try:
+        return _check_tables(path, format, limit)
+    except qemu_img.ProgramFailed as error:
+        LOG.warning("qemu-img cannot read the image %s: %s", path, error)
+        raise ImageRefused(why=_DAMAGED) from error
+
+
+def qemu_format(disk_format: str) -> str:
+    """QEMU's name for a disk format. Raises ImageRefused."""
+    if disk_format not in QEMU_FORMATS:
+        raise ImageRefused(why=f"its disk format {disk_format} is none of {', '.join(sorted(QEMU_FORMATS))}")
+    return QEMU_FORMATS[disk_format]
+
+
+def check_fits(size: int, limit: int | None) -> None:
+    """Raise ImageRefused if an image's disk is larger than the disk or volume that it is meant for."""
+    if limit is not None and size > limit:
+        raise ImageRefused(why=f"it needs a disk of {size} bytes, and the disk has only {limit}")
+
+
+def _inspect(path: Path) -> dict[str, FileInspector]:
+    """The formats that match. There may be several: a bootable ISO image has a partition table too."""
+    with path.open("rb") as file:
+        stream = format_inspector.InspectWrapper(file)
+        while stream.read(_HEADER) and stream.formats is None:
+            pass
+        stream.close()
+    return {inspector.NAME: inspector for inspector in stream.formats or ()}
+
+
+def _format_of(found: dict[str, FileInspector]) -> str:
+    return " and ".join(sorted(found.keys() - _RAW_CONTENTS)) or ("iso" if "iso" in found else "raw")
+
+
+def _check_names_no_file(path: Path, inspector: FileInspector) -> None:
+    try:
+        inspector.safety_check()
+    except format_inspector.SafetyCheckFailed as error:
+        raise ImageRefused(why=_UNSAFE.get(min(error.failures), _DAMAGED)) from error
+    except format_inspector.ImageFormatError as error:
+        raise ImageRefused(why=_UNSAFE["descriptor"] if _is_descriptor(path, inspector) else _DAMAGED) from error
+    # The inspectors let the following cases pass.
+    if _is_descriptor(path, inspector):
+        raise ImageRefused(why=_UNSAFE["descriptor"])
+    header = _header(path)
+    has_parent = {"vmdk": b"parentfilenamehint" in header.lower(), "vhd": header[_VHD_TYPE] == _VHD_DIFFERENCING}
+    if has_parent.get(inspector.NAME):
+        raise ImageRefused(why=_UNSAFE["backing_file"])
+
+
+def _is_descriptor(path: Path, inspector: FileInspector) -> bool:
+    """Whether QEMU would take a VMDK for a list of other files: it has no binary header, or no capacity in it."""
+    header = _header(path)
+    return inspector.NAME == "vmdk" and not (header.startswith(b"KDMV") and any(header[12:20]))
+
+
+def _check_tables(path: Path, format: str, limit: int | None) -> int:
+    info = qemu_img.info(path, format)
+    if info.backing_file:
+        raise ImageRefused(why=_UNSAFE["backing_file"])
+    check_fits(info.virtual_size, limit)
+    qemu_img.check(path, format)
+    stored = (one.offset + one.length for one in qemu_img.extents(path, format) if one.offset and not one.zero)
+    if max(stored, default=0) > path.stat().st_size:  # QEMU would read zeros there, and report nothing
+        raise ImageRefused(why=_DAMAGED)
+    return info.virtual_size
+
+
+def _least_raw_size(path: Path, found: dict[str, FileInspector]) -> int:
+    """The size that a raw disk must have by its own partition table or ISO header."""
+    if "iso" in found:
+        return found["iso"].virtual_size
+    try:
+        found["gpt"].safety_check()
+    except (KeyError, format_inspector.SafetyCheckFailed):  # it has no partition table
+        return 1
+    header = _header(path).ljust(2 * _SECTOR, b"\0")
+    signature, last_sector = struct.unpack_from("<8s24xQ", header, _SECTOR)
+    if signature == b"EFI PART":
+        return int(last_sector + 1) * _SECTOR
+    partitions = struct.iter_unpack("<4xB3xII", header[_MBR_PARTITIONS])
+    return int(max(start + length for kind, start, length in partitions if kind)) * _SECTOR
+
+
+def _header(path: Path) -> bytes:
+    with path.open("rb") as file:
+        return file.read(_HEADER)

@@ -1,0 +1,110 @@
+"""Large files that appear whole or not at all, and stay sparse. All functions raise OSError."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import shutil
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from kilonova.disk_images import programs
+
+PARTIAL: Final = ".part"
+"""The ending of files that are being written. After a crash they may be deleted."""
+MIB: Final = 1 << 20
+GIB: Final = 1 << 30
+_RESERVE: Final = 16 * MIB  # stays free, for databases and logs on the same file system
+
+
+@contextmanager
+def temporary(beside: Path, purpose: str = "") -> Iterator[Path]:
+    """A free name beside a file that only the caller works on. Whatever has the name afterwards is deleted."""
+    path = beside.with_name(beside.name + purpose + PARTIAL)
+    path.unlink(missing_ok=True)
+    try:
+        yield path
+    finally:
+        path.unlink(missing_ok=True)
+
+
+@contextmanager
+def created(path: Path) -> Iterator[Path]:
+    """A temporary name to write to. The file replaces `path` if the block succeeds, and is deleted if not."""
+    with temporary(path) as partial:
+        yield partial
+        sync(partial)
+        partial.replace(path)
+    sync(path.parent)
+
+
+def sync(path: Path) -> None:
+    """Wait until a file or a directory is on the disk."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+@contextmanager
+def locked(path: Path) -> Iterator[None]:
+    """Exclude other threads and processes that lock the same path. The lock's file exists only meanwhile."""
+    lock = path.with_name(path.name + ".lock")
+    lock.parent.mkdir(parents=True, exist_ok=True)
+    while True:
+        with lock.open("a") as file:
+            fcntl.flock(file, fcntl.LOCK_EX)
+            if _is_still_named(file.fileno(), lock):
+                try:
+                    yield
+                finally:
+                    lock.unlink(missing_ok=True)
+                return
+
+
+def _is_still_named(descriptor: int, path: Path) -> bool:
+    with suppress(FileNotFoundError):
+        return os.path.samestat(os.fstat(descriptor), path.stat())
+    return False
+
+
+def pieces(path: Path) -> Iterator[bytes]:
+    """The content of a file."""
+    with path.open("rb") as file:
+        while piece := file.read(MIB):
+            yield piece
+
+
+def write(path: Path, content: Iterable[bytes]) -> None:
+    """Write a file, with holes for the pieces that are all zeros."""
+    with path.open("wb") as file:
+        for piece in content:
+            if piece == bytes(len(piece)):
+                file.seek(len(piece), os.SEEK_CUR)
+            else:
+                require_space(path, len(piece))
+                file.write(piece)
+        file.truncate()
+
+
+def copy(source: Path, target: Path) -> None:
+    """Copy a file with its holes. Where the file system can share blocks (Btrfs, XFS), the copy is atomic."""
+    require_space(target, source.stat().st_blocks * 512)
+    programs.run("cp", "--reflink=auto", "--", source, target)
+
+
+def grow(path: Path, size: int) -> None:
+    """Create or enlarge a raw file. It never shrinks."""
+    with path.open("ab") as file:
+        if file.tell() < size:
+            file.truncate(size)
+
+
+def require_space(path: Path, size: int) -> None:
+    """Fail as a full disk does if so many more bytes in a file would fill its file system."""
+    if shutil.disk_usage(path.parent).free < size + _RESERVE:
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))

@@ -1,0 +1,30 @@
+"""Runs the programs that read and write disk images. They end with the process that started them."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from collections.abc import Collection
+from pathlib import Path
+from typing import Final
+
+_DIES_WITH_PARENT: Final = ("setpriv", "--pdeathsig", "KILL", "--no-new-privs")
+_LONGEST_MESSAGE: Final = 500
+
+
+class ProgramFailed(OSError):
+    """A program has failed. The text is what it wrote on its standard error, and may name paths of the host."""
+
+
+def run(*argv: str | Path, limits: Collection[str] = (), accepted: Collection[int] = (0,)) -> bytes:
+    """Run a program and return its output. limits: options of prlimit. accepted: exit codes. Raises ProgramFailed."""
+    environment = {"PATH": os.environ.get("PATH", os.defpath) + ":/usr/sbin:/sbin", "LC_ALL": "C"}
+    # The output goes to files in memory, because a limit on the size of files does not apply to pipes.
+    with open(os.memfd_create("output"), "rb") as output, open(os.memfd_create("errors"), "rb") as errors:
+        command = [*_DIES_WITH_PARENT, "prlimit", "--core=0", *limits, "--", *argv]
+        code = subprocess.call(command, stdin=subprocess.DEVNULL, stdout=output, stderr=errors, env=environment)
+        if code not in accepted:
+            message = os.pread(errors.fileno(), _LONGEST_MESSAGE, 0).decode(errors="replace").strip()
+            raise ProgramFailed(message or f"{argv[0]} ended with status {code}")
+        output.seek(0)
+        return output.read()

@@ -1,0 +1,90 @@
+"""The images that a host keeps: checked, raw, named by their ids, and never changed. Root disks are overlays on them.
+
+Several threads and hosts may share the cache. The time of a file's last change is the time of its last known use.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import re
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from kilonova.disk_images import checks, download, files, qemu_img
+from kilonova.virt.libvirt.hypervisor import Hypervisor
+from kilonova.virt.libvirt.layout import IMAGE_CACHE
+
+LOG = logging.getLogger(__name__)
+
+_ID: Final = re.compile(r"[\w-]{1,64}", re.ASCII)
+_OVERLAYS: Final = ("*/disk", "*/disk.rescue")
+_LEAST_AGE: Final = 600  # seconds; an image that was just fetched has no overlay yet
+
+
+def path_of(host: Hypervisor, image: str) -> Path:
+    """The place of an image. Raises ImageRefused for a path in place of an id, as a user may put in `kernel_id`."""
+    if not _ID.fullmatch(image):
+        raise checks.ImageRefused(why=f"{image!r} is not the id of an image")
+    return host.instances_path / IMAGE_CACHE / image
+
+
+def fetch(host: Hypervisor, image: str, limit: int | None = None) -> Path:
+    """The file of an image, which is downloaded once. limit: the largest disk allowed, in bytes.
+
+    Raises ImageRefused, OSError, and the errors of `Sources.image`.
+    """
+    path = path_of(host, image)
+    with files.locked(path):
+        if not path.exists():
+            with files.created(path) as partial:
+                download.to_raw(host.sources.image(image), partial, limit=limit)
+        checks.check_fits(path.stat().st_size, limit)
+        _mark_used(path)
+    return path
+
+
+def create_overlay(host: Hypervisor, image: str, path: Path, size: int | None) -> None:
+    """Create a disk with an image's content in a guest's directory. size: in bytes; None for that of the image."""
+    fetch(host, image, size)
+    with files.created(path) as partial:  # the relative name stays right when the disk moves to another host
+        qemu_img.create(partial, "qcow2", size, backing=f"../{IMAGE_CACHE}/{image}")
+
+
+def image_below(disk: Path) -> str | None:
+    """The id of the image on which a local disk is an overlay."""
+    backing = qemu_img.info(disk, "qcow2").backing_file
+    return Path(backing).name if backing else None
+
+
+def cache_image(host: Hypervisor, image: str) -> None:
+    """See `virt.driver.ImageCache`."""
+    fetch(host, image)
+
+
+def cached_images(host: Hypervisor) -> list[str]:
+    """See `virt.driver.ImageCache`."""
+    return sorted(path.name for path in host.instances_path.glob(f"{IMAGE_CACHE}/*") if _ID.fullmatch(path.name))
+
+
+def remove_unused(host: Hypervisor) -> None:
+    """Delete the images that no disk has used for the configured time. Deletes none if a disk cannot be read."""
+    if not (host.settings.remove_unused_base_images and (cached := cached_images(host))):
+        return
+    used = {image_below(disk) for pattern in _OVERLAYS for disk in host.instances_path.glob(pattern)}
+    age = max(host.settings.remove_unused_original_minimum_age_seconds, _LEAST_AGE)
+    for image in cached:
+        path = path_of(host, image)
+        with files.locked(path), suppress(FileNotFoundError):
+            now = path.parent.stat().st_mtime  # the lock has just set it, by the clock of a shared file system
+            if image in used:
+                _mark_used(path)
+            elif now - path.stat().st_mtime > age:
+                path.unlink()
+                LOG.info("The unused image %s was removed from the cache of %s", image, host.name)
+
+
+def _mark_used(path: Path) -> None:
+    with suppress(PermissionError):  # libvirt may have given the file to QEMU's user
+        os.utime(path)
