@@ -82,6 +82,7 @@ export const Fit = ({ fits, flavor, note }) => html`
 export function WhatIf({ question, zones, onAsk }) {
   const { choices, values, set, reload } = question;
   const [refusal, setRefusal] = useState();
+  const [creating, setCreating] = useState(false);
   const bound = (name) => ({ name, value: values[name], onInput: (event) => set(name, event.target.value) });
   const option = ({ name, id = name, policy }) => html`
     <option key=${id} value=${id}>${name}${policy && ` · ${policy}`}</option>`;
@@ -92,7 +93,11 @@ export function WhatIf({ question, zones, onAsk }) {
     setRefusal(null);
     onAsk();
   }
-  const create = () => createServers(question).then(() => setRefusal(null), setRefusal);
+  async function create() {
+    setCreating(true);
+    await createServers(question).then(() => setRefusal(null), setRefusal);
+    setCreating(false);
+  }
   const reloadOnEntry = (event) => event.currentTarget.contains(event.relatedTarget) || reload();
   return html`
     <form class="fields what-if" aria-label="What if" onInput=${ask} onSubmit=${ask} onFocusIn=${reloadOnEntry}>
@@ -105,7 +110,7 @@ export function WhatIf({ question, zones, onAsk }) {
       <button class="primary">What if?</button>
       ${session.services.includes("lab") && html`
         <button type="button" title="Create these servers, without a network" disabled=${!question.request}
-          onClick=${create}>Create</button>`}
+          aria-busy=${creating} onClick=${creating ? null : create}>Create</button>`}
       <${Problem} error=${refusal ?? question.error} />
     </form>`;
 }
