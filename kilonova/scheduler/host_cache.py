@@ -131,9 +131,10 @@ class HostCache:
             if requested and wanted <= self._unknown:
                 return snapshot
             now, self._checked = clock.monotonic(), float("-inf")
-            if self._refresh_hosts(now):
+            changed, self._interrupted = self._interrupted, True
+            if self._refresh_hosts(now) or changed:
                 self._snapshot = self._build_snapshot()
-            self._checked = now
+            self._checked, self._interrupted = now, False
             missing = wanted - self._snapshot.hosts.keys()
             if missing - self._unknown:
                 LOG.warning("No compute service record found for the providers %s", sorted(missing)[:20])

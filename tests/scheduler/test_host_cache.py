@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from datetime import datetime, timedelta
+from unittest.mock import Mock
 
 import pytest
 import sqlalchemy as sa
@@ -302,3 +303,18 @@ def test_claims_are_remembered_until_the_row_is_newer_or_they_are_old(cloud: Clo
     hands.sleep(UNREPORTED_FOR.total_seconds() + 1)
     store.snapshot()
     assert store.unreported() == {}
+
+
+@pytest.mark.parametrize("on_demand", [False, True])
+def test_a_host_that_was_read_before_a_refresh_failed_is_in_the_next_snapshot(
+    cloud: Cloud, hands: Hands, monkeypatch: pytest.MonkeyPatch, on_demand: bool
+) -> None:
+    store = HostCache(cloud)
+    first = store.snapshot()
+    cloud.add_hosts("a")
+    hands.sleep(CHECK_EVERY)
+    with monkeypatch.context() as patch:
+        patch.setattr(store, "_build_snapshot", Mock(side_effect=MemoryError))
+        with pytest.raises(MemoryError):
+            store.find_hosts(first, ()) if on_demand else store.snapshot()
+    assert [row.host for row in store.snapshot().hosts.values()] == ["a"]
