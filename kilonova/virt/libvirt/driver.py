@@ -1,0 +1,140 @@
+"""The driver class. It finds the host of each call, hands the call to a module, and translates the errors."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import Any, Concatenate, ParamSpec, TypeVar
+
+from kilonova.bus.guest import GuestSpec
+from kilonova.virt.driver import Changed, HostUnknown, HypervisorSilent
+from kilonova.virt.host import Held, HostIdentity, HostState, Usage
+from kilonova.virt.libvirt import (
+    consoles,
+    devices,
+    diagnostics,
+    errors,
+    guest_agent,
+    host_facts,
+    inventory,
+    leftovers,
+    lifecycle,
+    power,
+    rescue,
+    volumes,
+)
+from kilonova.virt.libvirt.events import Watcher
+from kilonova.virt.libvirt.hypervisor import Hypervisor
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+def _asks(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[Concatenate[LibvirtDriver, str, P], T]:
+    """The method for a function of a host."""
+
+    def method(driver: LibvirtDriver, host: str, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        with errors.translated(_server(args) if args else host):
+            return function(driver.hypervisor(host), *args, **kwargs)
+
+    return method
+
+
+def _changes(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[Concatenate[LibvirtDriver, str, P], T]:
+    """The method for a function that changes a guest. `Watch` does not tell of the states that it passes through."""
+
+    def method(driver: LibvirtDriver, host: str, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        hypervisor, server = driver.hypervisor(host), _server(args)
+        with errors.translated(server):
+            return driver._watchers[host].during(server, lambda: function(hypervisor, *args, **kwargs))
+
+    return method
+
+
+def _server(args: Sequence[object]) -> str:
+    """The server that a call is about: that of its spec, or else its first argument."""
+    return next((arg.uuid for arg in args if isinstance(arg, GuestSpec)), None) or str(args[0])
+
+
+class LibvirtDriver:
+    """The protocols of `virt.driver` for one or several hosts. HypervisorSilent unless all answer at the start."""
+
+    name = "libvirt"
+    quick = False
+
+    def __init__(self, hosts: Iterable[Hypervisor]) -> None:
+        self._hosts = {host.name: host for host in hosts}
+        self._watchers = {name: Watcher(host) for name, host in self._hosts.items()}
+        self._answers: dict[tuple[str, object], Any] = {}
+        for host in self._hosts.values():
+            for directory in filter(None, (host.instances_path, host.socket_dir)):
+                directory.mkdir(parents=True, exist_ok=True)
+            _asks(leftovers.sweep)(self, host.name)
+
+    def hypervisor(self, host: str) -> Hypervisor:
+        """The host of a name. Raises HostUnknown."""
+        if host not in self._hosts:
+            raise HostUnknown(host=host)
+        return self._hosts[host]
+
+    def capabilities(self) -> frozenset[str]:
+        return self._latest(self.hosts()[0], host_facts.capabilities)
+
+    def close(self) -> None:
+        for name, host in self._hosts.items():
+            self._watchers[name].close()
+            host.connection.close()
+
+    def watch(self, changed: Changed) -> None:
+        for watcher in self._watchers.values():
+            watcher.start(changed)
+
+    def silent_hosts(self) -> Collection[str]:
+        return [name for name, watcher in self._watchers.items() if watcher.silent]
+
+    def hosts(self) -> Sequence[str]:
+        return tuple(self._hosts)
+
+    def identity(self, host: str) -> HostIdentity:
+        return self._answers.get((host, host_facts.identity)) or self._latest(host, host_facts.identity)
+
+    def state(self, host: str) -> HostState:
+        return self._latest(host, host_facts.state)
+
+    def usage(self, hosts: Iterable[str]) -> Mapping[str, Usage]:
+        return {host: self._latest(host, inventory.usage) for host in hosts}
+
+    def held(self, hosts: Iterable[str]) -> Mapping[str, Sequence[Held]]:
+        """Never an earlier answer, by which two guests could get the same CPUs."""
+        return {host: held for host in hosts if (held := _asks(inventory.held)(self, host))}
+
+    def _latest(self, host: str, question: Callable[[Hypervisor], T]) -> T:
+        """The host's answer; while it is silent, its last one, so that the agent can go on for the other hosts."""
+        try:
+            self._answers[host, question] = _asks(question)(self, host)
+        except HypervisorSilent:
+            if (host, question) not in self._answers:
+                raise
+        answer: T = self._answers[host, question]
+        return answer
+
+    connector = _asks(volumes.connector)
+
+    start = _changes(lifecycle.start)
+    remove = _changes(lifecycle.remove)
+    crash_dump = _asks(power.crash_dump)
+    power = _changes(power.power)
+    guest = _asks(inventory.guest)
+    guests = _asks(inventory.guests)
+
+    attach = _changes(devices.attach)
+    detach = _changes(devices.detach)
+
+    unrescue = _changes(rescue.unrescue)
+    rescue = _changes(rescue.rescue)
+
+    set_password = _asks(guest_agent.set_password)
+    quiesce = _asks(guest_agent.quiesce)
+
+    console_output = _asks(consoles.console_output)
+    console_address = _asks(consoles.console_address)
+    diagnostics = _asks(diagnostics.diagnostics)

@@ -1,0 +1,150 @@
+"""Makes, starts and removes guests.
+
+Any step may be the last before the process is killed. So a domain is defined before its taps are made and undefined
+after they and its volume connections are gone: its record tells the next try what there is to clean up.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import Final
+from weakref import WeakValueDictionary
+
+from kilonova.bus.guest import Disk, GuestSpec
+from kilonova.core import states
+from kilonova.core.errors import TryAgain
+from kilonova.virt.driver import GuestState, Keep
+from kilonova.virt.libvirt import consoles, disks, domain_xml, domains, errors, interfaces, layout, shares, tpm, volumes
+from kilonova.virt.libvirt.binding import Domain, libvirt
+from kilonova.virt.libvirt.drives import Drive
+from kilonova.virt.libvirt.hypervisor import Hypervisor
+from kilonova.virt.libvirt.record import Record
+
+OFF: Final = (states.SHUTDOWN, states.CRASHED)
+
+_STARTING_SECONDS: Final = 60.0
+_locks: WeakValueDictionary[tuple[Hypervisor, str], threading.RLock] = WeakValueDictionary()
+_locks_lock = threading.Lock()
+
+
+def start(host: Hypervisor, guest: GuestSpec, *, paused: bool = False) -> GuestState:
+    """See `Lifecycle.start`."""
+    known = domains.find(host, guest.uuid)
+    if known is not None:
+        starting = [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_STARTING_UP]  # for an agent that was killed
+        settled = domains.wait_until(lambda: known.state() != starting, _STARTING_SECONDS)
+        if settled and (now := domains.state(known)).power_state not in OFF:
+            return now
+        domains.stop(known)
+    with _undone_on_failure(host, guest, new=known is None):
+        return launch(host, define(host, guest), paused=paused)
+
+
+def remove(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep: Keep = "nothing") -> None:
+    """See `Lifecycle.remove`."""
+    directory = host.directory(server)
+    dismantle(host, server, disks, keep_tpm=keep in ("root", "all"))
+    shares.unmount_all(host, server)
+    if keep == "nothing":
+        for version in host.other_versions(server):
+            version.delete()
+    if directory.belongs_to(host.name):
+        directory.delete(keep)
+
+
+def define(host: Hypervisor, spec: GuestSpec) -> Domain:
+    """Make what is missing of a guest's disks, connect its volumes, and define its domain, which stays off."""
+    return define_with(host, Record.of(spec), drives_of(host, spec))
+
+
+def drives_of(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
+    """Get all disks of a guest ready. This takes minutes if an image has to be downloaded."""
+    directory = host.directory(spec.uuid)
+    directory.claim(host.name)
+    return [*disks.prepare(host, spec, directory), *_connect_volumes(host, spec)]
+
+
+def define_with(host: Hypervisor, record: Record, drives: Sequence[Drive]) -> Domain:
+    """Define a domain, or replace its definition. The taps of ports that it no longer has are deleted."""
+    server = record.spec.uuid
+    with _lock(host, server):
+        if (known := domains.find(host, server)) is not None:
+            interfaces.unplug_guest(host, server, domains.record_of(known).spec.vifs, keep=record.spec.vifs)
+        return host.connection.get().defineXML(describe(host, record, drives))
+
+
+def describe(host: Hypervisor, record: Record, drives: Sequence[Drive]) -> str:
+    """The XML of a guest's domain on this host."""
+    return domain_xml.domain_xml(host, record, drives, serial_port=consoles.free_serial_port(host))
+
+
+def connect(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
+    """Plug the ports of a guest that is about to arrive, and connect its volumes, which are returned."""
+    for vif in spec.vifs:
+        interfaces.plug(host, spec, vif)
+    return _connect_volumes(host, spec)
+
+
+def launch(host: Hypervisor, domain: Domain, *, paused: bool = False) -> GuestState:
+    """Plug the ports of a domain that is off or suspended, and start it. If it dies at once, `events` tells of that."""
+    with _lock(host, domain.UUIDString()):
+        spec = domains.record_of(domain).spec
+        if not domain.isActive():
+            for vif in spec.vifs:
+                interfaces.plug(host, spec, vif)
+            tpm.restore(host, spec.uuid)
+            consoles.prepare(host, spec.uuid)
+            domain.createWithFlags(libvirt.VIR_DOMAIN_START_PAUSED if paused else 0)
+    return GuestState(spec.uuid, spec.name, states.POWER_PAUSED if paused else states.RUNNING)
+
+
+def dismantle(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep_tpm: bool = True) -> None:
+    """Remove the domain of a guest with its taps, sockets and volume connections. Its directory stays."""
+    if (running := domains.find(host, server)) is not None:
+        domains.stop(running)  # before the lock, since it ends a start that hangs
+    with _lock(host, server):
+        domain, spec = domains.find(host, server), None
+        if domain is not None:
+            spec = domains.record_of(domain).spec
+            domains.stop(domain)
+        interfaces.unplug_guest(host, server, spec.vifs if spec else ())
+        connected = {disk.volume_id: disk for disk in (*(spec.disks if spec else ()), *disks) if disk.connection}
+        for disk in connected.values():
+            volumes.disconnect(host, server, disk)
+        consoles.delete_sockets(host, server)
+        if keep_tpm:
+            tpm.stow(host, server)
+        layout.delete(host.tpm_path / server)
+        if domain is not None:
+            domains.undefine(domain)
+
+
+def _connect_volumes(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
+    return [volumes.connect(host, spec.uuid, disk) for disk in spec.disks if disk.source == "volume"]
+
+
+@contextmanager
+def _undone_on_failure(host: Hypervisor, spec: GuestSpec, *, new: bool) -> Iterator[None]:
+    """Remove what a failed start has made of a new domain, unless the start is going to be repeated."""
+    directory = host.directory(spec.uuid)
+    owner, files = directory.owner, directory.files()
+    try:
+        yield
+    except Exception as error:
+        if new and not isinstance(error, TryAgain) and not errors.connection_lost(error):
+            dismantle(host, spec.uuid, spec.disks, keep_tpm=bool(files))
+            for path in directory.files() - files - {directory.tpm}:
+                layout.delete(path)
+            if not directory.files():
+                directory.delete()
+            elif owner is not None:
+                directory.claim(owner)
+        raise
+
+
+def _lock(host: Hypervisor, server: str) -> threading.RLock:
+    """Keeps a removal out of the short steps of a start. It is never held while disks are made."""
+    with _locks_lock:
+        return _locks.setdefault((host, server), threading.RLock())
