@@ -39,6 +39,7 @@ from kilonova.virt.driver import (
     VolumeSnapshots,
     need,
     offers,
+    silent_hosts,
 )
 
 Result = dict[str, Any]
@@ -321,7 +322,7 @@ def console_output(driver: Driver, asked: ConsoleOutput) -> ConsoleText:
 
 def list_guests(driver: Driver, asked: GuestList, handled: Callable[[Collection[str]], dict[str, int]]) -> Guests:
     """The guests of those hosts that are served here. handled: those of some servers for which it has had commands."""
-    known, lifecycle = set(need(driver, Inventory).hosts()), need(driver, Lifecycle)
+    known, lifecycle = set(need(driver, Inventory).hosts()) - silent_hosts(driver), need(driver, Lifecycle)
     hosts = tuple(host for host in asked.hosts if host in known)
     found = [(host, guest) for host in hosts for guest in lifecycle.guests(host)]
     ours = handled([guest.server for _, guest in found])

@@ -21,7 +21,7 @@ from kilonova.bus.calls import AgentBeat, BeatReply, HostReport, HostReports
 from kilonova.core import clock
 from kilonova.core.clock_skew import ClockSkew
 from kilonova.core.liveness import SERVICE_VERSION
-from kilonova.virt.driver import Driver, Inventory, need
+from kilonova.virt.driver import Driver, Health, Inventory, need, offers, silent_hosts
 from kilonova.virt.host import HostState, Usage
 
 BATCH = 500
@@ -52,6 +52,8 @@ class Reporter:
     ) -> None:
         self._agent, self._epoch, self._bus, self._state, self._settings = agent, epoch, bus, state, settings
         self._inventory, self._claims = need(driver, Inventory), claims
+        self._driver = driver
+        self._unanswering = frozenset[str]()  # hosts whose hypervisor was silent at the last beat
         self._sending = threading.Lock()
         self._prints = state.prints("report")
         self._computed: dict[str, tuple[HostState, Usage, Left, bytes]] = {}  # what a fingerprint depends on, and it
@@ -64,8 +66,13 @@ class Reporter:
     def beat(self, in_hand: tuple[str, ...], *, ask: bool, first: bool) -> BeatReply:
         """Say that the process is alive; `ask` for the disabled hosts, `first` whether ours are on record."""
         serving = len(self._inventory.hosts()) - len(self._refused)
+        silent = silent_hosts(self._driver)
+        ask = ask or bool(silent or self._unanswering)
+        told = tuple(sorted(silent)) if ask and offers(self._driver, Health) else None
         sent, before = clock.utcnow(), clock.monotonic()
-        reply = self._bus.call(calls.agent_beat, AgentBeat(self._agent, self._epoch, serving, in_hand, ask, first))
+        beat = AgentBeat(self._agent, self._epoch, serving, in_hand, ask, first, told)
+        reply = self._bus.call(calls.agent_beat, beat)
+        self._unanswering = silent
         took = clock.monotonic() - before
         if reply.time is not None and took < _PROMPT:
             self._skew.seen(sent + timedelta(seconds=took / 2) - reply.time)
@@ -114,7 +121,7 @@ class Reporter:
                 yield told
 
     def _records(self, hosts: Sequence[str], *, always: bool) -> list[tuple[HostReport, bytes]]:
-        hosts = [host for host in hosts if host not in self._silent]
+        hosts = [host for host in hosts if host not in self._silent and host not in self._unanswering]
         usage, left = self._inventory.usage(hosts), self._claims.left(hosts)
         batch = []
         for host in hosts:

@@ -104,7 +104,7 @@ class Agent:
             put_off=lambda: self._timetable.hasten("resume", _RESUME_AFTER),
             max_concurrent_snapshots=settings.max_concurrent_snapshots,
         )
-        self._changes = GuestChanges(bus)
+        self._changes = GuestChanges(bus, driver, lambda: self._timetable.hasten("changes"))
         self._image_caching = ImageCaching(driver)
         self._migrations = LiveMigrations(bus, settings, lambda: self._timetable.hasten("resume"))
         self._timetable = Timetable(self._tasks())
@@ -283,6 +283,7 @@ class Agent:
             Task("beat", self._settings.report_interval, self._beat, at_start=True),
             Task("refresh", float("inf"), self._send_refresh),
             Task("resume", float("inf"), self._dispatch.resume),
+            Task("changes", float("inf"), self._changes.send),
             Task("prune", _PRUNE_EACH, self._prune),
         ]
         if resources >= 0 and self._settings.periodic_enable:
@@ -320,7 +321,6 @@ class Agent:
             self._retire()
             return None
         self._failures = 0
-        self._changes.send()
         return None
 
     def _introduce(self) -> None:

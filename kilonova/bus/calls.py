@@ -73,12 +73,27 @@ class CommandReport(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class GuestChanged(msgspec.Struct, frozen=True):
-    """A guest has reached a power state (a number of `core.states`) by itself. reason: a few words for people."""
+    """A guest has reached a power state (a number of `core.states`) by itself. reason: a few words for people.
+
+    version: that the server's row had before the guest was read; None asks for it.
+    """
 
     server: str
     host: str
     power_state: int
     reason: str = ""
+    version: int | None = None
+
+
+CHANGED_UNSEEN = "found so when its agent started"
+"""The reason for a guest that has changed while nobody watched, for instance with a reboot of its host."""
+
+
+class Followed(msgspec.Struct, frozen=True):
+    """settled: nothing more is to be done about a `GuestChanged`. version: of the server's row, unless it is busy."""
+
+    settled: bool
+    version: int | None = None
 
 
 class ConfigDriveOf(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -153,7 +168,8 @@ class AgentBeat(msgspec.Struct, frozen=True, omit_defaults=True):
     """An agent process is alive. in_hand: ids of the commands it is working on. hosts: how many it serves.
 
     ask: the answer shall say which of its hosts are disabled. first: since its start the process has not told of its
-    hosts, so the answer shall say whether just these are on record.
+    hosts, so the answer shall say whether just these are on record. silent: those whose hypervisor does not
+    answer; None: as before.
     """
 
     agent: str
@@ -162,6 +178,7 @@ class AgentBeat(msgspec.Struct, frozen=True, omit_defaults=True):
     in_hand: tuple[str, ...] = ()
     ask: bool = False
     first: bool = False
+    silent: tuple[str, ...] | None = None
 
 
 class BeatReply(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -397,6 +414,7 @@ deliver_events: Call[Events, None] = Call("deliver_events", "conductor", Events)
 command_report: Call[CommandReport, None] = Call("verb_report", "conductor", CommandReport)
 host_reports = Call("host_reports", "conductor", HostReports, BeatReply, kind="call")
 guest_changed: Call[GuestChanged, None] = Call("guest_changed", "conductor", GuestChanged)
+follow_guest = Call("follow_guest", "conductor", GuestChanged, Followed, kind="call")
 config_drive = Call("config_drive", "conductor", ConfigDriveOf, ConfigDrive, kind="call")
 list_reconcilers = Call("list_reconcilers", "conductor", ListReconcilers, ReconcilerRows, kind="call")
 reconcile = Call("reconcile", "conductor", Reconcile, Reconciled, kind="call", timeout="long")

@@ -64,9 +64,11 @@ class AgentReports:
         new_hosts: NewHosts = NewHosts(),
         agent_seen: AgentSeen | None = None,
         directory: hosts.AgentDirectory | None = None,
+        *,
+        resume_guests: bool = False,
     ) -> None:
         self._cell, self._api, self._cell_uuid, self._bus, self._new_hosts = cell, api, cell_uuid, bus, new_hosts
-        self._agent_seen, self._directory = agent_seen, directory
+        self._agent_seen, self._directory, self._resume_guests = agent_seen, directory, resume_guests
         self._mapped: set[str] = set()  # hosts of which we know that they are mapped
 
     def handlers(self) -> dict[str, Handler]:
@@ -75,6 +77,7 @@ class AgentReports:
             calls.agent_beat.name: self._beat,
             calls.host_reports.name: self._reports,
             calls.guest_changed.name: self._guest_changed,
+            calls.follow_guest.name: self._follow_guest,
             migration_progress.name: self._migration_progress,
         }
 
@@ -88,6 +91,8 @@ class AgentReports:
                 self._directory.forget()
         if self._agent_seen is not None:
             self._agent_seen(told.agent, told.epoch, told.in_hand)
+        if told.silent is not None:
+            self._tell_scheduler(hosts.disable_silent(self._cell, told.agent, told.silent))
         unknown = told.first and not hosts.release_unless(self._cell, told.agent, told.hosts)
         if not told.ask:
             return BeatReply(unknown=unknown, time=clock.utcnow())
@@ -97,7 +102,12 @@ class AgentReports:
         return BeatReply(unknown=unknown, disabled=disabled, time=clock.utcnow(), evacuated=evacuated)
 
     def _guest_changed(self, _ctx: Context, told: GuestChanged) -> None:
-        guest_states.follow(self._cell, told)
+        """From an agent of the release before, which tells only once."""
+        version = guest_states.follow(self._cell, told).version
+        guest_states.follow(self._cell, msgspec.structs.replace(told, version=version))
+
+    def _follow_guest(self, _ctx: Context, told: GuestChanged) -> calls.Followed:
+        return guest_states.follow(self._cell, told, resume=self._resume_guests)
 
     def _migration_progress(self, _ctx: Context, told: ProgressReport) -> None:
         """Store the amounts, and the server's progress in percent. A late report does not take the status back."""

@@ -74,6 +74,7 @@ class Bench:
     exist and may be attached. moved_disk: the same volume as `disk`, in another place. pinned: a spec with a
     numa_topology or pci_devices. shut_down: has a guest shut down by itself. peer: another host, with its driver.
     empty_image: makes a record without data in the image service of the driver's `Sources`, and answers its id.
+    booted: waits until a guest that was started can take orders.
     """
 
     driver: Driver
@@ -90,6 +91,7 @@ class Bench:
     shut_down: Callable[[str], object] | None = None
     patience: float = 10.0
     peer: tuple[Driver, str] | None = None
+    booted: Callable[[str], object] = lambda server: None
 
     @property
     def lifecycle(self) -> Lifecycle:
@@ -101,6 +103,7 @@ class Bench:
         spec = msgspec.structs.replace(self.guest(), **changes)
         reached = self.lifecycle.start(self.host, spec)
         assert reached.power_state == states.RUNNING, f"the started guest is {reached}"
+        self.booted(spec.uuid)
         return spec
 
     def clean(self, spec: GuestSpec) -> None:

@@ -158,6 +158,15 @@ class Inventory(Protocol):
 
 
 @runtime_checkable
+class Health(Protocol):
+    """Hypervisors that can die or hang while their agent runs. Their hosts are disabled for that time."""
+
+    def silent_hosts(self) -> Collection[str]:
+        """The hosts whose hypervisor does not answer. Does not wait. `Inventory` gives its last answers for them."""
+        ...
+
+
+@runtime_checkable
 class Lifecycle(Protocol):
     """Guests come, change power state, and go. Every command done already is done: repeating it changes nothing.
 
@@ -194,7 +203,7 @@ class Lifecycle(Protocol):
         ...
 
     def guests(self, host: str) -> Sequence[GuestState]:
-        """All guests of a host, those that nobody asked for included."""
+        """All guests of a host, those that nobody asked for included; in NOSTATE if only their files are left."""
         ...
 
 
@@ -439,6 +448,11 @@ def need(driver: Driver, protocol: Callable[..., T]) -> T:
 def offers(driver: Driver, protocol: Callable[..., object]) -> bool:
     """Whether the driver implements a protocol, for what can be done without."""
     return _implements(type(driver), protocol)
+
+
+def silent_hosts(driver: Driver) -> frozenset[str]:
+    """The hosts whose hypervisor does not answer; none for a driver without `Health`."""
+    return frozenset(need(driver, Health).silent_hosts() if offers(driver, Health) else ())
 
 
 @lru_cache(maxsize=64)

@@ -59,7 +59,14 @@ def conductor(conf: Any, instance: int = 1) -> Cloud:
         database = shared.cells.database(cell)
         new_hosts = NewHosts.from_conf(conf, all_in_one=False)
         reports = AgentReports(
-            database, shared.cells.api, cell, shared.bus, new_hosts, engine.agent_seen, shared.directory
+            database,
+            shared.cells.api,
+            cell,
+            shared.bus,
+            new_hosts,
+            engine.agent_seen,
+            shared.directory,
+            resume_guests=api.settings.resume_guests_state_on_host_boot,
         )
         more = reports.handlers() | config_drive.handlers(api, metadata_settings.from_conf(conf))
         parts.append(Heartbeat(database, me, CONDUCTOR, conf.report_interval))

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from kilonova.conf.load import ConfigError
 from kilonova.core.errors import KilonovaError
-from kilonova.virt.driver import Driver, Sources
+from kilonova.virt.driver import Driver, HypervisorSilent, Sources
 
 Factory = Callable[[Any, Path, Sources], Driver]
 
@@ -31,7 +31,37 @@ def _simulated(conf: Any, directory: Path, sources: Sources) -> Driver:
     return SimulatedDriver(str(directory / "guests.db"), settings=SimulatedSettings.from_conf(conf), sources=sources)
 
 
-OURS: Final[Mapping[str, Factory]] = {"simulated": _simulated}
+def _libvirt(conf: Any, _directory: Path, sources: Sources) -> Driver:
+    """The driver for the system's libvirt on this host."""
+    from kilonova.virt.libvirt import binding
+    from kilonova.virt.libvirt.connection import Connection
+    from kilonova.virt.libvirt.driver import LibvirtDriver
+    from kilonova.virt.libvirt.hypervisor import Hypervisor
+    from kilonova.virt.libvirt.settings import LibvirtSettings
+
+    if (reason := binding.missing()) is not None:
+        raise ConfigError(reason)
+    settings = LibvirtSettings.from_conf(conf)
+    host = Hypervisor(
+        name=conf.host,
+        connection=Connection(settings.connection_uri),
+        settings=settings,
+        sources=sources,
+        instances_path=Path(settings.instances_path),
+        peer_uri=f"qemu+tcp://{settings.my_ip}/system",
+        address=settings.my_ip,
+    )
+    try:
+        host.connection.get()
+    except HypervisorSilent as error:
+        raise ConfigError(
+            f"libvirt does not answer at {settings.connection_uri}. Start libvirtd, and check that this user may "
+            "connect to it and that [libvirt] connection_uri is right."
+        ) from error
+    return LibvirtDriver([host])
+
+
+OURS: Final[Mapping[str, Factory]] = {"simulated": _simulated, "libvirt.LibvirtDriver": _libvirt}
 
 
 def open_driver(conf: Any, directory: Path, sources: Sources) -> Driver:

@@ -235,6 +235,7 @@ def _control_plane(
         NewHosts.from_conf(conf, all_in_one=True),
         conductor.agent_seen,
         directory,
+        resume_guests=api.settings.resume_guests_state_on_host_boot,
     )
     drives = config_drive.handlers(api, metadata_settings.from_conf(conf))
     polled = conf.volume_usage_poll_interval

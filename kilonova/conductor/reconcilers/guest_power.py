@@ -46,7 +46,7 @@ def differences(api: ApiContext, cell: Cell, answer: Guests, stop: Stop) -> Iter
         guest = there.get((server.uuid, server.host))
         if server.uuid in moving:
             continue
-        if guest is None:
+        if guest is None or guest.power_state == states.NOSTATE:  # at most its files are there
             if server.vm_state in VM_STATES.values():
                 text = f"Server {server.uuid} is in ERROR: its guest is not on host {server.host} any more"
                 yield Finding(f"lost {server.uuid}", text, partial(_fail, cell, server))

@@ -23,6 +23,7 @@ from kilonova.sql.engine import Database, unreachable
 
 COMPUTE: Final = "nova-compute"
 _NEW_DISABLED: Final = "New compute services are disabled by the option enable_new_services."
+_SILENT: Final = "AUTO: The hypervisor does not answer."
 _CACHED_HOSTS: Final = 20_000
 _CACHE_SECONDS: Final = 10.0
 _INSERT_AGENT = agents.insert()
@@ -102,6 +103,29 @@ def agent_beat(db: Database, agent: str, epoch: int) -> Beat:
 def disabled_hosts(connection: Connection, agent: str) -> tuple[str, ...]:
     """The agent's hosts with a disabled service."""
     return tuple(connection.execute(_DISABLED, {"agent": agent}).scalars())
+
+
+_SILENCED = _DISABLED.where(services.c.disabled_reason == _SILENT)
+_SWITCH = services.update().where(
+    services.c.host.in_(sa.bindparam("hosts", expanding=True)),
+    services.c.agent == sa.bindparam("of_agent"),
+    services.c.deleted.is_(False),
+)
+_DISABLE = _SWITCH.where(services.c.disabled.is_(False)).values(disabled=True, disabled_reason=_SILENT)
+_ENABLE = _SWITCH.where(services.c.disabled_reason == _SILENT).values(disabled=False, disabled_reason=None)
+
+
+def disable_silent(db: Database, agent: str, silent: Collection[str]) -> list[str]:
+    """Disable those of an agent's hosts whose hypervisor is silent, and enable them when it answers again.
+
+    What an operator has disabled stays so. Returns the hosts that may have changed.
+    """
+    with db.write() as connection:
+        before = set(connection.execute(_SILENCED, {"agent": agent}).scalars())
+        for statement, hosts in ((_DISABLE, set(silent) - before), (_ENABLE, before - set(silent))):
+            if hosts:
+                connection.execute(statement, {"hosts": sorted(hosts), "of_agent": agent})
+    return sorted(before ^ set(silent))
 
 
 def release_unless(db: Database, agent: str, count: int) -> bool:

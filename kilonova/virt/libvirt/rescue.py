@@ -24,7 +24,9 @@ def rescue(host: Hypervisor, guest: GuestSpec, with_image: Image, device: str | 
         with errors.translated(guest.uuid, GuestUnharmed):
             directory.claim(host.name)
             directory.delete_files(layout.RESCUE_FILES)
-            drives = [_attached_as(one, device, bus) for one in disks.prepare_rescue(host, guest, with_image, directory)]
+            drives = [
+                _attached_as(one, device, bus) for one in disks.prepare_rescue(host, guest, with_image, directory)
+            ]
         if domain is not None:
             power.shut_down(host, domain, _SHUTDOWN_SECONDS)
         replaced = {"kernel", "ramdisk", *(drive.role for drive in drives)}
