@@ -121,7 +121,8 @@ class Reporter:
                 yield told
 
     def _records(self, hosts: Sequence[str], *, always: bool) -> list[tuple[HostReport, bytes]]:
-        hosts = [host for host in hosts if host not in self._silent and host not in self._unanswering]
+        left_out = self._silent | {host for host in self._unanswering if host in self._prints}
+        hosts = [host for host in hosts if host not in left_out]
         usage, left = self._inventory.usage(hosts), self._claims.left(hosts)
         batch = []
         for host in hosts:

@@ -42,20 +42,21 @@ def _libvirt(conf: Any, _directory: Path, sources: Sources) -> Driver:
     if (reason := binding.missing()) is not None:
         raise ConfigError(reason)
     settings = LibvirtSettings.from_conf(conf)
+    uri, address = settings.connection_uri or "qemu:///system", settings.my_ip or conf.host
     host = Hypervisor(
         name=conf.host,
-        connection=Connection(settings.connection_uri),
+        connection=Connection(uri),
         settings=settings,
         sources=sources,
         instances_path=Path(settings.instances_path),
-        peer_uri=f"qemu+tcp://{settings.my_ip}/system",
-        address=settings.my_ip,
+        peer_uri=f"qemu+tcp://{address}/system",
+        address=address,
     )
     try:
         host.connection.get()
     except HypervisorSilent as error:
         raise ConfigError(
-            f"libvirt does not answer at {settings.connection_uri}. Start libvirtd, and check that this user may "
+            f"libvirt does not answer at {uri}. Start libvirtd, and check that this user may "
             "connect to it and that [libvirt] connection_uri is right."
         ) from error
     return LibvirtDriver([host])

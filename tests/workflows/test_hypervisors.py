@@ -5,14 +5,15 @@ from __future__ import annotations
 import pytest
 import sqlalchemy as sa
 
-from kilonova.bus.calls import GuestChanged
+from kilonova.agent.guest_changes import GuestChanges
+from kilonova.bus.calls import CHANGED_UNSEEN, GuestChanged
 from kilonova.bus.guest import GuestSpec
 from kilonova.conductor.guest_states import follow
 from kilonova.core import states
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.embedded.volumes.tables import ATTACHMENTS
-from kilonova.virt.driver import GuestUnharmed
+from kilonova.virt.driver import GuestState, GuestUnharmed
 from tests.workflows.census import assert_stable, attachments, living
 from tests.workflows.cloud import Cloud
 from tests.workflows.stories import attach, booted, order, volume
@@ -106,15 +107,39 @@ def test_a_hard_reboot_that_reaches_no_agent_leaves_the_server_as_it_is(cloud: C
     assert assert_stable(cloud)[uuid].vm_state == states.ACTIVE
 
 
-def test_a_server_follows_its_guest_unless_something_is_being_done_to_it(cloud: Cloud) -> None:
+def changes_of(cloud: Cloud, uuid: str) -> GuestChanges:
+    """An agent's reports, with the news that a guest is off."""
+    host, changes = str(server_of(cloud, uuid).host), GuestChanges(cloud.bus, cloud.driver, lambda: None)
+    changes.changed(host, GuestState(uuid, "", states.SHUTDOWN), "shut down by the guest")
+    return changes
+
+
+def test_a_server_follows_its_guest_as_soon_as_nothing_is_being_done_to_it(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    cell, host = cloud.files["cell1"], str(server_of(cloud, uuid).host)
-    stopped = GuestChanged(uuid, host, states.SHUTDOWN, "shut down by the guest")
-    assert not follow(cell, GuestChanged(uuid, "elsewhere", states.SHUTDOWN))
     order(cloud, uuid, "pause")
-    assert not follow(cell, stopped)
+    cloud.driver.power(str(server_of(cloud, uuid).host), uuid, "shutdown", 0)
+    changes = changes_of(cloud, uuid)
+    assert changes.send() is not None
     cloud.run()
-    assert server_of(cloud, uuid).vm_state == states.PAUSED
-    assert follow(cell, stopped)
-    assert not follow(cell, stopped)
+    assert server_of(cloud, uuid).vm_state == states.ACTIVE
+    assert changes.send() is None
     assert server_of(cloud, uuid).vm_state == states.STOPPED
+
+
+def test_a_late_report_does_not_overwrite_a_newer_state(cloud: Cloud) -> None:
+    (uuid,) = booted(cloud)
+    before, changes = server_of(cloud, uuid), changes_of(cloud, uuid)
+    order(cloud, uuid, "reboot-hard")
+    cloud.run()
+    follow(cloud.files["cell1"], GuestChanged(uuid, str(before.host), states.SHUTDOWN, version=before.version))
+    assert changes.send() is None
+    assert server_of(cloud, uuid).vm_state == states.ACTIVE
+
+
+def test_a_server_follows_neither_a_guest_elsewhere_nor_one_that_is_to_be_resumed(cloud: Cloud) -> None:
+    (uuid,) = booted(cloud)
+    server = server_of(cloud, uuid)
+    for host, reason in (("elsewhere", "crashed"), (str(server.host), CHANGED_UNSEEN)):
+        told = GuestChanged(uuid, host, states.SHUTDOWN, reason, server.version)
+        assert follow(cloud.files["cell1"], told, resume=True).settled
+    assert server_of(cloud, uuid).vm_state == states.ACTIVE

@@ -279,3 +279,26 @@ def test_beats_come_by_the_clock(cloud: Cloud) -> None:
 
     until(lambda: beats() >= 3)
     agent.stop()
+
+
+def test_a_host_is_disabled_while_its_hypervisor_is_silent(cloud: Cloud) -> None:
+    silent = {"sim-0001", "sim-0002"}
+
+    class Ailing(SimulatedDriver):
+        def silent_hosts(self) -> set[str]:
+            return set(silent)
+
+    def disabled() -> list[bool]:
+        return ["COMPUTE_STATUS_DISABLED" in traits(cloud, host) for host in agent.hosts]
+
+    driver = Ailing(str(cloud.directory / "guests.db"), hosts=3)
+    agent = Agent("a1", cloud.bus, driver, cloud.placement, AgentSettings(report_interval=0.05), cloud.directory)
+    agent.start()
+    try:
+        assert agent.wait_ready(5)
+        until(lambda: disabled() == [True, True, False])
+        cloud.disable("sim-0002")
+        silent.clear()
+        until(lambda: disabled() == [False, True, False])
+    finally:
+        agent.stop()

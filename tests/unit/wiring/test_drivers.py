@@ -49,8 +49,8 @@ def test_a_driver_from_outside_is_an_entry_point_or_a_path(tmp_path: Path, name:
 @pytest.mark.parametrize(
     ("name", "why"),
     [
-        ("gold", "gold is no driver. There are simulated, tin"),
-        ("libvirt.LibvirtDriver", "libvirt.LibvirtDriver cannot be loaded: .*There are simulated, tin"),
+        ("gold", "gold is no driver. There are libvirt.LibvirtDriver, simulated, tin"),
+        ("zvm.ZVMDriver", "zvm.ZVMDriver cannot be loaded: .*There are libvirt.LibvirtDriver, simulated, tin"),
         ("a_hypervisor:lost", "cannot be loaded: .*lost"),
         ("a_hypervisor:number", "is a int, which makes no driver"),
         ("a_hypervisor:broken", "a_hypervisor:broken failed: KeyError: 'libvirt'"),
