@@ -109,7 +109,7 @@ def test_a_hard_reboot_that_reaches_no_agent_leaves_the_server_as_it_is(cloud: C
 
 def changes_of(cloud: Cloud, uuid: str) -> GuestChanges:
     """An agent's reports, with the news that a guest is off."""
-    host, changes = str(server_of(cloud, uuid).host), GuestChanges(cloud.bus, cloud.driver, lambda: None)
+    host, changes = str(server_of(cloud, uuid).host), GuestChanges(cloud.api.bus, cloud.driver, lambda: None)
     changes.changed(host, GuestState(uuid, "", states.SHUTDOWN), "shut down by the guest")
     return changes
 
