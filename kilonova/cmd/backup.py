@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from kilonova import __version__
-from kilonova.cmd import state_dir
+from kilonova.cmd import real_guests, state_dir
 from kilonova.core import clock, errors, ids
 
 MANIFEST: Final = "backup.json"
@@ -39,6 +39,14 @@ class DatabasesOnServer(errors.Conflict):
     message = (
         "The cloud in {path} keeps databases on a server ({names} are not files): back those up with the server's own"
         " tools, then the files with --files-only."
+    )
+
+
+class GuestsNotCopied(errors.Conflict):
+    code = "guests_not_copied"
+    message = (
+        "The cloud in {path} has real guests, whose disks a backup would lack. Use `kilonova snapshot save`, or end"
+        " them with `kilonova down --guests` and copy the directory with `cp -a`; the copy works at this path only."
     )
 
 
@@ -86,6 +94,8 @@ def back_up(source: Path, target: Path, *, files_only: bool = False) -> Copied:
     """
     if not (source / "state.json").exists():
         raise NoCloud(path=str(source))
+    if real_guests.are_in(source):
+        raise GuestsNotCopied(path=str(source))
     missing = _databases_on_server(source)
     if missing and not files_only:
         raise DatabasesOnServer(path=str(source), names=", ".join(missing))

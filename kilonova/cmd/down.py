@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import argparse
+from pathlib import Path
 
-from kilonova.cmd import state_dir
+from kilonova.cmd import real_guests, state_dir
 from kilonova.cmd.cloud_process import read_state, stop
 from kilonova.core import clock, errors
 
@@ -22,12 +23,24 @@ class StillStarting(errors.Conflict):
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     state_dir.configure(parser)
+    parser.add_argument(
+        "--guests", action="store_true", help="also shut real guests down, which otherwise keep running"
+    )
     parser.add_argument("--timeout", type=float, default=30, metavar="S", help="seconds to wait (default %(default)s)")
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Stop the cloud. Succeeds also if none runs."""
     path = state_dir.chosen(arguments)
+    _stop_control_plane(arguments, path)
+    if real_guests.are_in(path):
+        with state_dir.hold(path):
+            for line in real_guests.end(path, arguments.timeout) if arguments.guests else real_guests.leave(path):
+                print(line)
+    return 0
+
+
+def _stop_control_plane(arguments: argparse.Namespace, path: Path) -> None:
     deadline = clock.monotonic() + arguments.timeout
     cloud = read_state(path)
     while cloud.state == "starting" and clock.monotonic() < deadline:
@@ -35,13 +48,12 @@ def run(arguments: argparse.Namespace) -> int:
         cloud = read_state(path)
     if cloud.state == "stopped":
         print(f"No cloud is running in {path}.")
-        if arguments.state_dir is None:
+        if arguments.state_dir is None and not real_guests.are_in(path):
             print("If you started it with --state-dir, give the same option here.")
-        return 0
+        return
     if cloud.pid is None:
         raise StillStarting(path=str(path))
     if not stop(path, cloud.pid, timeout=max(0.0, deadline - clock.monotonic())):
         raise DoesNotStop(pid=cloud.pid, seconds=arguments.timeout)
     print(f"Stopped the cloud at {cloud.url}. Its data is in {path}.")
     print(f"To start it again: kilonova up{state_dir.option_for(path)}")
-    return 0

@@ -11,10 +11,10 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from kilonova import __version__
-from kilonova.cmd import shells
+from kilonova.cmd import real_guests, shells
 from kilonova.cmd.client_files import FIRST_SERVER
 from kilonova.cmd.state_dir import CLIENT, option_for
-from kilonova.conf.all_in_one import AllInOne
+from kilonova.conf.all_in_one import KEY_PAIR, AllInOne
 from kilonova.core.wording import counted
 from kilonova.page import keys
 
@@ -23,10 +23,10 @@ def greeting(settings: AllInOne, base_url: str, seconds: float, *, detached: boo
     """The lines of the text. The last one begins with `ready`. seconds: duration of the start."""
     program, option = _program(same_terminal=detached), option_for(settings.state_dir)
     stop = f"`{program} down{option}`" if detached else "Ctrl-C"
-    flavor, image, network = FIRST_SERVER
+    hosts = counted(settings.hosts, "QEMU hypervisor" if settings.real_guests else "simulated hypervisor")
     return [
-        f"Kilonova {__version__} is at {base_url} with {counted(settings.hosts, 'simulated hypervisor')}.",
-        "Its servers have states, addresses and consoles, but run no operating system.",
+        f"Kilonova {__version__} is at {base_url} with {hosts}.",
+        *_guests(settings),
         f"Data, passwords and the log are in {settings.state_dir}",
         *_reach(settings.host, base_url),
         *_trust(settings),
@@ -35,9 +35,38 @@ def greeting(settings: AllInOne, base_url: str, seconds: float, *, detached: boo
         "",
         "Or create a first server from " + ("this terminal:" if detached else "another terminal:"),
         *(f"  {command}" for command in _prepare_shell(settings.state_dir, f"{program} env{option}")),
-        f"  openstack server create --flavor {flavor} --image {image} --network {network} --wait first",
+        *(f"  {command}" for command in _first_server(settings, program)),
         "",
         f"ready after {seconds:.1f} s; {stop} stops the cloud and keeps its data",
+    ]
+
+
+def _guests(settings: AllInOne) -> list[str]:
+    """What runs in a server."""
+    if not settings.real_guests:
+        return ["Its servers have states, addresses and consoles, but run no operating system."]
+    from kilonova.yard import machine
+
+    with real_guests.yard_of(settings.state_dir) as yard:
+        kvm = machine.has_kvm(yard)
+    why = machine.kvm_obstacle() or "it has not booted a test guest, or [libvirt] virt_type turns it off"
+    memory, running = machine.guest_memory_mb() / 1024, real_guests.running(settings.state_dir)
+    each = f", {memory / settings.hosts:.1f} GiB on each host" if settings.hosts > 1 else ""
+    return [
+        "Guests run with KVM." if kvm else f"Guests are emulated, which is slower. KVM is not used: {why}.",
+        f"They can have {memory:.1f} GiB of memory in all{each}.",
+        *([f"{counted(running, 'guest')} kept running since the last start."] if running else []),
+    ]
+
+
+def _first_server(settings: AllInOne, program: str) -> list[str]:
+    flavor, image, network = FIRST_SERVER
+    if not settings.real_guests:
+        return [f"openstack server create --flavor {flavor} --image {image} --network {network} --wait first"]
+    return [
+        f"{program} image tiny",
+        f"openstack server create --flavor m1.tiny --image tiny --network {network} --key-name {KEY_PAIR} --wait first",
+        f"{program} ssh first",
     ]
 
 

@@ -26,6 +26,10 @@ GROUPS: dict[str, dict[str, str]] = {
         "backup": "copy the cloud to a directory, even while it runs",
         "restore": "create a cloud from a backup",
     },
+    "Real guests (kilonova up --guests qemu)": {
+        "ssh": "log in to a server by its name",
+        "inside": "run a program inside the cloud's networks",
+    },
     "Find out why": {
         "explain": "show why the scheduler chose a server's host, or found none",
         "story": "show what happened to a server, and how long each step took",

@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from kilonova import __version__
-from kilonova.conf.all_in_one import Secrets
+from kilonova.conf.all_in_one import YARD_DIR, Secrets
 from kilonova.core import clock, errors, ids
 
 FORMAT = 1
@@ -98,7 +98,11 @@ class StateDir:
         (self.path / name).unlink(missing_ok=True)
 
     def clear(self) -> None:
-        """Delete all files of the cloud."""
+        """End the cloud's real guests, and delete all its files."""
+        if (self.path / YARD_DIR).exists():
+            from kilonova.yard.client import Yard
+
+            Yard(self.path / YARD_DIR).destroy()
         _empty(self.path)
 
     def __enter__(self) -> StateDir:
@@ -127,6 +131,11 @@ def require_running(path: Path) -> dict[str, Any]:
     if not process:
         raise NotRunning(path=str(path), option=option_for(path))
     return process
+
+
+def remembered(path: Path) -> dict[str, Any]:
+    """The contents of state.json, read without the lock; empty if the directory has no cloud."""
+    return (_read_json(path, "state.json") if os.path.isdir(path) else None) or {}
 
 
 def down_command(path: Path) -> str:

@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import argparse
 import json
+from pathlib import Path
+from typing import Any
 
-from kilonova.cmd import state_dir
+from kilonova.cmd import real_guests, state_dir
 from kilonova.cmd.cloud_process import CloudProcess, read_state
 
 
@@ -32,12 +34,33 @@ def run(arguments: argparse.Namespace) -> int:
         **{name: value for name, value in cloud.health.items() if name not in ("status", "hosts")},
         "state_dir": str(path),
     }
+    if real_guests.are_in(path):
+        facts |= {"guests": real_guests.running(path), "forwards": _forwards(path) if cloud.pid else []}
     print(json.dumps(facts, indent=2) if arguments.format == "json" else _table(facts), flush=True)
     return _exit_code(cloud)
 
 
-def _table(facts: dict[str, object]) -> str:
-    rows = [(name.replace("_", " "), value) for name, value in facts.items() if value is not None]
+def _forwards(path: Path) -> list[dict[str, Any]]:
+    """The ports of floating IPs that the control plane offers on this machine."""
+    import msgspec
+
+    from kilonova.embedded.network.wires import forward_list
+
+    with real_guests.yard_of(path) as yard:
+        return list(msgspec.to_builtins(forward_list.read(yard.directory)))
+
+
+def _forward(address: str, port: int, server: str, host_port: int | None) -> str:
+    if host_port is None:
+        return f"{address}:{port} leads to server {server} only with `kilonova inside`: it cannot be opened here"
+    return f"{address}:{host_port} leads to port {port} of server {server}"
+
+
+def _table(facts: dict[str, Any]) -> str:
+    rows = [
+        (name.replace("_", " "), value) for name, value in facts.items() if value is not None and name != "forwards"
+    ]
+    rows += [("floating IP", _forward(**forward)) for forward in facts.get("forwards", ())]
     return "\n".join(f"{name:<12} {value}" for name, value in rows)
 
 

@@ -1,6 +1,6 @@
 """`kilonova up`: runs a whole cloud in this process.
 
-Options, the port and the state directory are checked, in this order, before anything is created.
+Options, the port, what real guests need, and the state directory are checked before anything is created.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from ipaddress import IPv4Network, ip_network
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from kilonova.cmd import certificate, state_dir
+from kilonova.cmd import certificate, real_guests, state_dir
 from kilonova.cmd.client_files import write_client_files
 from kilonova.cmd.deferred_imports import deferred
 from kilonova.cmd.detach import in_background
@@ -33,7 +33,11 @@ from kilonova.conf.all_in_one import (
     DEFAULT_PORT,
     DEFAULT_PRIVATE_CIDR,
     DEFAULT_PUBLIC_CIDR,
+    LOOPBACK_PUBLIC_CIDR,
+    MAX_REAL_HOSTS,
     MAX_SEED,
+    QEMU,
+    SIMULATED,
     AllInOne,
 )
 from kilonova.core import clock, errors, threads, turns
@@ -67,6 +71,10 @@ class OverlappingNetworks(errors.Invalid):
     code, message = "overlapping_networks", "--private-cidr {private} and --public-cidr {public} overlap."
 
 
+class UnfitForRealGuests(errors.Invalid):
+    code, message = "unfit_for_real_guests", "With real guests, {reason}."
+
+
 class NoSuchConfigFile(errors.Invalid):
     code, message = "no_such_config_file", "The configuration file {path} cannot be read: {reason}."
 
@@ -91,8 +99,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     add("--port", type=_port, default=DEFAULT_PORT, help="port to listen on; 0 takes a free one (default %(default)s)")
     certificate.configure(parser)
     state_dir.configure(parser)
-    add("--hosts", type=_hosts, metavar="N", help=f"simulated hypervisors (default: as last time, or {DEFAULT_HOSTS})")
-    for name, default in (("private", DEFAULT_PRIVATE_CIDR), ("public", DEFAULT_PUBLIC_CIDR)):
+    text = "qemu runs real virtual machines, without root; first start only (default simulated)"
+    add("--guests", choices=(SIMULATED, QEMU), help=text)
+    text = f"hypervisors (default: as last time, or {DEFAULT_HOSTS}; with real guests 1)"
+    add("--hosts", type=_hosts, metavar="N", help=text)
+    public = f"{DEFAULT_PUBLIC_CIDR}; with real guests {LOOPBACK_PUBLIC_CIDR}"
+    for name, default in (("private", DEFAULT_PRIVATE_CIDR), ("public", public)):
         text = f"address range of the {name} network; first start only (default {default})"
         add(f"--{name}-cidr", type=_network, metavar="CIDR", help=text)
     add("--admin-password", type=_password, metavar="TEXT", help="set the password of admin (default: generated)")
@@ -113,6 +125,7 @@ def run(arguments: argparse.Namespace) -> int:
     own_certificate = certificate.given(arguments)
     port = handed_port() or _free_port(arguments.host, arguments.port)
     path = state_dir.chosen(arguments)
+    _check_guests(arguments, path)
 
     def serve(become_ready: Callable[[], None]) -> int:
         os.umask(0o077)  # databases and logs are for their owner only
@@ -120,9 +133,35 @@ def run(arguments: argparse.Namespace) -> int:
             settings = _settings(arguments, directory, port, config_files)
             shown = certificate.generated(path / "tls", arguments.host) if arguments.tls else own_certificate
             settings = replace(settings, certificate=shown)
-            return _serve(settings, directory, become_ready, arguments.detach)
+            try:
+                return _serve(settings, directory, become_ready, arguments.detach)
+            finally:
+                for line in real_guests.leave(path) if real_guests.are_in(path) else ():
+                    print(line)
 
     return in_background(serve, path / "kilonova.out") if arguments.detach else serve(lambda: None)
+
+
+def _check_guests(arguments: argparse.Namespace, path: Path) -> None:
+    """Raises FixedAtFirstStart, UnfitForRealGuests and MachineNotReady."""
+    known = {} if arguments.fresh else state_dir.remembered(path)
+    guests = known.get("guests", SIMULATED) if "hosts" in known else arguments.guests
+    if arguments.guests not in (None, guests):
+        raise FixedAtFirstStart(path=str(path), option="--guests", known=guests)
+    if guests != QEMU:
+        return
+    from kilonova.cmd import guest_checks
+    from kilonova.yard import uplink
+
+    if (arguments.hosts or 1) > MAX_REAL_HOSTS:
+        raise UnfitForRealGuests(reason=f"--hosts can be at most {MAX_REAL_HOSTS}")
+    for name, loopback in (("private", "127.0.0.0/8"), ("public", "127.0.0.0/24")):
+        for taken in (loopback, "169.254.0.0/16", uplink.NETWORK):
+            if (asked := getattr(arguments, f"{name}_cidr")) and ip_network(asked).overlaps(ip_network(taken)):
+                raise UnfitForRealGuests(reason=f"--{name}-cidr must lie outside {taken}")
+    if known.get("path") not in (None, str(path.resolve())):  # disks and domains name each other by absolute paths
+        raise UnfitForRealGuests(reason=f"the state directory cannot be moved or copied: it belongs in {known['path']}")
+    guest_checks.require(path)
 
 
 def _serve(settings: AllInOne, directory: StateDir, become_ready: Callable[[], None], detached: bool) -> int:
@@ -204,16 +243,19 @@ def _settings(
         asked = getattr(arguments, name)
         if asked is not None and known.get(name, asked) != asked:
             raise FixedAtFirstStart(path=str(directory.path), option=option, known=known[name])
+    real = known.get("guests", arguments.guests) == QEMU
     private = arguments.private_cidr or known.get("private_cidr", DEFAULT_PRIVATE_CIDR)
-    public = arguments.public_cidr or known.get("public_cidr", DEFAULT_PUBLIC_CIDR)
+    public = arguments.public_cidr or known.get("public_cidr", LOOPBACK_PUBLIC_CIDR if real else DEFAULT_PUBLIC_CIDR)
     try:
         overlap = ip_network(private).overlaps(ip_network(public))
     except ValueError as error:
         raise state_dir.StateDirDamaged(path=str(directory.path / "state.json"), reason=error) from error
     if overlap:
         raise OverlappingNetworks(private=private, public=public)
-    hosts = int(arguments.hosts or known.get("hosts", DEFAULT_HOSTS))
+    hosts = int(arguments.hosts or known.get("hosts", 1 if real else DEFAULT_HOSTS))
     state = known | {"private_cidr": private, "public_cidr": public, "hosts": hosts}
+    if real:
+        state |= {"guests": QEMU, "path": str(directory.path.resolve())}
     secrets = state_dir.secrets(directory, admin_password=arguments.admin_password, cloud_exists="hosts" in known)
 
     def remember() -> None:
@@ -233,6 +275,7 @@ def _settings(
         reset_admin=arguments.admin_password is not None,
         checked=remember,
         seed=arguments.seed,
+        real_guests=real,
     )
 
 

@@ -18,6 +18,13 @@ MAX_SEED = 2**53 - 1  # the largest number that every JSON parser reads exactly
 DEFAULT_PRIVATE_CIDR = "10.0.0.0/16"
 DEFAULT_PUBLIC_CIDR = "172.24.4.0/24"
 
+SIMULATED, QEMU = "simulated", "qemu"
+"""The kinds of guests. The names below are for real ones."""
+LOOPBACK_PUBLIC_CIDR = "127.101.0.0/16"  # any user may listen on these addresses
+MAX_REAL_HOSTS = 64  # each has a range of ports for migrations
+KEY_PAIR = "kilonova"
+YARD_DIR, HOSTS_DIR, VOLUMES_DIR, SSH_KEY = "yard", "hosts", "volumes", "ssh/id_ed25519"  # in the state directory
+
 
 @dataclass(frozen=True)
 class Secrets:
@@ -48,11 +55,11 @@ class Certificate:
 class AllInOne:
     """Settings of a cloud in one process.
 
-    state_dir: exists, and is locked by this process. hosts: number of simulated hypervisors. private_cidr, public_cidr:
+    state_dir: exists, and is locked by this process. hosts: number of hypervisors. private_cidr, public_cidr:
     of the networks that the first start creates. secrets: passwords for users that do not exist yet; with
     `reset_admin`, the existing user admin gets the new password too. checked: called after all checks have passed,
     before anything is changed. seed: makes ids and choices repeatable. prefix: the path of a lab cloud. temporary: the
-    state ends with the process, as that of a lab cloud does.
+    state ends with the process, as that of a lab cloud does. real_guests: QEMU runs them.
     """
 
     host: str
@@ -69,6 +76,7 @@ class AllInOne:
     seed: int | None = None
     prefix: str = ""
     temporary: bool = False
+    real_guests: bool = False
 
     @property
     def database_dir(self) -> Path:

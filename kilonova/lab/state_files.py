@@ -1,6 +1,7 @@
 """The files that hold the state of a cloud: its snapshots, and their exchange for other files.
 
     databases/ images/ guests.db agent.db starts.json      the state
+    hosts/ volumes/                                        with real guests: their disks, definitions and memory
     snapshots/NAME/                                        the same files, and snapshot.json
 
 A directory is written under a draft's name and renamed when it is complete. So a killed process or a full disk leaves
@@ -12,6 +13,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
+import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -20,6 +22,7 @@ from typing import Final
 import msgspec
 
 from kilonova import __version__
+from kilonova.conf.all_in_one import HOSTS_DIR, VOLUMES_DIR
 from kilonova.core import clock, ids
 from kilonova.core.errors import Conflict, Invalid, NotFound, Unavailable
 from kilonova.sql import file_integrity
@@ -27,7 +30,7 @@ from kilonova.sql.sqlite_backup import copy_together
 
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 _STARTS, _MANIFEST, _IMAGES, _DATABASES = "starts.json", "snapshot.json", "images", "databases"
-_STATE: Final = (_DATABASES, _IMAGES, _STARTS, "guests.db*", "agent.db*")
+_STATE: Final = (_DATABASES, _IMAGES, _STARTS, HOSTS_DIR, VOLUMES_DIR, "guests.db*", "agent.db*")
 _DRAFT: Final = ".draft"
 _NEXT: Final = ".next"  # the complete new state, while the old one is deleted
 _ARRIVING: Final = ".arriving"  # the same, while its files are moved to their places
@@ -107,16 +110,20 @@ class StateFiles:
                 found.append(self._manifest(path.name))
         return sorted(found, key=lambda one: (one.created_at, one.name))
 
+    def check_name(self, name: str, *, replace: bool) -> None:
+        """Raises SnapshotNameInvalid and SnapshotExists."""
+        if not _NAME.fullmatch(name):
+            raise SnapshotNameInvalid
+        if (self._snapshots / name).exists() and not replace:
+            raise SnapshotExists(name=name)
+
     def save(self, name: str, *, replace: bool) -> Snapshot:
-        """Copy the state of one moment, while the cloud runs.
+        """Copy the state of one moment, while the cloud runs. Real guests must not run.
 
         Raises SnapshotNameInvalid, SnapshotExists, StateNotWritten and the errors of `sql.sqlite_backup`.
         """
-        if not _NAME.fullmatch(name):
-            raise SnapshotNameInvalid
+        self.check_name(name, replace=replace)
         target = self._snapshots / name
-        if target.exists() and not replace:
-            raise SnapshotExists(name=name)
         with self._draft() as draft:
             self._copy_state(draft)
             files = {str(path.relative_to(draft)): path.stat().st_size for path in draft.rglob("*") if path.is_file()}
@@ -144,8 +151,11 @@ class StateFiles:
                     with suppress(FileNotFoundError):  # its record is deleted already
                         _link(image, draft / _IMAGES / image.name)
 
-        databases = (*(here / _DATABASES).glob("*.db"), here / "guests.db", here / "agent.db")
+        databases = (*(here / _DATABASES).glob("*.db"), *here.glob("guests.db"), here / "agent.db")
         copy_together({path: draft / path.relative_to(here) for path in databases}, link_images, emptied=_NOT_SAVED)
+        for path in (*(here / HOSTS_DIR).rglob("*"), *(here / VOLUMES_DIR).rglob("*")):
+            if path.is_file():
+                _copy_disk(path, draft / path.relative_to(here))
         (draft / _STARTS).write_bytes(msgspec.json.encode(self.starts()))
 
     def _folder(self, name: str) -> Path:
@@ -177,13 +187,18 @@ class StateFiles:
             self._sync(*draft.rglob("*"), draft)
             draft.rename(self._directory / _NEXT)
 
+    @property
+    def prepared(self) -> bool:
+        """Whether the next `exchange` will delete the present state."""
+        return (self._directory / _NEXT).exists()
+
     def exchange(self) -> None:
         """Put a prepared state in place, if there is one, and finish what a killed process has left.
 
         The cloud must not run. Raises OSError, and can be repeated then.
         """
         here = self._directory
-        if (here / _NEXT).exists():
+        if self.prepared:
             self._sync(here)
             for path in [path for pattern in _STATE for path in here.glob(pattern)]:
                 _remove(path)
@@ -205,6 +220,8 @@ class StateFiles:
                 raise SnapshotUnusable(name=name, reason=f"its file {file} is missing or damaged")
             if Path(file).parent.name == _IMAGES:
                 _link(folder / file, draft / file)
+            elif Path(file).parts[0] in (HOSTS_DIR, VOLUMES_DIR):
+                _copy_disk(folder / file, draft / file)
             else:
                 shutil.copyfile(folder / file, draft / file)
 
@@ -247,6 +264,14 @@ def _link(image: Path, target: Path) -> None:
         os.link(image, target)
     except OSError:
         shutil.copyfile(image, target)
+
+
+def _copy_disk(source: Path, target: Path) -> None:
+    """Copy a file without filling its holes. On Btrfs and XFS the copy shares its blocks."""
+    target.parent.mkdir(parents=True, exist_ok=True)
+    done = subprocess.run(["cp", "--reflink=auto", "--preserve", "--", source, target], capture_output=True, text=True)
+    if done.returncode:
+        raise OSError(done.stderr.strip().rpartition(": ")[2])
 
 
 def _remove(path: Path) -> None:

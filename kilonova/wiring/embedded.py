@@ -70,6 +70,7 @@ class EmbeddedSettings:
     services: tuple[str, ...] = SERVICES
     meters: Meters = OFF
     direct: bool = False
+    starter_images: bool = True
     cheap_hashes: bool = False
 
     @property
@@ -236,7 +237,8 @@ class Embedded:
             # With the caller's token: Keystone shows the limits of a project to its members only.
             lambda ctx, project: identity.as_user(ctx).limits(project, region),
         )
-        bootstrap_images(context, owner=owner)
+        if self.settings.starter_images:
+            bootstrap_images(context, owner=owner)
         app: WsgiApp = images.make_app(context, self._identity.url)
         return app
 

@@ -162,6 +162,7 @@ class LabClouds:
             hosts=hosts,
             seed=seed,
             temporary=True,
+            real_guests=False,
         )
 
     def _started(self, settings: AllInOne) -> ReplaceableCloud:

@@ -1,4 +1,4 @@
-"""A whole cloud in one process: a bus of threads, embedded services, and simulated hypervisors.
+"""A whole cloud in one process: a bus of threads, embedded services, and simulated or real hypervisors.
 
 Databases are SQLite files unless the configuration names others. Services of the process call each other through the
 production clients, but without a socket.
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
@@ -73,6 +73,9 @@ from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine_settings import EngineSettings
 from kilonova.workflows.recorder import ServerRecorder
 
+if TYPE_CHECKING:
+    from kilonova.wiring.real_guests import RealHosts
+
 LOG = logging.getLogger(__name__)
 
 _STEP_THREADS = 3
@@ -82,7 +85,7 @@ requests: with eight clients that create servers, by a third.
 _QUIET_ENGINE = EngineSettings(threads=_STEP_THREADS, lease_s=180.0, renew_s=60.0, poll_s=20.0)
 """Wakes rarely: there may be hundreds of lab clouds, and with a seed a poll could start new workflows out of order."""
 _LAB_INCIDENTS_EACH = 10.0  # seconds between the looks of a lab cloud for orders of `kilonova guest`
-_READY_TIMEOUT = 30.0  # seconds that the start waits for the simulated hosts to be registered
+_READY_TIMEOUT = 30.0  # seconds that the start waits for the hosts to be registered
 
 
 @dataclass(frozen=True)
@@ -95,6 +98,7 @@ class Assembly:
     api: ApiContext
     embedded: Embedded
     databases: Databases
+    real_hosts: RealHosts | None
 
 
 def assemble(settings: AllInOne, conf: Any, dbs: Databases, shared: Shared, controls: Controls) -> Assembly:
@@ -120,8 +124,11 @@ def assemble(settings: AllInOne, conf: Any, dbs: Databases, shared: Shared, cont
         api, policy, auth_uri=auth_uri, behind=embedded.behind("compute"), link_prefix=conf.api.compute_link_prefix
     )
     apps["scheduler"] = _scheduler_api(shared.scheduler_policy, api, embedded)
-    apps["metadata"] = _metadata(conf, api, settings.secrets.metadata_secret, process_meters)
-    agent, hypervisors = _hypervisors(conf, settings, api)
+    apps["metadata"] = _metadata(conf, api, _metadata_secret(conf, settings), process_meters)
+    real_hosts = _real_hosts(conf, settings, api, embedded) if settings.real_guests else None
+    if real_hosts:
+        embedded_parts += real_hosts.parts(embedded, apps["metadata"], _metadata_secret(conf, settings))
+    agent, hypervisors = _hypervisors(conf, settings, api, real_hosts)
     lab = laboratory(settings, api, agent, directory, controls)
     apps |= lab_apps(lab, embedded)
     consoles = console_proxy(conf, api)
@@ -137,7 +144,7 @@ def assemble(settings: AllInOne, conf: Any, dbs: Databases, shared: Shared, cont
     cloud = Cloud(settings.base_url, parts, dbs.opened, None)
     root.app = mounted(apps, lambda: cloud.ready, meters=process_meters, base_url=settings.base_url)
     root.app = with_page(instrumented(root.app, lab), apps, conf, settings)
-    return Assembly(cloud, root.app, consoles, api, embedded, dbs)
+    return Assembly(cloud, root.app, consoles, api, embedded, dbs, real_hosts)
 
 
 def _conductor(conf: Any, api: ApiContext, settings: AllInOne, in_order: Pool | None) -> Conductor:
@@ -164,6 +171,7 @@ def _embedded_settings(settings: AllInOne, dbs: Databases, process_meters: Meter
         reset_admin=settings.reset_admin,
         meters=process_meters,
         direct=True,
+        starter_images=not settings.real_guests,
         cheap_hashes=settings.temporary,
     )
 
@@ -210,12 +218,16 @@ def _scheduler_api(policy: Policy, api: ApiContext, embedded: Embedded) -> WsgiA
     return scheduler_api.make_app(api, policy, auth_uri=embedded.settings.identity_url, behind=behind)
 
 
+def _metadata_secret(conf: Any, settings: AllInOne) -> str:
+    return metadata_settings.from_conf(conf).secret or settings.secrets.metadata_secret
+
+
 def _metadata(conf: Any, api: ApiContext, secret: str, process_meters: Meters) -> WsgiApp:
     """All guests have the same address here, so requests need a signature: with the configured secret, or a generated
     one.
     """
     found = metadata_settings.from_conf(conf)
-    app = MetadataApp(api, replace(found, proxy=True, secret=found.secret or secret))
+    app = MetadataApp(api, replace(found, proxy=True, secret=secret))
     return middleware.pipeline(app, service="metadata", settings=middleware.settings(conf, meters=process_meters))
 
 
@@ -256,10 +268,18 @@ def _control_plane(
     ]
 
 
-def _hypervisors(conf: Any, settings: AllInOne, api: ApiContext) -> tuple[Agent, Part]:
-    """An agent for the simulated hypervisors, and the part that runs it."""
-    directory, all_hosts = settings.state_dir, settings.seed is not None or settings.temporary
-    driver = open_driver(conf, directory, AgentSources(api.bus, api.images))
+def _real_hosts(conf: Any, settings: AllInOne, api: ApiContext, embedded: Embedded) -> RealHosts:
+    from kilonova.wiring import login_key
+    from kilonova.wiring.real_guests import RealHosts
+
+    login_key.register(settings.state_dir, embedded.databases["identity"], api.cells.api)
+    return RealHosts(settings, conf, AgentSources(api.bus, api.images))
+
+
+def _hypervisors(conf: Any, settings: AllInOne, api: ApiContext, real: RealHosts | None) -> tuple[Agent, Part]:
+    """An agent for the hypervisors, and the part that runs it."""
+    directory, all_hosts = settings.state_dir, settings.seed is not None or settings.temporary or real is not None
+    driver = real.driver if real else open_driver(conf, directory, AgentSources(api.bus, api.images))
     if settings.temporary and isinstance(driver, SimulatedDriver):
         driver.look_each = _LAB_INCIDENTS_EACH
     identity = agent_identity(directory, "all-in-one", conf.sqlite_synchronous)
@@ -272,7 +292,7 @@ def _start_agent(agent: Agent, all_hosts: bool) -> None:
     deadline = clock.monotonic() + _READY_TIMEOUT
     agent.start()
     if not agent.wait_ready(_READY_TIMEOUT):
-        LOG.warning("The simulated hypervisors are not all known after %s seconds", _READY_TIMEOUT)
+        LOG.warning("The hypervisors are not all known after %s seconds", _READY_TIMEOUT)
     while all_hosts and not agent.settled and clock.monotonic() < deadline:
         clock.sleep(0.01)
 

@@ -1,7 +1,8 @@
 """A cloud that keeps its address while its state is replaced.
 
 A reset or a restore stops all parts, exchanges the files, and assembles the parts again. So no cache, queue or timer
-can remember the old state, and no part needs to know about resets. Requests wait meanwhile.
+can remember the old state, and no part needs to know about resets. Requests wait meanwhile. With real guests, a
+save stops and assembles the parts too, so that nothing writes to a disk while it is copied.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import copy_context
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.conf.all_in_one import AllInOne
 from kilonova.conf.overlay import Overlay
@@ -30,6 +31,9 @@ from kilonova.wiring.one_process import assemble
 from kilonova.wiring.own_databases import Databases
 from kilonova.wiring.parts import WsgiApp, refuse
 from kilonova.wiring.shared import Shared
+
+if TYPE_CHECKING:
+    from kilonova.wiring.real_guests import RealHosts
 
 LOG = logging.getLogger(__name__)
 
@@ -51,6 +55,8 @@ class _Replacement:
 
     snapshot: str | None
     issued: list[Row]
+    same_files: bool = False
+    """The cloud was only stopped for a save."""
 
 
 class ReplaceableCloud:
@@ -94,6 +100,12 @@ class ReplaceableCloud:
             if self._settings.temporary:
                 self._discard()
 
+    def restart_hosts(self) -> None:
+        """Start the libvirt daemons of real guests again, after their namespace was lost."""
+        with self._lock:
+            if self.current.real_hosts:
+                self.current.real_hosts.start_daemons()
+
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         self._gate.enter()
         try:
@@ -126,6 +138,8 @@ class ReplaceableCloud:
         with self._alone():
             self._require_own_state()
             with self._gate.closed(_PATIENCE):
+                if self.current.real_hosts:
+                    return self._save_with_guests(self.current.real_hosts, name, replace)
                 return self._files.save(name, replace=replace)
 
     def delete_snapshot(self, name: str) -> None:
@@ -151,8 +165,34 @@ class ReplaceableCloud:
         with self._alone():
             self._gate.enter()
 
+    def _save_with_guests(self, hosts: RealHosts, name: str, replace: bool) -> Snapshot:
+        """The next start resumes the guests: after this save, after a crash in it, and after a restore."""
+        self._files.check_name(name, replace=replace)
+        self._require_ready()
+        if hosts.is_migrating():
+            raise StateElsewhere(reason="a guest is in a live migration: try again when that has ended")
+        issued = tokens.export(self.current.embedded.databases["identity"])
+        self._unfinished = _Replacement(None, issued, same_files=True)
+        self._discard()
+        try:
+            hosts.save_guests()
+            return self._files.save(name, replace=replace)
+        finally:
+            self._finish(self._unfinished)
+
+    def _exchange_files(self) -> None:
+        if self._settings.real_guests and self._files.prepared:
+            from kilonova.wiring import real_guests
+
+            real_guests.discard(self._settings.state_dir)
+        self._files.exchange()
+
+    def _require_ready(self) -> None:
+        if not self.current.cloud.ready:
+            raise CloudNotRunning(reason="it is still starting")
+
     def _require_own_state(self) -> None:
-        if (driver := self._conf.compute_driver or "simulated") != "simulated":
+        if (driver := self._conf.compute_driver or "simulated") != "simulated" and not self._settings.real_guests:
             raise StateElsewhere(reason=f"its guests belong to the driver {driver}")
         for address in self.current.databases.elsewhere():
             raise StateElsewhere(reason=f"the database {address} is not an SQLite file there")
@@ -160,8 +200,7 @@ class ReplaceableCloud:
     def _replace_state(self, snapshot: str | None) -> None:
         with self._alone():
             self._require_own_state()
-            if not self.current.cloud.ready:
-                raise CloudNotRunning(reason="it is still starting")
+            self._require_ready()
             with self._gate.closed(_PATIENCE):
                 issued = tokens.export(self.current.embedded.databases["identity"])
                 self._files.prepare(snapshot)
@@ -178,8 +217,8 @@ class ReplaceableCloud:
     def _finish(self, replacement: _Replacement, *, again: bool = False) -> None:
         """Assemble and start the new parts. again: an earlier try has used the files. Raises CloudNotRunning."""
         try:
-            if again:
-                self._files.exchange()
+            if again and not replacement.same_files:
+                self._exchange_files()
                 self._files.prepare(replacement.snapshot)
             self._context.run(self._assemble, lambda: None)
             tokens.adopt(self.current.embedded.databases["identity"], replacement.issued)
@@ -192,7 +231,7 @@ class ReplaceableCloud:
 
     def _assemble(self, checked: Callable[[], None]) -> None:
         settings = self._settings
-        self._files.exchange()
+        self._exchange_files()
         databases = Databases(settings, self._conf, self._placement_conf)
         databases.check()
         checked()

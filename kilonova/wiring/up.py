@@ -8,6 +8,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from kilonova.conf.all_in_one import AllInOne
@@ -53,7 +54,8 @@ def all_in_one(settings: AllInOne) -> Cloud:
     lab_clouds = LabClouds(settings, shared)
     main = ReplaceableCloud(settings, shared, clouds=lab_clouds, checked=checked)
     clouds = AllClouds(main, lab_clouds)
-    server = HttpServer(
+    server = partial(
+        HttpServer,
         clouds,
         settings.host,
         settings.port,
@@ -63,7 +65,12 @@ def all_in_one(settings: AllInOne) -> Cloud:
         waits=shared.waits,
         waits_for_others=openstack.waits_for_others,
     )
-    return Cloud(settings.base_url, [lab_clouds, main], main.current.databases.opened, server)
+    parts: list[Any] = [lab_clouds, main]
+    if settings.real_guests:
+        from kilonova.wiring.yard_watch import YardWatch
+
+        parts.append(YardWatch(settings, lambda inside: server(sockets=[inside]), main.restart_hosts))
+    return Cloud(settings.base_url, parts, main.current.databases.opened, server())
 
 
 @dataclass(frozen=True)
@@ -102,6 +109,11 @@ def _configuration(settings: AllInOne) -> Any:
     for key, value in (_DEFAULTS | own_proxy_options(settings.base_url)).items():
         group, _, name = key.rpartition(".")
         conf.set_default(name, value, group or None)
+    if settings.real_guests:
+        from kilonova.wiring import real_guests
+
+        real_guests.check(settings, conf)
+        conf.set_default("reserved_host_memory_mb", 0)  # the hosts' shares leave the machine its part already
     return conf
 
 

@@ -26,6 +26,10 @@ class YardError(OSError):
     """A program in the yard failed, or the yard cannot be reached."""
 
 
+class KeeperDied(YardError):
+    """The keeper died or hung during an operation, which may have been carried out all the same."""
+
+
 class Yard:
     """The yard of a directory. `netns` is a name given to `ip netns add` there; None is the outer namespace.
 
@@ -42,6 +46,8 @@ class Yard:
 
     def open(self) -> Yard:
         """Make the yard, or take over the one that is there."""
+        if not self.directory.exists():
+            self.destroy()  # that of an earlier directory at this path
         self._destroyed = False
         (self.directory / "logs").mkdir(mode=0o700, parents=True, exist_ok=True)
         self.repair()
@@ -134,7 +140,7 @@ class Yard:
                     return lent[0]
                 answer = json.loads(first + rest.read())
         except (OSError, ValueError) as error:
-            raise YardError(f"The keeper of the guests' namespace did not finish the request {operation}.") from error
+            raise KeeperDied(f"The keeper of the guests' namespace did not finish the request {operation}.") from error
         if "error" in answer:
             failure = YardError(answer["error"])
             failure.errno = answer["errno"]

@@ -2,29 +2,31 @@
 
 from __future__ import annotations
 
+import json
 import os
+import shutil
 import socket
 import uuid
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from kilonova.yard import processes
+from kilonova.yard import processes, uplink
 from kilonova.yard.client import Yard
 from kilonova.yard.layout import PRIVATE, search_path
 
 EMULATOR: Final = "qemu-system-x86_64"
 MIGRATION_ADDRESS: Final = "127.0.0.1"
 """Where QEMU processes reach each other: the loopback of the outer namespace."""
-MAX_HOSTS: Final = 64
 
 _FIRST_PORT, _PORTS_PER_HOST = 61000, 64  # for migrations; above the ports that Linux gives to clients
 _START_TIMEOUT: Final = 60  # seconds
 
 # As root, libvirtd would act as the system's daemon. In a second user namespace it is user 1, whom every system
 # knows, and neither it nor QEMU has any right over the yard's networks.
-_AS_USER: Final = ("unshare", "--user", "--map-user=1", "--map-group=1")
+AS_USER: Final = ("unshare", "--user", "--map-user=1", "--map-group=1")
 
 _MIGRATION_FIREWALL: Final = f"""
 table inet yard
@@ -62,7 +64,7 @@ def start(yard: Yard, name: str, number: int, home: Path, *, kvm: bool = False) 
 
     `home` gets the folders `libvirt`, with the definitions and saved states of guests, and `cache`, with QEMU's logs.
     """
-    config, runtime, sockets = (yard.runtime_dir / f"{kind}{number}" for kind in "crs")
+    config, runtime, sockets = _folders(yard, number)
     for folder in (home / "libvirt", runtime, sockets):
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     _link(config, home.resolve())  # libvirt puts sockets below its configuration too
@@ -76,11 +78,39 @@ def start(yard: Yard, name: str, number: int, home: Path, *, kvm: bool = False) 
         "XDG_CACHE_HOME": config / "cache",
         "XDG_RUNTIME_DIR": runtime,
     }
-    yard.ensure(f"libvirtd-{name}", [*_AS_USER, "libvirtd"], env={key: str(path) for key, path in folders.items()})
-    daemon = Libvirtd(runtime / "libvirt/libvirt-sock", sockets)
+    yard.ensure(f"libvirtd-{name}", [*AS_USER, "libvirtd"], env={key: str(path) for key, path in folders.items()})
+    daemon = of(yard, number)
     if not processes.wait_until(daemon.answers, _START_TIMEOUT):
         raise yard.start_failure(f"libvirtd-{name}")
     return daemon
+
+
+def of(yard: Yard, number: int) -> Libvirtd:
+    """The daemon of a host, whether it runs or not."""
+    _, runtime, sockets = _folders(yard, number)
+    return Libvirtd(runtime / "libvirt/libvirt-sock", sockets)
+
+
+def keep_only(yard: Yard, names: Collection[str]) -> None:
+    """End the daemons of all other hosts."""
+    for daemon in yard.daemons():
+        if daemon.startswith("libvirtd-") and daemon.removeprefix("libvirtd-") not in names:
+            yard.end(daemon)
+
+
+def end_all(yard: Yard) -> None:
+    """End all libvirt daemons and what they have started, and remove the guests' taps and sockets."""
+    keep_only(yard, ())
+    own, started = yard.run(["readlink", "/proc/self/ns/user"]).strip(), []
+    for member in yard.layout.members():
+        with suppress(OSError):  # it has just ended
+            if os.readlink(f"/proc/{member.pid}/ns/user") != own:
+                started.append(member)
+    processes.end(started)
+    taps = {link.get("ifname") for link in json.loads(yard.run(["ip", "-json", "link", "show", "type", "tun"]))}
+    yard.run(["ip", "-batch", "-"], input="".join(f"link delete {tap}\n" for tap in taps - {None, uplink.DEVICE}))
+    for folder in yard.runtime_dir.glob("[rs][0-9]*"):
+        shutil.rmtree(folder)
 
 
 def guests(yard: Yard) -> int:
@@ -91,6 +121,11 @@ def guests(yard: Yard) -> int:
             argv = Path(f"/proc/{member.pid}/cmdline").read_bytes().split(b"\0")
             found.add(argv[argv.index(b"-uuid") + 1])  # a guest that migrates has two processes
     return len(found)
+
+
+def _folders(yard: Yard, number: int) -> list[Path]:
+    """Short paths for a host's configuration, its runtime state, and the sockets of its guests."""
+    return [yard.runtime_dir / f"{kind}{number}" for kind in "crs"]
 
 
 def _configure(folder: Path, name: str, number: int) -> None:

@@ -1,0 +1,135 @@
+"""What real guests need from this machine. All problems are reported together, each with the command that solves it."""
+
+from __future__ import annotations
+
+import errno
+import os
+import platform
+import shlex
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from kilonova.core.errors import Unavailable
+from kilonova.virt.libvirt import binding
+from kilonova.yard.client import NEW_NAMESPACES
+from kilonova.yard.layout import search_path
+from kilonova.yard.libvirtd import AS_USER, EMULATOR
+
+_INSTALLERS: Final = {
+    "apt-get": "apt-get install --no-install-recommends",
+    "dnf": "dnf install",
+    "pacman": "pacman -S --needed",
+}
+_BINDING: Final = "libvirt's Python binding"
+_PACKAGES: Final = {  # in the order of _INSTALLERS
+    EMULATOR:      ("qemu-system-x86", "qemu-system-x86", "qemu-system-x86"),
+    "qemu-img":    ("qemu-utils", "qemu-img", "qemu-img"),
+    "libvirtd":    ("libvirt-daemon libvirt-daemon-driver-qemu",) * 2 + ("libvirt",),
+    "dnsmasq":     ("dnsmasq-base", "dnsmasq", "dnsmasq"),
+    "nft":         ("nftables",) * 3,
+    "ip":          ("iproute2", "iproute", "iproute2"),
+    "slirp4netns": ("slirp4netns",) * 3,
+    "unshare":     ("util-linux",) * 3,
+    "nsenter":     ("util-linux",) * 3,
+    "mount":       ("mount", "util-linux", "util-linux"),
+    "ssh":         ("openssh-client", "openssh-clients", "openssh"),
+    _BINDING:      ("python3-libvirt", "python3-libvirt", "libvirt-python"),
+}  # fmt: skip
+_TO_BUILD_BINDING: Final = ("libvirt-dev pkg-config gcc", "libvirt-devel pkgconf gcc", "libvirt pkgconf gcc")
+_SYSTEM_PYTHON: Final = Path("/usr/bin/python3")
+_SYSCTL, _TUN = Path("/proc/sys"), Path("/dev/net/tun")
+_SWITCHES: Final = (  # name, the value that forbids user namespaces, one that allows them
+    ("kernel.apparmor_restrict_unprivileged_userns", "1", "0"),
+    ("kernel.unprivileged_userns_clone", "0", "1"),
+    ("user.max_user_namespaces", "0", "15000"),
+)
+
+
+class MachineNotReady(Unavailable):
+    code = "machine_not_ready"
+    message = "Real guests cannot run on this machine yet.\n\n{problems}\n\nNothing was created or changed."
+
+
+def require(state_dir: Path) -> None:
+    """Raises MachineNotReady."""
+    found = problems()
+    if state_dir.resolve().is_relative_to("/run"):
+        found.append(_problem("Guests cannot see a state directory below /run.", "kilonova up --state-dir ~/cloud …"))
+    if found:
+        raise MachineNotReady(problems="\n\n".join(found))
+
+
+def problems() -> list[str]:
+    """Each problem as a sentence, with its solution on the next line."""
+    if (platform.system(), platform.machine()) != ("Linux", "x86_64"):
+        return [_problem("They need Linux on x86-64. Simulated guests run anywhere:", "kilonova up --guests simulated")]
+    return [*_packages(), *_tun(), *_namespaces()]
+
+
+def _problem(sentence: str, solution: str) -> str:
+    return f"{sentence}\n  {solution.replace('sudo ', '') if os.getuid() == 0 else solution}"
+
+
+def _has(program: str) -> bool:
+    return shutil.which(program, path=search_path()) is not None
+
+
+def _install(rows: list[tuple[str, ...]]) -> str:
+    column = next((index for index, name in enumerate(_INSTALLERS) if _has(name)), 0)
+    return " ".join(["sudo", list(_INSTALLERS.values())[column], *dict.fromkeys(row[column] for row in rows)])
+
+
+def _packages() -> Iterator[str]:
+    missing = [name for name in _PACKAGES if (binding.missing() if name == _BINDING else not _has(name))]
+    ours = f"python{sys.version_info.major}.{sys.version_info.minor}"
+    if _BINDING in missing and _SYSTEM_PYTHON.resolve().name != ours:
+        missing.remove(_BINDING)
+        build = f"{_install([_TO_BUILD_BINDING])} && {shlex.quote(sys.executable)} -m pip install libvirt-python"
+        yield _problem(f"{_BINDING} is missing, and the distribution has none for {ours}.", build)
+    if missing:
+        yield _problem(f"These are not installed: {', '.join(missing)}.", _install([_PACKAGES[one] for one in missing]))
+
+
+def _tun() -> Iterator[str]:
+    try:
+        os.close(os.open(_TUN, os.O_RDWR))
+    except OSError as error:
+        solution = f"sudo chmod 666 {_TUN}" if error.errno == errno.EACCES else "sudo modprobe tun"
+        sentence = f"{_TUN} cannot be opened: {str(error.strerror).lower()}. A container needs --device {_TUN}."
+        yield _problem(sentence, solution)
+
+
+def _namespaces() -> Iterator[str]:
+    if not _has("unshare"):
+        return
+    if refusal := _fails(*AS_USER, "true"):
+        yield _problem(f"The system forbids user namespaces ({refusal}).", _allow_namespaces())
+        return
+    trials = {
+        "bridge": ("ip", "link", "add", "type", "bridge"),
+        "veth": ("ip", "link", "add", "type", "veth"),
+        "nf_tables": ("nft", "add", "table", "inet", "trial"),
+    }
+    if modules := [module for module, argv in trials.items() if _has(argv[0]) and _fails(*argv)]:
+        yield _problem(f"The kernel lacks {', '.join(modules)}.", f"sudo modprobe -a {' '.join(modules)}")
+
+
+def _fails(*argv: str) -> str | None:
+    """The complaint of a program that runs in new namespaces, if it fails."""
+    done = subprocess.run([*NEW_NAMESPACES, *argv], env={"PATH": search_path()}, capture_output=True, text=True)
+    return (done.stderr.strip() or f"exit code {done.returncode}") if done.returncode else None
+
+
+def _allow_namespaces() -> str:
+    for name, forbids, allows in _SWITCHES:
+        with suppress(OSError):
+            if _SYSCTL.joinpath(*name.split(".")).read_text().strip() == forbids:
+                return f"echo {name}={allows} | sudo tee -a /etc/sysctl.d/60-userns.conf && sudo sysctl --system"
+    return "In a container: docker run " + " ".join(
+        f"--security-opt {kind}=unconfined" for kind in ("seccomp", "apparmor", "systempaths")
+    )

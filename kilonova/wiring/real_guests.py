@@ -1,0 +1,123 @@
+"""The hosts of `kilonova up --guests qemu`: the libvirt driver, with a libvirt daemon in the yard for each host.
+
+The yard is the user namespace of the guests (`kilonova.yard`). Only clouds with real guests import this module.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from kilonova.conf.all_in_one import HOSTS_DIR, MAX_REAL_HOSTS, YARD_DIR, AllInOne
+from kilonova.conf.load import ConfigError
+from kilonova.virt.driver import HypervisorSilent, Sources
+from kilonova.virt.libvirt import whole_host
+from kilonova.virt.libvirt.connection import Connection
+from kilonova.virt.libvirt.driver import LibvirtDriver
+from kilonova.virt.libvirt.hypervisor import Hypervisor
+from kilonova.virt.libvirt.settings import LibvirtSettings
+from kilonova.wiring.embedded import Embedded
+from kilonova.wiring.parts import Part, WsgiApp
+from kilonova.yard import libvirtd, machine
+from kilonova.yard.client import KeeperDied, Yard
+
+
+class RealHosts:
+    """Starts the yard and the daemons, or takes them over. Raises YardError."""
+
+    def __init__(self, settings: AllInOne, conf: Any, sources: Sources) -> None:
+        self.yard = Yard(settings.state_dir / YARD_DIR).open()
+        options = LibvirtSettings.from_conf(conf)
+        kvm = options.virt_type == "kvm" and machine.has_kvm(self.yard) and machine.kvm_works()
+        options = replace(options, virt_type="kvm" if kvm else "qemu")
+        self._hosts = [self._host(number + 1, settings.hosts, options, sources) for number in range(settings.hosts)]
+        self.start_daemons()
+        self.driver = LibvirtDriver(self._hosts)
+
+    def start_daemons(self) -> None:
+        """Have one libvirt daemon run for each host, and no other."""
+        libvirtd.keep_only(self.yard, [host.name for host in self._hosts])
+        for number, host in enumerate(self._hosts, 1):
+            home = host.instances_path.parent
+            libvirtd.start(self.yard, host.name, number, home, kvm=host.settings.virt_type == "kvm")
+
+    def parts(self, embedded: Embedded, metadata: WsgiApp, secret: str) -> list[Any]:
+        """What starts after the embedded services and before the agent. secret: signs requests for metadata."""
+        return [Part(self.resume_guests, lambda: None)]
+
+    def is_migrating(self) -> bool:
+        """Whether a live migration is in progress."""
+        return any(map(whole_host.is_migrating, self._hosts))
+
+    def save_guests(self) -> None:
+        """Put the whole state of the guests into files, after the agent has stopped."""
+        for host in self._hosts:
+            whole_host.save(host, _to_resume(host))
+
+    def resume_guests(self) -> None:
+        """Undo `save_guests`, also that of another process or of a snapshot, before the agent starts."""
+        for host in self._hosts:
+            whole_host.resume(host, _to_resume(host))
+
+    def _host(self, number: int, count: int, options: LibvirtSettings, sources: Sources) -> Hypervisor:
+        home = _home(self.yard.directory.parent, number)
+        daemon = libvirtd.of(self.yard, number)
+        (home / "instances").mkdir(parents=True, exist_ok=True)
+        return Hypervisor(
+            name=home.name,
+            connection=Connection(daemon.uri),
+            settings=options,
+            sources=sources,
+            instances_path=home / "instances",
+            socket_dir=daemon.socket_dir,
+            tpm_path=home / "libvirt/qemu/swtpm",
+            peer_uri=daemon.uri,
+            address=libvirtd.MIGRATION_ADDRESS,
+            run=self._run,
+            tap_prefix=f"t{number:03}",
+            tap_owner=0,
+            memory_mb=machine.guest_memory_mb() // count,
+            disk_gb=max(1, (shutil.disk_usage(home).total >> 30) // count),
+        )
+
+    def _run(self, argv: Sequence[str]) -> str:
+        try:
+            return self.yard.run(argv)
+        except KeeperDied as error:
+            raise HypervisorSilent from error
+
+
+def check(settings: AllInOne, conf: Any) -> None:
+    """Raises ConfigError for a configuration that does not suit real guests, or would abandon some."""
+    if conf.compute_driver not in (None, "", "simulated", "libvirt.LibvirtDriver"):
+        raise ConfigError(f"[DEFAULT] compute_driver = {conf.compute_driver} cannot be used with --guests qemu.")
+    for number in range(MAX_REAL_HOSTS, settings.hosts, -1):
+        home = _home(settings.state_dir, number)
+        if any(home.glob("libvirt/qemu/*.xml")):
+            raise ConfigError(
+                f"The host {home.name} has servers: start with --hosts {number}, and move or delete them."
+            )
+
+
+def discard(state_dir: Path) -> None:
+    """End the guests at once, because their files are about to be replaced. Programs of `kilonova inside` go on."""
+    libvirtd.end_all(Yard(state_dir / YARD_DIR).open())
+
+
+def shut_down(yard: Yard, hosts: int, timeout: float) -> None:
+    """Ask the guests of a stopped cloud to shut down, and wait for them."""
+    with suppress(OSError):  # the caller switches off what is left
+        yard.repair()
+    whole_host.shut_down([Connection(libvirtd.of(yard, number + 1).uri) for number in range(hosts)], timeout)
+
+
+def _home(state_dir: Path, number: int) -> Path:
+    return state_dir / HOSTS_DIR / f"qemu-{number}"
+
+
+def _to_resume(host: Hypervisor) -> Path:
+    return host.instances_path.with_name("to-resume")

@@ -1,0 +1,78 @@
+"""Keeps the yard's keeper and uplink running, and serves the cloud's URL in the yard, for `kilonova inside`."""
+
+from __future__ import annotations
+
+import logging
+import socket
+import threading
+from collections.abc import Callable
+from ipaddress import ip_address
+from typing import Final
+from urllib.parse import urlsplit
+
+from kilonova.conf.all_in_one import YARD_DIR, AllInOne
+from kilonova.core import threads
+from kilonova.http.server import HttpServer
+from kilonova.yard.client import Yard
+
+LOG = logging.getLogger(__name__)
+
+_INTERVAL: Final = 1.0  # seconds
+
+
+class YardWatch:
+    """A part of the process.
+
+    serve: makes an HTTP server of the cloud for a socket that listens. renewed: starts the daemons of a new yard.
+    """
+
+    def __init__(
+        self, settings: AllInOne, serve: Callable[[socket.socket], HttpServer], renewed: Callable[[], None]
+    ) -> None:
+        self._yard, self._settings, self._serve = Yard(settings.state_dir / YARD_DIR), settings, serve
+        self._renewed, self._stopped = renewed, threading.Event()
+        self._thread: threading.Thread | None = None
+        self._server: HttpServer | None = None
+        self._served_in = ""  # the identity of a yard
+
+    def start(self) -> None:
+        """Raises YardError."""
+        self._repair()
+        self._thread = threads.start("yard-watch", self._watch)
+
+    def stop(self) -> None:
+        """The yard goes on."""
+        self._stopped.set()
+        if self._thread:
+            self._thread.join()
+        if self._server:
+            self._server.stop()
+
+    def _watch(self) -> None:
+        failing = False
+        while not self._stopped.wait(_INTERVAL):
+            try:
+                self._repair()
+                failing = False
+            except OSError as error:
+                if not failing:
+                    LOG.warning("The namespace of the guests cannot be repaired at the moment: %s", error)
+                failing = True
+
+    def _repair(self) -> None:
+        self._yard.repair()
+        if (identity := self._yard.identity()) != self._served_in:
+            if self._server:
+                LOG.warning("All processes in the namespace of the guests had died; it was made again")
+                self._server.stop()
+                self._renewed()
+            self._server = self._serve(self._listen())
+            self._server.start()
+            self._served_in = identity
+
+    def _listen(self) -> socket.socket:
+        host, port = urlsplit(self._settings.base_url).hostname, self._settings.port
+        address = ip_address(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0][4][0])
+        at_once = ["nodad"] if address.version == 6 else []
+        self._yard.run(["ip", "address", "replace", str(address), "dev", "lo", *at_once])
+        return self._yard.listen((str(address), port))

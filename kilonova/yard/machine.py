@@ -1,0 +1,73 @@
+"""What this machine offers to guests: KVM and memory."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import tempfile
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from kilonova.yard.client import Yard
+from kilonova.yard.layout import seen_by
+from kilonova.yard.libvirtd import EMULATOR
+
+KVM: Final = Path("/dev/kvm")
+_PROBE_TIMEOUT: Final = 10  # seconds
+# mov dx, 0x501; mov al, 49; out dx, al; hlt. The device at that port ends QEMU with the code 2 * 49 + 1.
+_BOOT_SECTOR: Final = b"\xba\x01\x05\xb0\x31\xee\xf4".ljust(510, b"\0") + b"\x55\xaa"
+_BOOTED: Final = 99
+_LEAST_KEPT_MB: Final = 512
+
+
+def kvm_obstacle() -> str | None:
+    """Why KVM is not even worth a try."""
+    if not re.search(r"\b(vmx|svm)\b", Path("/proc/cpuinfo").read_text()):
+        return "the processor offers no virtualisation"  # a paravirtual KVM boots the probe, but no Linux
+    if not KVM.exists():
+        return f"there is no {KVM}"
+    if not os.access(KVM, os.R_OK | os.W_OK):
+        return f"{KVM} is closed to you; `sudo usermod -aG kvm $USER` opens it from your next login"
+    return None
+
+
+def kvm_works() -> bool:
+    """Whether a guest boots with KVM. The device may open and answer, and still run nothing."""
+    return kvm_obstacle() is None and boots("kvm")
+
+
+def boots(accelerator: str) -> bool:
+    """Whether QEMU boots a disk of 512 bytes with "kvm" or "tcg"."""
+    with tempfile.NamedTemporaryFile(buffering=0) as disk:
+        disk.write(_BOOT_SECTOR)
+        argv = [EMULATOR, "-accel", accelerator, "-cpu", "max", "-machine", "pc", "-m", "16", "-display", "none"]
+        argv += ["-nodefaults", "-no-user-config", "-no-reboot", "-device", "isa-debug-exit,iobase=0x501"]
+        argv += ["-drive", f"file={disk.name.replace(',', ',,')},format=raw,if=ide"]
+        try:
+            return subprocess.run(argv, input=b"", capture_output=True, timeout=_PROBE_TIMEOUT).returncode == _BOOTED
+        except subprocess.TimeoutExpired:
+            return False
+
+
+def has_kvm(yard: Yard) -> bool:
+    """Whether the yard sees the device. Once `libvirtd.start` has hidden it, it stays so until the yard ends."""
+    return any(seen_by(member, KVM).is_char_device() for member in yard.layout.members())
+
+
+def guest_memory_mb() -> int:
+    """MiB for all guests together: three quarters of the memory of the machine, or of its container."""
+    total = min([os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"), *_cgroup_limits()]) >> 20
+    return max(0, total - max(_LEAST_KEPT_MB, total // 4))
+
+
+def _cgroup_limits() -> list[int]:
+    files, limits = [Path("/sys/fs/cgroup/memory/memory.limit_in_bytes")], []
+    with suppress(OSError):
+        for own in re.findall(r"^0::/(.*)", Path("/proc/self/cgroup").read_text(), re.MULTILINE):
+            files += [Path("/sys/fs/cgroup", group, "memory.max") for group in (own, *Path(own).parents)]
+    for file in files:
+        with suppress(OSError, ValueError):  # "max" is no limit
+            limits.append(int(file.read_text()))
+    return limits

@@ -1,0 +1,22 @@
+"""A ProxyCommand for ssh's option ProxyUseFdpass: it hands ssh a connection from a network of the yard, and ends."""
+
+from __future__ import annotations
+
+import os
+import socket
+import sys
+from pathlib import Path
+
+from kilonova.yard.client import Yard
+
+
+def main(directory: str, netns: str, address: str, port: str) -> None:
+    try:
+        connection = Yard(Path(directory)).connect((address, int(port)), netns=netns, timeout=20)
+    except OSError as error:
+        sys.exit(f"kilonova: Port {port} of {address} cannot be reached: {error}")
+    socket.send_fds(socket.socket(fileno=os.dup(sys.stdout.fileno())), [b"\0"], [connection.fileno()])
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
