@@ -68,7 +68,7 @@ def provider(
 ) -> Provider:
     """The provider of a host: its node's uuid and name, its resource classes, the traits the agent owns."""
     disk_reserved = state.local_gb if state.full else -(-settings.reserved_host_disk_mb // 1024)
-    memory_reserved = state.memory_mb if state.full else settings.reserved_host_memory_mb
+    memory_reserved = state.memory_mb if state.full else settings.reserved_host_memory_mb + state.overhead_mb
     shared, dedicated = cpu_sets(state, settings)
     inventory = {
         "VCPU": _inventory(shared.bit_count(), settings.reserved_host_cpus, settings.cpu_allocation_ratio),

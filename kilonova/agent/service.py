@@ -271,6 +271,7 @@ class Agent:
         self._reporter.mark(host)
         if self._known.is_set() and (self._claims.matters(host) or seeds.in_use()):
             try:
+                self._tracker.update([host])  # each guest adds to `HostState.overhead_mb`
                 self._note(self._reporter.tell_marked())
             except KilonovaError as error:
                 LOG.debug("What %s has left is told with the next beat: %s", host, error.text)

@@ -31,6 +31,12 @@ SPICE = (
         default="http://127.0.0.1:13002/nova",
         help="Address of a proxy of your own for consoles of type spice-direct; read by agents.",
     ),
+    cfg.HostAddressOpt("server_listen", default="127.0.0.1", help="Address on which guests' SPICE servers listen."),
+    cfg.HostAddressOpt(
+        "server_proxyclient_address",
+        default="127.0.0.1",
+        help="Address at which the console proxy reaches the SPICE servers of this host.",
+    ),
 )
 
 SERIAL = (
@@ -46,6 +52,7 @@ SERIAL = (
         default="127.0.0.1",
         help="Address at which the console proxy reaches the serial consoles of this host.",
     ),
+    cfg.StrOpt("port_range", default="10000:20000", regex=r"^\d+:\d+$", help="TCP ports for guests' serial consoles."),
 )
 
 MKS = (

@@ -27,6 +27,7 @@ from kilonova.conf import (
     embedded,
     filter_scheduler,
     http_server,
+    libvirt,
     live_migration,
     middleware,
     notifications,
@@ -54,7 +55,7 @@ _SHARED: Options = {
 
 COMPUTE: Options = {
     **_SHARED,
-    "DEFAULT": (*default.OPTS, *periodic.OPTS, *live_migration.DEFAULT),
+    "DEFAULT": (*default.OPTS, *periodic.OPTS, *libvirt.DEFAULT, *live_migration.DEFAULT),
     "api": api.OPTS,
     "api_database": database.OPTS,
     "application_credential": application_credential.OPTS,
@@ -70,7 +71,7 @@ COMPUTE: Options = {
     "glance": services.GLANCE,
     "ironic": services.IRONIC,
     "keystone": services.KEYSTONE,
-    "libvirt": live_migration.LIBVIRT,
+    "libvirt": (*libvirt.OPTS, *live_migration.LIBVIRT),
     "manila": services.MANILA,
     "metrics": filter_scheduler.METRICS,
     "mks": consoles.MKS,

@@ -49,7 +49,8 @@ class HostState:
     free_disk_gb: what is free on the disk of the guests, None where the driver does not look. traits: standard traits
     that the driver knows to tell, and whether the host has them; other traits are left to operators. cells: its NUMA
     nodes, none where the driver does not know them. devices: every PCI device, offered or not. full: it has no
-    room for another guest, whatever its guests have claimed.
+    room for another guest, whatever its guests have claimed. overhead_mb: memory that the hypervisor itself takes for
+    the present guests and one more; it is reserved in Placement.
     """
 
     vcpus: int
@@ -60,6 +61,7 @@ class HostState:
     cells: tuple[CellFacts, ...] = ()
     devices: tuple[PciDevice, ...] = ()
     full: bool = False
+    overhead_mb: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,0 +1,51 @@
+"""`[libvirt]`, and the options of `[DEFAULT]` that only the libvirt driver reads."""
+
+from __future__ import annotations
+
+from oslo_config import cfg, types
+
+DEFAULT = (
+    cfg.StrOpt(
+        "instances_path",
+        default="$state_path/instances",
+        help="Directory for the disks of guests and the image cache. Hosts may share it.",
+    ),
+)
+
+OPTS = (
+    cfg.StrOpt(
+        "virt_type", default="kvm", choices=["kvm", "qemu"],
+        help="Whether guests run with KVM, or QEMU emulates their CPUs.",
+    ),
+    cfg.StrOpt("connection_uri", default="", help="URI of libvirt; empty means qemu:///system."),
+    cfg.StrOpt(
+        "cpu_mode", choices=["host-model", "host-passthrough", "custom", "none"],
+        help="The CPU that guests see. Unset means host-model with KVM, and a plain x86-64-v2 CPU without.",
+    ),
+    cfg.ListOpt("cpu_models", default=[], help="The CPU model for cpu_mode = custom. Only the first one is used."),
+    cfg.ListOpt("cpu_model_extra_flags", default=[], help="CPU flags to add (pcid or +pcid) or to remove (-hle)."),
+    cfg.ListOpt(
+        "hw_machine_type", default=[], item_type=types.String(regex=r"^\w+=[\w.-]+$"),
+        help="Machine type for images that name none, as x86_64=q35. Unset means pc.",
+    ),
+    cfg.IntOpt(
+        "num_pcie_ports", default=0, min=0, max=28,
+        help="PCIe ports of a q35 guest. Each disk and interface takes one, also when attached later. 0 means 16.",
+    ),
+    cfg.ListOpt(
+        "disk_cachemodes", default=[],
+        item_type=types.String(regex=r"^(file|block|network)=(default|none|writethrough|writeback|directsync|unsafe)$"),
+        help="Cache modes by type of disk, as file=writeback. Unset means none, but writeback for files without KVM.",
+    ),
+    cfg.StrOpt("hw_disk_discard", choices=["ignore", "unmap"], help="Whether blocks that a guest discards are freed."),
+    cfg.IntOpt("rx_queue_size", choices=[256, 512, 1024], help="Size of the receive queue of virtio interfaces."),
+    cfg.IntOpt("max_queues", min=1, max=256, help="Maximum number of queues of a multiqueue interface."),
+    cfg.StrOpt("rng_dev_path", default="/dev/urandom", help="Source of the guests' random number generators."),
+    cfg.IntOpt("mem_stats_period_seconds", default=10, help="Seconds between a guest's reports of its memory usage."),
+    cfg.IntOpt("realtime_scheduler_priority", default=1, min=1, max=99, help="Priority of realtime guest CPUs."),
+    cfg.IntOpt(
+        "tb_cache_size", default=32, min=1,
+        help="MiB of translated code that QEMU keeps for each guest without KVM. Nova leaves it to QEMU: 1024.",
+    ),
+    cfg.BoolOpt("swtpm_enabled", default=False, help="Offer emulated TPMs. Their state is not encrypted."),
+)  # fmt: skip

@@ -1,0 +1,68 @@
+"""Reads a host's CPU and NUMA nodes from libvirt's capabilities, and its PCI devices from sysfs."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+from xml.etree import ElementTree as ET
+
+from kilonova.core.numa import cpus
+from kilonova.core.pci.devices import DeviceType, PciDevice, is_address
+from kilonova.virt.host import CellFacts
+
+
+def cpu_info(capabilities: ET.Element) -> dict[str, Any]:
+    """The host's CPU as the API shows it."""
+    topology = {"cells": len(cells(capabilities))}
+    for found in capabilities.iterfind("host/cpu/topology"):
+        topology |= {level: int(found.attrib[level]) for level in ("sockets", "cores", "threads")}
+    return {
+        **{key: capabilities.findtext(f"host/cpu/{key}") for key in ("arch", "model", "vendor")},
+        "topology": topology,
+        "features": sorted(feature.attrib["name"] for feature in capabilities.iterfind("host/cpu/feature")),
+    }
+
+
+def cells(capabilities: ET.Element) -> tuple[CellFacts, ...]:
+    """The NUMA nodes, with the CPUs that are online."""
+    return tuple(map(_cell, capabilities.iterfind("host/topology/cells/cell")))
+
+
+def _cell(cell: ET.Element) -> CellFacts:
+    online = [cpu.attrib for cpu in cell.iterfind("cpus/cpu[@siblings]")]
+    sockets = {int(cpu["socket_id"]) for cpu in online}
+    return CellFacts(
+        id=int(cell.attrib["id"]),
+        cpus=cpus.of(int(cpu["id"]) for cpu in online),
+        cores=tuple(sorted({cpus.parse(cpu["siblings"]) for cpu in online})),
+        memory_mb=int(cell.findtext("memory", "0")) // 1024,
+        pages=tuple((int(pages.attrib["size"]), int(pages.text or 0)) for pages in cell.iterfind("pages")),
+        socket=sockets.pop() if len(sockets) == 1 else None,
+    )
+
+
+def part_of(cell: CellFacts, fraction: float) -> CellFacts:
+    """A node with a part of its memory, for one of several hosts on a machine."""
+    pages = tuple((size, int(count * fraction)) for size, count in cell.pages)
+    return replace(cell, memory_mb=int(cell.memory_mb * fraction), pages=pages)
+
+
+def pci_devices(directory: Path = Path("/sys/bus/pci/devices")) -> tuple[PciDevice, ...]:
+    """Every PCI device, by address."""
+    found = []
+    for path in sorted(directory.glob("*")):
+        with suppress(FileNotFoundError):  # virtual functions come and go
+            if is_address(path.name):
+                found.append(_pci_device(path))
+    return tuple(found)
+
+
+def _pci_device(path: Path) -> PciDevice:
+    vendor, product = ((path / name).read_text().strip().removeprefix("0x") for name in ("vendor", "device"))
+    node = int((path / "numa_node").read_text()) if (path / "numa_node").exists() else -1
+    parent = (path / "physfn").resolve().name if (path / "physfn").exists() else None
+    kind: DeviceType = "type-VF" if parent else "type-PF" if (path / "sriov_totalvfs").exists() else "type-PCI"
+    devname = min((interface.name for interface in path.glob("net/*")), default=None)
+    return PciDevice(path.name, vendor, product, kind, node if node >= 0 else None, parent, devname)

@@ -1,0 +1,55 @@
+"""The values that an extra spec or image property may have, and what each is called in a domain."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+_TRUE: Final = ("1", "t", "true", "on", "y", "yes")
+_FALSE: Final = ("0", "f", "false", "off", "n", "no")
+
+
+@dataclass(frozen=True, slots=True)
+class Values:
+    """`parse` returns the value for the domain, None to leave it out, or raises ValueError or KeyError."""
+
+    description: str
+    parse: Callable[[str], Any]
+    choices: Mapping[str, Any] = field(default_factory=dict)
+
+
+def one_of(*same: str, **renamed: Any) -> Values:
+    """Words that libvirt knows by the same name, and others with their translation."""
+    choices = {word: word for word in same} | renamed
+    return Values(", ".join(choices), lambda text: choices[text.lower()], choices)
+
+
+def flag(true: Any = True, false: Any = False) -> Values:
+    """A boolean, with what each of its values becomes."""
+    words = dict.fromkeys(_TRUE, true) | dict.fromkeys(_FALSE, false)
+    return Values("true, false", lambda text: words[text.lower()], {"true": true, "false": false})
+
+
+def number(least: int = 0, most: int | None = None) -> Values:
+    """An integer within bounds."""
+
+    def parse(text: str) -> int:
+        value = int(text)
+        if value < least or (most is not None and value > most):
+            raise ValueError(text)
+        return value
+
+    return Values(f"{least} or more" if most is None else f"{least} to {most}", parse)
+
+
+def matching(pattern: str, description: str) -> Values:
+    """A text that matches a regular expression."""
+
+    def parse(text: str) -> str:
+        if not re.fullmatch(pattern, text):
+            raise ValueError(text)
+        return text
+
+    return Values(description, parse)

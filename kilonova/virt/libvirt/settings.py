@@ -1,0 +1,84 @@
+"""The options of the libvirt driver, copied from the configuration at start."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, fields
+from typing import Any, Final
+
+from kilonova.conf.load import ConfigError
+
+_OF_OTHER_GROUPS: Final = {
+    "vnc_enabled": ("vnc", "enabled"),
+    "vnc_listen": ("vnc", "server_listen"),
+    "vnc_address": ("vnc", "server_proxyclient_address"),
+    "spice_enabled": ("spice", "enabled"),
+    "spice_listen": ("spice", "server_listen"),
+    "spice_address": ("spice", "server_proxyclient_address"),
+    "serial_enabled": ("serial_console", "enabled"),
+    "serial_address": ("serial_console", "proxyclient_address"),
+    "serial_port_range": ("serial_console", "port_range"),
+    "cpu_shared_set": ("compute", "cpu_shared_set"),
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LibvirtSettings:
+    """A field has the name of its option in `[libvirt]` or `[DEFAULT]`, or is listed in `_OF_OTHER_GROUPS`."""
+
+    instances_path: str = ""
+    my_ip: str | None = None
+    virt_type: str = "kvm"
+    connection_uri: str = ""
+
+    cpu_mode: str | None = None
+    cpu_models: tuple[str, ...] = ()
+    cpu_model_extra_flags: tuple[str, ...] = ()
+    cpu_shared_set: str | None = None
+    hw_machine_type: tuple[str, ...] = ()
+    num_pcie_ports: int = 0
+    disk_cachemodes: tuple[str, ...] = ()
+    hw_disk_discard: str | None = None
+    rx_queue_size: int | None = None
+    max_queues: int | None = None
+    rng_dev_path: str = "/dev/urandom"
+    mem_stats_period_seconds: int = 10
+    realtime_scheduler_priority: int = 1
+    tb_cache_size: int = 32
+    swtpm_enabled: bool = False
+
+    vnc_enabled: bool = True
+    vnc_listen: str = "127.0.0.1"
+    vnc_address: str = "127.0.0.1"
+    spice_enabled: bool = False
+    spice_listen: str = "127.0.0.1"
+    spice_address: str = "127.0.0.1"
+    serial_enabled: bool = False
+    serial_address: str = "127.0.0.1"
+    serial_port_range: str = "10000:20000"
+
+    def __post_init__(self) -> None:
+        if (self.cpu_mode == "custom") != bool(self.cpu_models):
+            raise ConfigError("[libvirt] cpu_mode = custom and cpu_models must be set together.")
+        if self.emulated and self.cpu_mode == "host-passthrough":
+            raise ConfigError("[libvirt] cpu_mode = host-passthrough needs virt_type = kvm.")
+
+    @classmethod
+    def from_conf(cls, conf: Any) -> LibvirtSettings:
+        """Raises ConfigError for options that contradict each other."""
+        return cls(**{field.name: _option(conf, field.name) for field in fields(cls)})
+
+    @property
+    def emulated(self) -> bool:
+        """Whether QEMU emulates the CPUs of guests."""
+        return self.virt_type == "qemu"
+
+
+def lookup(pairs: tuple[str, ...], key: str) -> str | None:
+    """The value of a key in an option that is a list of key=value."""
+    return dict(pair.split("=", 1) for pair in pairs).get(key)
+
+
+def _option(conf: Any, field: str) -> Any:
+    group, name = _OF_OTHER_GROUPS.get(field) or ("libvirt" if field in conf.libvirt else None, field)
+    value = getattr(conf[group] if group else conf, name)
+    return tuple(value) if isinstance(value, list) else value
