@@ -1,0 +1,222 @@
+"""A cloud with real guests, started and used as a user would, and its guests."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, TypeVar
+
+from kilonova.http.transport import SocketTransport
+from kilonova.yard.client import Yard
+from tests.http.compute.cloud import BASE, Client, login
+from tests.scenario import stage
+from tests.scenario.stage import NETWORK
+
+T = TypeVar("T")
+PATIENCE = float(os.environ.get("KILONOVA_TEST_PATIENCE", "120"))
+"""Seconds after which any waiting fails."""
+KILONOVA = (sys.executable, "-m", "kilonova.cmd.main")
+_SSH_OPTIONS = ("BatchMode=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null", "LogLevel=ERROR")
+
+
+def eventually(look: Callable[[], T | None], explain: Callable[[], object] = str) -> T:
+    """The first true value. Looks less and less often, since the guests need the processors."""
+    started = time.monotonic()
+    while not (found := look()):
+        waited = time.monotonic() - started
+        assert waited < PATIENCE, f"Waited in vain. {explain()}"
+        time.sleep(0.05 + min(waited / 20, 1))
+    return found
+
+
+def output(command: Sequence[str | Path]) -> str:
+    """What a command prints, which must succeed."""
+    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=PATIENCE)
+    assert done.returncode == 0, f"{command} ended with {done.returncode}:\n{done.stdout}{done.stderr}"
+    return done.stdout.strip()
+
+
+class _Transport(SocketTransport):
+    """Sends the requests of a `Client` to the cloud's present port."""
+
+    url = BASE
+
+    def send(self, method: str, url: str, *arguments: Any, **options: Any) -> Any:
+        return super().send(method, url.replace(BASE, self.url, 1), *arguments, **options)
+
+
+class GuestCloud:
+    """`kilonova up --guests qemu` in a process of its own. The functions of `stage` work with `admin` and `demo`."""
+
+    def __init__(self, directory: Path, options: Sequence[str]) -> None:
+        self.directory, self._options, self._transport = directory, options, _Transport()
+        self.guests: list[Guest] = []
+
+    def start(self) -> None:
+        """Start the control plane, also after it was stopped or killed."""
+        self.greeting = self.kilonova("up", "--detach", "--guests=qemu", "--port=0", *self._options)
+        process = json.loads((self.directory / "process.json").read_bytes())
+        self.pid: int = process["pid"]
+        self.url = self._transport.url = process["url"]
+        self.secrets: Mapping[str, str] = json.loads((self.directory / "secrets.json").read_bytes())
+        self.admin, self.demo = self.login("admin"), self.login("demo")
+
+    def login(self, user: str) -> Client:
+        """A client of admin, demo or alt_demo."""
+        return login(self._transport, user, user, self.secrets[f"{user}_password"])
+
+    def command(self, *words: str | Path) -> list[str | Path]:
+        """The command line of `kilonova` for this cloud."""
+        return ["env", f"KILONOVA_STATE_DIR={self.directory}", *KILONOVA, *words]
+
+    def kilonova(self, *words: str | Path) -> str:
+        """What `kilonova` prints, which must succeed."""
+        return output(self.command(*words))
+
+    @property
+    def yard(self) -> Yard:
+        return Yard(self.directory / "yard")
+
+    @property
+    def image(self) -> str:
+        """The id of the image tiny."""
+        return stage.image(self.demo, "tiny")
+
+    def add(self, kind: str, **values: Any) -> str:
+        """Create a resource of the network service as demo; its id."""
+        return str(self.demo.ok("POST", f"/{kind.replace('_', '-')}s", {kind: values}, service=NETWORK)[kind]["id"])
+
+    def open_port(self, group: str, port: int, **more: str) -> str:
+        """Add a rule for a TCP port to a security group; the rule's id."""
+        rule = {"direction": "ingress", "protocol": "tcp", "port_range_min": port, "port_range_max": port}
+        return self.add("security_group_rule", security_group_id=group, **rule, **more)
+
+    def create(self, name: str, **values: Any) -> Guest:
+        """Ask for a server of demo: m1.nano, tiny, on the network private, with only port 22 open."""
+        image = {} if "block_device_mapping_v2" in values else {"imageRef": self.image}
+        usual = {"name": name, "key_name": "kilonova", "security_groups": [{"name": "ssh"}], **image}
+        self.guests.append(Guest(self, stage.create(self.demo, **usual | values), name))
+        return self.guests[-1]
+
+    def boot(self, name: str, **values: Any) -> Guest:
+        """A new guest that is ready for a login."""
+        return self.create(name, **values).booted()
+
+
+@contextmanager
+def running(directory: Path, *options: str) -> Iterator[GuestCloud]:
+    """A new cloud with the image tiny and the security group ssh. options: those of `kilonova up`."""
+    cloud = GuestCloud(directory, options)
+    try:
+        cloud.start()
+        cloud.kilonova("image", "tiny")
+        cloud.open_port(cloud.add("security_group", name="ssh"), 22)
+        yield cloud
+    finally:
+        subprocess.run(cloud.command("down", "--guests"), stdout=subprocess.DEVNULL, timeout=PATIENCE)
+
+
+@dataclass
+class Guest:
+    """A server of the image tiny."""
+
+    cloud: GuestCloud
+    id: str
+    name: str
+    _boot_ids: frozenset[str] = frozenset()
+    _floating_ip: str = ""
+
+    def show(self) -> dict[str, Any]:
+        """The server as an administrator sees it."""
+        return dict(self.cloud.admin.get(f"/servers/{self.id}")["server"])
+
+    @property
+    def host(self) -> str:
+        return str(self.show()["OS-EXT-SRV-ATTR:host"])
+
+    @property
+    def port(self) -> dict[str, Any]:
+        return dict(self.cloud.demo.get(f"/ports?device_id={self.id}", service=NETWORK)["ports"][0])
+
+    @property
+    def fixed_ip(self) -> str:
+        return str(self.port["fixed_ips"][0]["ip_address"])
+
+    @property
+    def floating_ip(self) -> str:
+        """Is created at its first use."""
+        if not self._floating_ip:
+            public = stage.network(self.cloud.demo, "public")
+            made = self.cloud.add("floatingip", floating_network_id=public, port_id=self.port["id"])
+            shown = self.cloud.demo.get(f"/floatingips/{made}", service=NETWORK)["floatingip"]
+            self._floating_ip = shown["floating_ip_address"]
+        return self._floating_ip
+
+    def becomes(self, status: str) -> Guest:
+        """Wait until the server has this status and no task."""
+
+        def reached() -> bool:
+            shown = self.show()
+            assert status == "ERROR" or shown["status"] != "ERROR", shown.get("fault")
+            return shown["status"] == status and shown["OS-EXT-STS:task_state"] is None
+
+        eventually(reached, self.show)
+        return self
+
+    def act(self, action: str, value: Any = None, then: str = "ACTIVE") -> Guest:
+        """Send an action as the administrator, and wait for the status that follows."""
+        self.cloud.admin.ok("POST", f"/servers/{self.id}/action", {action: value})
+        return self.becomes(then)
+
+    def console(self) -> str:
+        """What the guest has written to its serial port; empty while the server has no console."""
+        answer = self.cloud.demo.ask("POST", f"/servers/{self.id}/action", {"os-getConsoleOutput": {}})
+        return str(answer.body["output"]) if answer.status == 200 else ""
+
+    def says(self, pattern: str, times: int = 1) -> Any:
+        """Wait until a regular expression occurs so often on the console; its last match, as `re.findall` has it."""
+        return eventually(lambda: re.findall(pattern, self.console())[times - 1 :], self.console)[-1]
+
+    def booted(self, status: str = "ACTIVE") -> Guest:
+        """Wait for the end of a boot that no earlier call has seen."""
+        self.becomes(status)
+        ready = re.compile(r"GUEST: ready .* boot id ([-\w]{36})")
+        self._boot_ids |= eventually(lambda: set(ready.findall(self.console())) - self._boot_ids, self.console)
+        return self
+
+    def ssh(self, command: str) -> list[str]:
+        """The command line of a login through the floating IP, once the guest answers there."""
+        port = eventually(lambda: next((port for port in (20022, 22) if _greets(self.floating_ip, port)), None))
+        options = [f"-o{option}" for option in _SSH_OPTIONS]
+        key = self.cloud.directory / "ssh/id_ed25519"
+        return ["ssh", "-F/dev/null", *options, f"-i{key}", f"-p{port}", f"root@{self.floating_ip}", command]
+
+    def run(self, command: str) -> str:
+        """What a shell command prints in the guest, where it must succeed."""
+        return output(self.ssh(command))
+
+    def boots(self) -> int:
+        """How often the guest has booted from its disk, by its own count."""
+        return int(self.run("cat /var/lib/boots"))
+
+    def delete(self) -> None:
+        """Delete the server, if it exists, and wait until it is gone."""
+        self.cloud.demo.ask("DELETE", f"/servers/{self.id}")
+        eventually(lambda: self.cloud.demo.status("GET", f"/servers/{self.id}") == 404, self.show)
+
+
+def _greets(address: str, port: int) -> bool:
+    try:
+        with socket.create_connection((address, port), timeout=5) as connection:
+            return connection.recv(64).startswith(b"SSH-2.0-dropbear")
+    except OSError:
+        return False

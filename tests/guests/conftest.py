@@ -1,0 +1,42 @@
+"""Tests with real guests, libvirt or namespaces. `make guests` runs them through the script `run`."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Generator, Iterator
+
+import pytest
+
+from tests.guests.cloud import GuestCloud, running
+from tests.guests.yards import libvirtd, yard
+
+__all__ = ["libvirtd", "yard"]
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """With KILONOVA_TEST_NEED_GUESTS, which CI sets, a skipped test has failed."""
+    report = yield
+    if report.skipped and os.environ.get("KILONOVA_TEST_NEED_GUESTS") and isinstance(report.longrepr, tuple):
+        report.outcome, report.longrepr = "failed", report.longrepr[2]
+    return report
+
+
+@pytest.fixture(scope="session")
+def shared_cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[GuestCloud]:
+    with running(tmp_path_factory.mktemp("cloud") / "state", "--hosts=2") as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
+def cloud(shared_cloud: GuestCloud) -> Iterator[GuestCloud]:
+    """The cloud of all stories, with two hosts. The guests of a module are deleted at its end."""
+    yield shared_cloud
+    while shared_cloud.guests:
+        shared_cloud.guests.pop().delete()
+
+
+@pytest.fixture(scope="session")
+def outside() -> str:
+    """The address of the test host: see outside.py."""
+    return os.environ.get("KILONOVA_TEST_OUTSIDE") or pytest.skip("The test host exists only under tests/guests/run.")
