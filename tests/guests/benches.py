@@ -11,6 +11,7 @@ import msgspec
 from kilonova.bus.guest import Disk, GuestSpec, Image, Vif, VifNetwork
 from kilonova.core import ids
 from kilonova.virt.driver import ImageData
+from kilonova.virt.libvirt import interfaces
 from kilonova.virt.libvirt.connection import Connection
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.hypervisor import Hypervisor
@@ -57,6 +58,17 @@ class Hosts:
     def driver(self, patience: int = 120) -> LibvirtDriver:
         """A new driver for all of them."""
         return LibvirtDriver(replace(host, connection=Connection(host.peer_uri, patience)) for host in self._hosts)
+
+    def clear(self, driver: LibvirtDriver) -> list[object]:
+        """Remove all guests. Returns what the hosts had: guests, taps, sockets and directories."""
+        found: list[object] = []
+        for host in map(driver.hypervisor, driver.hosts()):
+            assert host.socket_dir is not None
+            found += [*interfaces.plugged(host), *host.socket_dir.iterdir(), *host.instances_path.glob("[!_]*")]
+            for guest in driver.guests(host.name):
+                found.append(guest)
+                driver.remove(host.name, guest.server, ())
+        return found
 
     def guest(self, **changes: Any) -> GuestSpec:
         spec = GuestSpec(ids.new_uuid(), "a guest", "guest", "project", "user", 1, 32, 1, image=self.image)

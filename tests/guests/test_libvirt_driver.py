@@ -1,0 +1,148 @@
+"""The libvirt driver on bad days: daemons that die or hang, guests that do not obey, commands that fail half way."""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from queue import Queue
+
+import pytest
+from msgspec.structs import replace
+
+from kilonova.bus.calls import CHANGED_UNSEEN
+from kilonova.core import states
+from kilonova.virt.driver import GuestFailed, GuestUnharmed, HypervisorSilent
+from kilonova.virt.libvirt import consoles, domains, interfaces, processes
+from kilonova.virt.libvirt.driver import LibvirtDriver
+from kilonova.yard.client import Yard
+from kilonova.yard.libvirtd import Libvirtd
+from tests.guests import boot_sector
+from tests.guests.benches import Hosts
+from tests.guests.cloud import PATIENCE, eventually
+
+HOST, DAEMON = "one", "libvirtd-one"
+BLANK = bytes(1 << 20)
+
+
+@pytest.fixture(scope="module")
+def hosts(yard: Yard, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
+    return Hosts(yard, libvirtd, HOST)
+
+
+@pytest.fixture
+def driver(hosts: Hosts) -> Iterator[LibvirtDriver]:
+    with closing(hosts.driver()) as made:
+        yield made
+        hosts.clear(made)
+
+
+def watched(driver: LibvirtDriver) -> Queue[tuple[int, str]]:
+    told = Queue[tuple[int, str]]()
+    driver.watch(lambda _host, guest, reason: told.put((guest.power_state, reason)))
+    return told
+
+
+def test_a_blank_disk_runs_and_its_bounded_console_says_that_nothing_boots(hosts: Hosts, driver: LibvirtDriver) -> None:
+    spec = hosts.guest(image=hosts.images.add(BLANK))
+    watched(driver)
+    driver.start(HOST, spec)
+    host = driver.hypervisor(HOST)
+    log = host.directory(spec.uuid).console_log
+    eventually(lambda: "No bootable device" in driver.console_output(HOST, spec.uuid), log.read_bytes)
+    with log.open("ab") as file:
+        file.write(b"x" * consoles.LONGEST_LOG + b"\x1b[2Jend")
+    eventually(lambda: log.stat().st_size < consoles.SHOWN_BYTES)
+    domains.get(host, spec.uuid).reset()
+    eventually(lambda: "No bootable device" in driver.console_output(HOST, spec.uuid).partition("xend")[2])
+    assert log.stat().st_size < len(driver.console_output(HOST, spec.uuid)) <= consoles.SHOWN_BYTES
+
+
+def test_a_guest_that_died_with_libvirt_is_told_of_and_commands_are_not(hosts: Hosts, driver: LibvirtDriver) -> None:
+    spec, told = hosts.guest(), watched(driver)
+    driver.start(HOST, spec)
+    for state in ("paused", "running", "reboot-soft"):
+        driver.power(HOST, spec.uuid, state, 0)
+    for pid in (hosts.yard.daemons()[DAEMON], *processes.of_guest(driver.hypervisor(HOST), spec.uuid)):
+        os.kill(pid, signal.SIGKILL)
+    assert told.get(timeout=PATIENCE)[0] == states.SHUTDOWN
+    assert driver.guest(HOST, spec.uuid).power_state == states.SHUTDOWN
+
+
+def test_a_suspended_guest_gets_its_tap_back_after_a_reboot_of_the_host(hosts: Hosts, driver: LibvirtDriver) -> None:
+    spec, host = hosts.guest(vifs=(hosts.port(),)), driver.hypervisor(HOST)
+    driver.start(HOST, spec)
+    driver.power(HOST, spec.uuid, "suspended", 0)
+    interfaces.unplug(host, spec.vifs[0])
+    with closing(hosts.driver()) as after:
+        assert watched(after).get(timeout=PATIENCE) == (states.POWER_SUSPENDED, CHANGED_UNSEEN)
+        after.power(HOST, spec.uuid, "running", 0)
+        assert after.diagnostics(HOST, spec.uuid).nics[0].rx_packets is not None
+
+
+def test_a_failed_start_leaves_nothing_and_names_no_path(hosts: Hosts, driver: LibvirtDriver) -> None:
+    lost = replace(hosts.volume(), connection={"driver_volume_type": "local", "data": {"device_path": "/no/where"}})
+    with pytest.raises(GuestFailed) as failure:
+        driver.start(HOST, hosts.guest(vifs=(hosts.port(),), disks=(lost,)))
+    assert "where" not in failure.value.text
+    assert hosts.clear(driver) == []
+    server = driver.start(HOST, hosts.guest()).server
+    with pytest.raises(GuestUnharmed):
+        driver.attach(HOST, server, lost)
+    assert domains.record_of(domains.get(driver.hypervisor(HOST), server)).spec.disks == ()
+
+
+def test_what_is_left_without_a_domain_is_swept_or_listed(hosts: Hosts, driver: LibvirtDriver) -> None:
+    spec, host = hosts.guest(), driver.hypervisor(HOST)
+    directory = host.directory(spec.uuid)
+    directory.claim(HOST)
+    (directory.path / "disk.part").touch()
+    interfaces.plug(host, spec, hosts.port())
+    with closing(hosts.driver()) as after:
+        assert (directory.files(), interfaces.plugged(host)) == (set(), {})
+        assert [guest.power_state for guest in after.guests(HOST)] == [states.NOSTATE]
+
+
+def test_a_shutdown_that_waits_does_not_end_the_guest_of_a_hard_reboot(
+    hosts: Hosts, driver: LibvirtDriver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    spec, presses = hosts.guest(), Queue[int]()
+    driver.start(HOST, spec)
+    domain = domains.get(driver.hypervisor(HOST), spec.uuid)
+    monkeypatch.setattr(type(domain), "shutdownFlags", lambda _domain, flags: presses.put(flags))
+    with ThreadPoolExecutor() as pool:
+        stopping = pool.submit(driver.power, HOST, spec.uuid, "shutdown", int(PATIENCE))
+        presses.get(timeout=PATIENCE)
+        driver.remove(HOST, spec.uuid, (), keep="all")
+        driver.start(HOST, spec)
+        assert stopping.exception() is not None
+    assert driver.guest(HOST, spec.uuid).power_state == states.RUNNING
+
+
+@pytest.mark.long
+def test_a_guest_that_does_not_release_a_disk_keeps_it(hosts: Hosts, driver: LibvirtDriver) -> None:
+    spec = hosts.guest(image=hosts.images.add(BLANK), disks=(hosts.volume(),))
+    driver.start(HOST, spec)
+    with pytest.raises(GuestUnharmed, match="has not released"):
+        driver.detach(HOST, spec.uuid, spec.disks[0], 10)
+    driver.power(HOST, spec.uuid, "reboot-soft", 1)
+    assert spec.disks[0].volume_id in {disk.volume_id for disk in driver.diagnostics(HOST, spec.uuid).disks}
+
+
+@pytest.mark.long
+def test_calls_end_and_the_host_is_silent_while_libvirt_hangs(hosts: Hosts) -> None:
+    with closing(hosts.driver(patience=4)) as driver:
+        watched(driver)
+        before = driver.state(HOST)
+        hosts.yard.signal(DAEMON, signal.SIGSTOP)
+        try:
+            with pytest.raises(HypervisorSilent):
+                driver.guests(HOST)
+            eventually(driver.silent_hosts)
+            assert driver.state(HOST).vcpus == before.vcpus
+        finally:
+            hosts.yard.signal(DAEMON, signal.SIGCONT)
+        eventually(lambda: not driver.silent_hosts())
+        assert driver.guests(HOST) == []
