@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from tests.guests.cloud import KILONOVA, PATIENCE, eventually, output
 
 from kilonova.core import ids
 from kilonova.core.numa.topology import GuestCell, GuestTopology
@@ -22,7 +23,6 @@ from kilonova.yard.client import Yard
 from kilonova.yard.libvirtd import Libvirtd
 from tests.guests import boot_sector
 from tests.guests.benches import Hosts
-from tests.guests.cloud import KILONOVA, PATIENCE, eventually, output
 
 CELL = GuestCell(0, cpuset=0, pcpuset=1, memory_mb=32, host_cell=0, pinning=((0, min(os.sched_getaffinity(0))),))
 PINNED = guest_text(GuestTopology((CELL,), "dedicated"))

@@ -6,11 +6,12 @@ import os
 import signal
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import closing
 from queue import Queue
 
 import pytest
 from msgspec.structs import replace
+from tests.guests.cloud import PATIENCE, eventually
 
 from kilonova.bus.calls import CHANGED_UNSEEN
 from kilonova.core import states
@@ -19,9 +20,7 @@ from kilonova.virt.libvirt import consoles, domains, interfaces, processes
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.yard.client import Yard
 from kilonova.yard.libvirtd import Libvirtd
-from tests.guests import boot_sector
 from tests.guests.benches import Hosts
-from tests.guests.cloud import PATIENCE, eventually
 
 HOST, DAEMON = "one", "libvirtd-one"
 BLANK = bytes(1 << 20)

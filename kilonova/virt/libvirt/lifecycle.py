@@ -16,7 +16,19 @@ from kilonova.bus.guest import Disk, GuestSpec
 from kilonova.core import states
 from kilonova.core.errors import TryAgain
 from kilonova.virt.driver import GuestState, Keep
-from kilonova.virt.libvirt import consoles, disks, domain_xml, domains, errors, interfaces, layout, shares, tpm, volumes
+from kilonova.virt.libvirt import (
+    consoles,
+    disks,
+    domain_xml,
+    domains,
+    errors,
+    host_facts,
+    interfaces,
+    layout,
+    shares,
+    tpm,
+    volumes,
+)
 from kilonova.virt.libvirt.binding import Domain, libvirt
 from kilonova.virt.libvirt.drives import Drive
 from kilonova.virt.libvirt.hypervisor import Hypervisor
@@ -77,7 +89,9 @@ def define_with(host: Hypervisor, record: Record, drives: Sequence[Drive]) -> Do
 
 def describe(host: Hypervisor, record: Record, drives: Sequence[Drive]) -> str:
     """The XML of a guest's domain on this host."""
-    return domain_xml.domain_xml(host, record, drives, serial_port=consoles.free_serial_port(host))
+    mounts = {share.tag: shares.mount_point(host, share) for share in record.spec.shares}
+    port, cells = consoles.free_serial_port(host), host_facts.cells(host)
+    return domain_xml.domain_xml(host, record, drives, serial_port=port, cells=cells, mounts=mounts)
 
 
 def connect(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
