@@ -69,7 +69,7 @@ def start(yard: Yard, name: str, number: int, home: Path, *, kvm: bool = False) 
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     _link(config, home.resolve())  # libvirt puts sockets below its configuration too
     _configure(home / "libvirt", name, number)
-    _share_capabilities(home / "cache/libvirt/qemu/capabilities", kvm)
+    _share_capabilities(home / "cache/libvirt/qemu/cache/capabilities", kvm)
     yard.run(["sh", "-ec", _HIDE, str(PRIVATE / "hidden"), *_not_to_probe(kvm)])
     yard.run(["nft", "-f", "-"], input=_MIGRATION_FIREWALL)
     folders = {
@@ -135,7 +135,6 @@ def _configure(folder: Path, name: str, number: int) -> None:
             f'host_uuid = "{uuid.uuid5(uuid.NAMESPACE_DNS, name)}"',  # libvirt migrates only between different ones
             "keepalive_interval = -1",  # a control plane that was stopped for a while keeps its connection
             'log_outputs = "3:stderr"',
-            'log_filters = "4:util.netdev"',  # it looks for the machine's interfaces, which /sys shows
         ],
         "qemu.conf": [
             'stdio_handler = "file"',  # guests would not survive the death of virtlogd
