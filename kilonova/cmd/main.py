@@ -27,6 +27,7 @@ GROUPS: dict[str, dict[str, str]] = {
         "restore": "create a cloud from a backup",
     },
     "Real guests (kilonova up --guests qemu)": {
+        "image": "add an image that real guests can boot",
         "ssh": "log in to a server by its name",
         "inside": "run a program inside the cloud's networks",
     },

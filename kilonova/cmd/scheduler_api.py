@@ -139,6 +139,16 @@ def compute(arguments: argparse.Namespace, environ: Mapping[str, str] = os.envir
     return _client(arguments, environ, "compute", _compute_endpoint)
 
 
+def in_catalog(arguments: argparse.Namespace, kind: str, environ: Mapping[str, str] = os.environ) -> RestClient:
+    """A client of another service in the same cloud. kind: its type in the catalogue."""
+    from kilonova.clients.auth import catalog_endpoint
+
+    def endpoint(tokens: Any, region: str | None) -> Callable[[], str]:
+        return catalog_endpoint(tokens, (kind,), interfaces=("public", "internal"), region=region)
+
+    return _client(arguments, environ, kind, endpoint)
+
+
 def beside_compute(arguments: argparse.Namespace, name: str, environ: Mapping[str, str] = os.environ) -> RestClient:
     """A client of an API that the catalogue does not list, and that has `/<name>` where Compute has `/compute`."""
 

@@ -1,0 +1,104 @@
+"""Downloads and unpacks packages of the distribution, and runs their programs, without root and without installing."""
+
+from __future__ import annotations
+
+import os
+import platform
+import re
+import shlex
+import shutil
+import subprocess
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+from kilonova.core.errors import Unavailable
+
+LIBRARIES: Final = "lib/x86_64-linux-gnu"
+LOADER: Final = "ld-linux-x86-64.so.2"
+_FOLLOWED: Final = re.compile(r"^ +(?:Pre)?Depends: ((?:z?lib|linux-image-|linux-modules-|linux-binary-)\S+)", re.M)
+"""The dependencies that matter: libraries and the parts of a kernel. The others serve a package's installation."""
+
+
+class ImageNotBuilt(Unavailable):
+    code = "image_not_built"
+    message = "The image tiny cannot be built: {reason}. `kilonova image add FILE` takes any cloud image instead."
+
+
+def run(*argv: str | Path, cwd: Path | None = None, given: str = "", env: Mapping[str, str] | None = None) -> str:
+    """What a program prints. given: its input. Raises ImageNotBuilt."""
+    environment = {**os.environ, "LC_ALL": "C", **(env or {})}
+    done = subprocess.run(argv, cwd=cwd, input=given, env=environment, capture_output=True, text=True)
+    if done.returncode:
+        said = " ".join(done.stderr.splitlines()[-2:]).rstrip(".")
+        raise ImageNotBuilt(reason=f"{Path(argv[0]).name} failed: {said}")
+    return done.stdout
+
+
+class Packages:
+    """Packages in a temporary directory. All methods raise ImageNotBuilt and OSError."""
+
+    def __init__(self, directory: Path) -> None:
+        if not shutil.which("apt-get") or platform.machine() != "x86_64":
+            raise ImageNotBuilt(reason="it needs the packages of Debian or Ubuntu on x86-64")
+        self._directory = directory
+        self._options = [f"-oDir::Cache::pkgcache={directory}/index", "-oDir::Cache::srcpkgcache="]
+        self.files = directory / "files"
+        """The files of all packages, with the folders of /usr at the top."""
+        for name in ("files", "downloads", "wrappers", "lists/partial"):
+            (directory / name).mkdir(parents=True)
+        (self.files / "usr").symlink_to(".")
+
+    def fetch(self, choices: Iterable[Sequence[str]]) -> None:
+        """Unpack the first package of each choice that exists, with its libraries."""
+        try:
+            self._download(choices)
+        except ImageNotBuilt:  # the system's package lists may be old or missing, and only root can renew those
+            self._options += [f"-oDir::State::lists={self._directory}/lists", "-oAcquire::Languages=none"]
+            self._apt("apt-get", "update", "--error-on=any")
+            self._download(choices)
+        for package in (self._directory / "downloads").iterdir():
+            script = 'set -o pipefail; dpkg-deb --fsys-tarfile "$0" | tar -x --keep-directory-symlink --no-same-owner'
+            run("bash", "-c", script, package, cwd=self.files)
+
+    def _apt(self, program: str, *words: str) -> str:
+        return run(program, *self._options, *words, cwd=self._directory / "downloads")
+
+    def _download(self, choices: Iterable[Sequence[str]]) -> None:
+        known = set(self._apt("apt-cache", "pkgnames").split())
+        new = {next((name for name in choice if name in known), choice[0]) for choice in choices}
+        wanted: set[str] = set()
+        while new:
+            wanted |= new
+            listing = self._apt("apt-cache", "depends", "--important", "-oAPT::Cache::ShowOnlyFirstOr=1", *new)
+            new = set(_FOLLOWED.findall(listing)) - wanted
+        self._apt("apt-get", "download", *sorted(wanted))
+
+    def program(self, name: str) -> Path:
+        """The file of a program."""
+        found = shutil.which(name, path=f"{self.files}/bin:{self.files}/sbin")
+        if found is None:
+            raise ImageNotBuilt(reason=f"the packages have no program {name} that may run in {self.files}")
+        return Path(found)
+
+    def libraries(self, name: str) -> list[Path]:
+        """The shared libraries that a program needs."""
+        listing = run(*self._loader(), "--list", self.program(name))
+        return [Path(path) for path in re.findall(r"^\s*lib\S+ => (.+) \(0x", listing, re.M)]
+
+    def _loader(self) -> list[str]:
+        return [str(self.files / LIBRARIES / LOADER), "--library-path", str(self.files / LIBRARIES)]
+
+    def run(self, name: str, *words: str | Path, given: str = "", calls: Sequence[str] = ()) -> str:
+        """Run an unpacked program with the unpacked libraries. calls: the programs that it runs itself."""
+        wrappers = self._directory / "wrappers"
+        for program in (name, *calls):
+            command = shlex.join([*self._loader(), str(self.program(program))])
+            (wrappers / program).write_text(f'#!/bin/sh\nexec {command} "$@"\n')
+            (wrappers / program).chmod(0o700)
+        environment = {
+            "PATH": f"{wrappers}:{os.defpath}",
+            "GCONV_PATH": str(self.files / LIBRARIES / "gconv"),
+            "MKE2FS_CONFIG": str(self.files / "etc/mke2fs.conf"),
+        }
+        return run(wrappers / name, *words, given=given, env=environment)

@@ -1,0 +1,63 @@
+"""The files of the guest: its root file system, and the initial one that mounts it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+from kilonova.tiny_image import kernel
+from kilonova.tiny_image.packages import LIBRARIES, LOADER, Packages, run
+
+PROGRAMS: Final = {
+    "bash": ("bash",),
+    "curl": ("curl",),
+    "dropbear-bin": ("dropbear", "dropbearkey", "dbclient"),
+    "e2fsprogs": ("mke2fs", "resize2fs"),
+    "qemu-guest-agent": ("qemu-ga",),
+    "util-linux": ("blkid", "lsblk", "mkfs"),
+}
+"""What the guest has beside BusyBox, by package."""
+_FOLDERS: Final = ("dev", "etc/dropbear", "etc/ssl/certs", "mnt", "proc", "root/.ssh", "run", "sys", "tmp", "var/lib")
+_LINKS: Final = {
+    "usr": ".", "sbin": "bin", "lib64": "lib", "var/run": "../run", "etc/mtab": "../proc/mounts",
+    "bin/mkfs.ext4": "mke2fs", "bin/ssh": "dbclient",
+}  # fmt: skip
+_HERE: Final = Path(__file__).parent
+
+
+def make_root(packages: Packages, root: Path) -> None:
+    """Fill a new directory with the root file system."""
+    for folder in _FOLDERS:
+        (root / folder).mkdir(parents=True)
+    for source in filter(Path.is_file, (_HERE / "root").rglob("*")):
+        _copy(source, root / source.relative_to(_HERE / "root"))
+    for name in (name for names in PROGRAMS.values() for name in names):
+        _copy(packages.program(name), root / "bin" / name)
+        for library in packages.libraries(name):
+            _copy(library, root / "lib" / library.name)
+    _copy(packages.files / LIBRARIES / LOADER, root / "lib" / LOADER)
+    _copy(packages.program("busybox"), root / "bin/busybox")
+    applets = {f"bin/{name}": "busybox" for name in run(packages.program("busybox"), "--list").split()}
+    for link, target in (applets | _LINKS).items():
+        if not (root / link).exists():
+            (root / link).symlink_to(target)
+    authorities = sorted(packages.files.glob("share/ca-certificates/*/*.crt"))
+    (root / "etc/ssl/certs/ca-certificates.crt").write_bytes(b"\n".join(map(Path.read_bytes, authorities)))
+    kernel.install_modules(packages, kernel.MODULES, root)
+
+
+def make_initrd(packages: Packages, root: Path, archive: Path) -> None:
+    """Fill a new directory and pack it. An emulator reads the archive faster than it would decompress it."""
+    _copy(_HERE / "init", root / "init")
+    _copy(packages.program("busybox"), root / "bin/busybox")
+    kernel.install_modules(packages, kernel.DISK_MODULES, root)
+    names = "".join(f"{path.relative_to(root)}\n" for path in sorted(root.rglob("*")))
+    run(packages.program("busybox"), "cpio", "-o", "-Hnewc", "-R0:0", "-F", archive, cwd=root, given=names)
+
+
+def _copy(source: Path, target: Path) -> None:
+    """Installers may drop the modes of package files, so the content tells what is a program."""
+    content = source.read_bytes()
+    target.parent.mkdir(parents=True, exist_ok=True)
+    target.write_bytes(content)
+    target.chmod(0o755 if content.startswith((b"#!", b"\x7fELF")) else 0o644)
