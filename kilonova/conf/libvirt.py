@@ -44,7 +44,7 @@ OPTS = (
     cfg.IntOpt("mem_stats_period_seconds", default=10, help="Seconds between a guest's reports of its memory usage."),
     cfg.IntOpt("realtime_scheduler_priority", default=1, min=1, max=99, help="Priority of realtime guest CPUs."),
     cfg.IntOpt(
-        "tb_cache_size", default=32, min=1,
+        "tb_cache_size", default=64, min=1,
         help="MiB of translated code that QEMU keeps for each guest without KVM. Nova leaves it to QEMU: 1024.",
     ),
     cfg.BoolOpt("swtpm_enabled", default=False, help="Offer emulated TPMs. Their state is not encrypted."),

@@ -43,7 +43,7 @@ class LibvirtSettings:
     rng_dev_path: str = "/dev/urandom"
     mem_stats_period_seconds: int = 10
     realtime_scheduler_priority: int = 1
-    tb_cache_size: int = 32
+    tb_cache_size: int = 64
     swtpm_enabled: bool = False
 
     vnc_enabled: bool = True

@@ -1,0 +1,129 @@
+"""libvirt accepts what each extra spec and image property becomes, and QEMU runs it."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from kilonova.bus.guest import GuestSpec, Image
+from kilonova.core import states
+from kilonova.core.numa.topology import GuestCell, GuestTopology
+from kilonova.core.numa.wire import guest_text
+from kilonova.virt.libvirt import domains, lifecycle, properties
+from kilonova.virt.libvirt.binding import libvirt
+from kilonova.virt.libvirt.driver import LibvirtDriver
+from kilonova.virt.libvirt.drives import Drive
+from kilonova.virt.libvirt.record import Record
+from kilonova.virt.libvirt.settings import LibvirtSettings
+from kilonova.virt.libvirt.domain_xml import domain_xml
+from kilonova.yard.client import Yard
+from kilonova.yard.libvirtd import Libvirtd
+from tests.guests import boot_sector
+from tests.guests.benches import Hosts
+from tests.guests.cloud import KILONOVA, eventually, output
+
+HOST = "one"
+ROWS = (*properties.COMBINED, *properties.OF_DOMAIN, *properties.OF_DISK, *properties.OF_INTERFACE)
+NEED_MORE = {"hw:maxphysaddr_mode": {"hw:maxphysaddr_bits": "40"}, "hw:tpm_model": {"hw:tpm_version": "2.0"}}
+CHOICES = [(row.names.split()[0], value) for row in ROWS for value in row.values.choices if value != "passthrough"]
+CPU = max(os.sched_getaffinity(0))
+
+
+@pytest.fixture(scope="module")
+def hosts(yard: Yard, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
+    return Hosts(yard, libvirtd, HOST)
+
+
+@pytest.fixture
+def driver(hosts: Hosts) -> Iterator[LibvirtDriver]:
+    with closing(hosts.driver()) as made:
+        yield made
+        hosts.clear(made)
+
+
+def guest(hosts: Hosts, wishes: dict[str, str], **changes: Any) -> GuestSpec:
+    image = Image(hosts.image.id, wishes)
+    return hosts.guest(image=image, flavor={"extra_specs": wishes}, vifs=(hosts.port(),), **changes)
+
+
+def pinned(page_size: int | None = None) -> str:
+    cell = GuestCell(0, 0b01, 0b10, 32, page_size, host_cell=0, pinning=((1, CPU),))
+    return guest_text(GuestTopology((cell,), "mixed"))
+
+
+def says(driver: LibvirtDriver, spec: GuestSpec, words: str) -> None:
+    driver.start(HOST, spec)
+    eventually(lambda: words in driver.console_output(HOST, spec.uuid))
+
+
+def test_libvirt_accepts_each_choice_of_each_row(hosts: Hosts, driver: LibvirtDriver) -> None:
+    host, drives = driver.hypervisor(HOST), [Drive("root", "/disk"), Drive("config", "/config", device="cdrom")]
+    for name, value in CHOICES:
+        spec = guest(hosts, {name: value} | NEED_MORE.get(name, {}))
+        xml = lifecycle.describe(host, Record.of(spec), drives)
+        domains.undefine(host.connection.get().defineXMLFlags(xml, libvirt.VIR_DOMAIN_DEFINE_VALIDATE))
+
+
+def test_what_needs_other_hardware_or_root_is_valid_by_libvirts_schema(hosts: Hosts, driver: LibvirtDriver) -> None:
+    wishes = {row.names: "2000" for row in ROWS if row.names.startswith("quota:") and "total" not in row.names}
+    wishes |= {"hw:cpu_realtime": "yes", "hw:cpu_realtime_mask": "^0", "os_type": "windows"}
+    spec = guest(hosts, wishes, vcpus=2, numa_topology=pinned(2048), pci_devices=("0000:81:00.1",))
+    ceph = Drive("root", "pool/a", type="network", protocol="rbd", hosts=(("mon", "1"),), auth=("u", "ceph", spec.uuid))
+    host = driver.hypervisor(HOST)
+    with_kvm = replace(host, settings=LibvirtSettings(spice_enabled=True, rx_queue_size=512), socket_dir=None)
+    drives, cells = [ceph, Drive("kernel", "/kernel")], driver.state(HOST).cells
+    xml = domain_xml(with_kvm, Record.of(spec), drives, serial_port=10000, cells=cells, mounts={"tag": Path("/mnt")})
+    with closing(libvirt.open("test:///default")) as parser:
+        parser.defineXMLFlags(xml, libvirt.VIR_DOMAIN_DEFINE_VALIDATE).undefine()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("name", "value"), CHOICES)
+def test_qemu_starts_with_each_choice(hosts: Hosts, driver: LibvirtDriver, name: str, value: str) -> None:
+    spec = guest(hosts, {name: value} | NEED_MORE.get(name, {}), config_drive=True)
+    assert driver.start(HOST, spec, paused=True).power_state == states.POWER_PAUSED
+
+
+def test_a_guest_with_many_wishes_boots(hosts: Hosts, driver: LibvirtDriver) -> None:
+    wishes = {
+        "hw_machine_type": "q35", "hw_disk_bus": "scsi", "hw_vif_multiqueue_enabled": "true", "hw:cpu_cores": "2",
+        "hw_watchdog_action": "reset", "hw_input_bus": "usb", "hw_rng:rate_bytes": "64",
+        "quota:disk_read_iops_sec": "500", "hw_video_ram": "8", "hw_video:ram_max_mb": "8",
+    }  # fmt: skip
+    says(driver, guest(hosts, wishes, vcpus=2, config_drive=True, name="<a\x00>\n&"), boot_sector.READY)
+
+
+def test_a_pinned_cpu_runs_where_it_was_claimed(hosts: Hosts, driver: LibvirtDriver) -> None:
+    spec = guest(hosts, {}, vcpus=2, numa_topology=pinned())
+    says(driver, spec, boot_sector.READY)
+    _counters, (_floating, dedicated) = domains.get(driver.hypervisor(HOST), spec.uuid).vcpus()
+    assert [cpu for cpu, allowed in enumerate(dedicated) if allowed] == [CPU]
+
+
+def test_the_host_tells_its_traits_and_what_emulation_takes(hosts: Hosts, driver: LibvirtDriver) -> None:
+    empty = driver.state(HOST)
+    assert (empty.traits["HW_CPU_X86_SSE2"], empty.traits["HW_CPU_X86_SSE42"]) == (True, True)
+    assert not empty.traits["HW_CPU_X86_AVX2"]
+    assert {"COMPUTE_SECURITY_UEFI_SECURE_BOOT", "COMPUTE_SECURITY_TPM_2_0"} <= driver.capabilities()
+    driver.start(HOST, hosts.guest(), paused=True)
+    assert driver.state(HOST).overhead_mb == 2 * empty.overhead_mb > 0
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("secure_boot", "words"), [("disabled", "GUEST: ready"), ("required", "Access Denied")])
+def test_uefi_boots_an_unsigned_system_only_without_secure_boot(
+    hosts: Hosts, driver: LibvirtDriver, tmp_path: Path, secure_boot: str, words: str
+) -> None:
+    output([*KILONOVA, "image", "tiny", "--output", tmp_path / "tiny"])
+    wishes = {"hw_firmware_type": "uefi", "os_secure_boot": secure_boot, "hw_tpm_version": "2.0"}
+    spec = hosts.guest(image=hosts.images.add((tmp_path / "tiny").read_bytes(), "qcow2", **wishes), memory_mb=256)
+    says(driver, spec, words)
+    host = driver.hypervisor(HOST)
+    assert host.directory(spec.uuid).nvram.exists()
+    assert list((host.tpm_path / spec.uuid).rglob("*.permall"))
