@@ -28,6 +28,7 @@ from kilonova.http.versions import ALWAYS, Since, Versions, show
 from kilonova.lab.faults.kinds import KINDS, Parameter
 from kilonova.placement.app import OPS
 from kilonova.placement.policy import rules as placement_rules
+from kilonova.virt.libvirt import properties
 from kilonova.wiring.metrics import TABLES
 from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.plan import flatten
@@ -63,6 +64,7 @@ def pages() -> dict[str, str]:
         "calls.md": messages,
         "metrics.md": numbers,
         "faults.md": fault_kinds,
+        "guest-hardware.md": guest_hardware,
     }
     return {name: "\n".join((NOTICE, "", *make())).rstrip() + "\n" for name, make in made.items()}
 
@@ -354,6 +356,29 @@ def _fault_parameter(row: Parameter) -> Row:
     values = "text" if row.type == "string" else f"{row.bounds[0]} to {row.bounds[1]}"
     default = "required" if row.required else "" if row.default is None else f"`{row.default}`"
     return f"`{row.name}`", ", ".join(f"`{choice}`" for choice in row.choices or ()) or values, default, row.help
+
+
+def guest_hardware() -> Iterator[str]:
+    """Every extra spec and image property that the libvirt driver reads."""
+    yield "# Hardware of guests"
+    yield ""
+    yield "What extra specs (with a colon) and image properties become in a domain of"
+    yield "[the libvirt driver](../operate/libvirt.md)."
+    yield "Of two names, the first that is set counts. A server with an invalid value goes to ERROR, and its fault"
+    yield "lists the valid ones. [NUMA, pinning, huge pages and PCI](../operate/numa-and-pci.md) have their own page."
+    for title, rows, below in (
+        ("Machine and devices", (*properties.COMBINED, *properties.OF_DOMAIN), ""),
+        ("Each local disk", properties.OF_DISK, "devices/disk/"),
+        ("Each network interface", properties.OF_INTERFACE, "devices/interface/"),
+    ):
+        yield from ("", f"## {title}", "")
+        head = ("Name", "Values", "Default", "Meaning", "In the domain")
+        yield from table(head, (_guest_property(row, below) for row in rows))
+
+
+def _guest_property(row: properties.Property, below: str) -> Row:
+    names = ", ".join(f"`{name}`" for name in row.names.split())
+    return names, row.values.description, row.default or "", row.meaning, f"`{below}{row.becomes}`"
 
 
 def table(head: Iterable[str], rows: Iterable[Row]) -> Iterator[str]:

@@ -6,6 +6,7 @@ And what networks do: nothing comes through for a while, and connections may be 
 from __future__ import annotations
 
 import asyncio
+import socket
 import threading
 from collections.abc import Coroutine
 from contextlib import suppress
@@ -23,10 +24,10 @@ class Balancer:
         self._ends: set[asyncio.StreamWriter] = set()
         self._thread = threading.Thread(target=self._loop.run_forever, name="balancer", daemon=True)
 
-    def start(self) -> None:
-        """Begin to listen."""
+    def start(self, listener: socket.socket | None = None) -> None:
+        """Begin to listen: at its port, or with a socket of another network namespace."""
         self._thread.start()
-        self._do(self._listen())
+        self._do(self._listen(listener or socket.create_server(("127.0.0.1", self.port))))
 
     def stop(self) -> None:
         """Close everything."""
@@ -50,8 +51,8 @@ class Balancer:
     def _do(self, what: Coroutine[Any, Any, None]) -> None:
         asyncio.run_coroutine_threadsafe(what, self._loop).result(10)
 
-    async def _listen(self) -> None:
-        self._server = await asyncio.start_server(self._serve, "127.0.0.1", self.port, backlog=512)
+    async def _listen(self, listener: socket.socket) -> None:
+        self._server = await asyncio.start_server(self._serve, sock=listener, backlog=512)
 
     async def _end(self) -> None:
         self._server.close()

@@ -8,7 +8,7 @@ from __future__ import annotations
 import fcntl
 import socket
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -242,12 +242,13 @@ def deployment(
     peers: frozenset[str] = frozenset(),
     transport_url: str = "",
     more: str = "",
+    services: Callable[[Deployment], None] | None = None,
 ) -> Iterator[Deployment]:
     """A deployment on a kind of database, ready, with two agents; gone afterwards. peers: see `Deployment`.
 
     Without `cells` there is one, on the virtual host of all, and two processes of each service. Each of `cells` has a
     virtual host and a database of its own, a conductor and an agent. transport_url: instead of a new virtual host.
-    more: further lines of the configuration.
+    more: further lines of the configuration. services: adds other processes than two of each.
     """
     with ExitStack() as stack:
         stack.enter_context(alone())
@@ -277,7 +278,7 @@ def deployment(
         if cells:
             _with_cells(made, transports)
         else:
-            _with_two_of_each(made)
+            (services or _with_two_of_each)(made)
         for process in made.processes.values():  # at once, as after a power cut
             process.start()
         for process in made.processes.values():

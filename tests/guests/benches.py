@@ -50,21 +50,23 @@ class Hosts:
     """Hosts with these names. Their guests boot from `boot_sector`."""
 
     def __init__(self, yard: Yard, libvirtd: Callable[[str], Libvirtd], *names: str) -> None:
-        self.yard, self.images = yard, Images()
+        self.yard, self.directory, self.images = yard, yard.directory.parent, Images()
         self.image = self.images.add(boot_sector.DISK)
         self._hosts = [self._host(name, number, libvirtd(name)) for number, name in enumerate(names, 1)]
         yard.run(["ip", "link", "add", BRIDGE, "up", "type", "bridge"])
 
     def driver(self, patience: int = 120) -> LibvirtDriver:
         """A new driver for all of them."""
-        return LibvirtDriver(replace(host, connection=Connection(host.peer_uri, patience)) for host in self._hosts)
+        return LibvirtDriver(
+            replace(host, connection=Connection(host.connection.uri, patience)) for host in self._hosts
+        )
 
     def clear(self, driver: LibvirtDriver) -> list[object]:
         """Remove all guests. Returns what the hosts had: guests, taps, sockets and directories."""
         found: list[object] = []
         for host in map(driver.hypervisor, driver.hosts()):
-            assert host.socket_dir is not None
-            found += [*interfaces.plugged(host), *host.socket_dir.iterdir(), *host.instances_path.glob("[!_]*")]
+            sockets = host.socket_dir.iterdir() if host.socket_dir else ()
+            found += [*interfaces.plugged(host), *sockets, *host.instances_path.glob("[!_]*")]
             for guest in driver.guests(host.name):
                 found.append(guest)
                 driver.remove(host.name, guest.server, ())
@@ -80,14 +82,14 @@ class Hosts:
         return Vif(port, mac, VifNetwork(mtu=1400), vif_type="bridge", details={"bridge_name": BRIDGE})
 
     def volume(self, volume_id: str | None = None) -> Disk:
-        path = self.yard.directory.parent / "volumes" / ids.new_uuid() / "volume"
+        path = self.directory / "volumes" / ids.new_uuid() / "volume"
         path.parent.mkdir(parents=True)
         path.write_bytes(bytes(1 << 20))
         connection = {"driver_volume_type": "local", "data": {"device_path": str(path)}}
         return Disk(device="/dev/vdb", volume_id=volume_id or ids.new_uuid(), size=1, connection=connection)
 
     def _host(self, name: str, number: int, daemon: Libvirtd) -> Hypervisor:
-        home = self.yard.directory.parent / "hosts" / name
+        home = self.directory / "hosts" / name
         return Hypervisor(
             name=name,
             connection=Connection(daemon.uri),

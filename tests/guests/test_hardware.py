@@ -17,11 +17,11 @@ from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.core.numa.wire import guest_text
 from kilonova.virt.libvirt import domains, lifecycle, properties
 from kilonova.virt.libvirt.binding import libvirt
+from kilonova.virt.libvirt.domain_xml import domain_xml
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.drives import Drive
 from kilonova.virt.libvirt.record import Record
 from kilonova.virt.libvirt.settings import LibvirtSettings
-from kilonova.virt.libvirt.domain_xml import domain_xml
 from kilonova.yard.client import Yard
 from kilonova.yard.libvirtd import Libvirtd
 from tests.guests import boot_sector

@@ -11,7 +11,6 @@ from queue import Queue
 
 import pytest
 from msgspec.structs import replace
-from tests.guests.cloud import PATIENCE, eventually
 
 from kilonova.bus.calls import CHANGED_UNSEEN
 from kilonova.core import states
@@ -21,6 +20,7 @@ from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.yard.client import Yard
 from kilonova.yard.libvirtd import Libvirtd
 from tests.guests.benches import Hosts
+from tests.guests.cloud import PATIENCE, eventually
 
 HOST, DAEMON = "one", "libvirtd-one"
 BLANK = bytes(1 << 20)

@@ -79,9 +79,11 @@ def two_machines(cache: Path, qemu_user: str = QEMU_USER) -> Iterator[tuple[Mach
 
 @contextmanager
 def _machine(number: int, directory: Path, cache: Path, qemu_user: str) -> Iterator[Machine]:
-    name, script = f"compute{number}", Path(__file__).with_name("host.sh")
+    name, script = ("one", "two")[number - 1], Path(__file__).with_name("host.sh")
     command = ["unshare", *_NAMESPACES, "--pid", "--kill-child", "--mount-proc", script, name, directory / name]
-    with subprocess.Popen([*map(str, command), cache, qemu_user], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as init:
+    with subprocess.Popen(
+        [*map(str, command), cache, qemu_user], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+    ) as init:
         assert init.stdout is not None
         assert init.stdout.readline() == b"ready\n", f"{name} has not started"
         yield Machine(name, f"198.51.100.{number}", directory / name, init.pid)

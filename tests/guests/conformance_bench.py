@@ -1,0 +1,54 @@
+"""What the conformance suite tries the libvirt driver with, on the hosts "one" and "two"."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import replace
+
+from kilonova.core import ids
+from kilonova.core.numa.topology import GuestCell, GuestTopology
+from kilonova.core.numa.wire import guest_text
+from kilonova.virt.conformance import Bench, Rule
+from kilonova.virt.driver import Passwords, Quiescing
+from kilonova.virt.libvirt import domains
+from kilonova.virt.libvirt.driver import LibvirtDriver
+from tests.guests import boot_sector
+from tests.guests.benches import Hosts
+from tests.guests.cloud import KILONOVA, PATIENCE, eventually, output
+
+CELL = GuestCell(0, cpuset=0, pcpuset=1, memory_mb=32, host_cell=0, pinning=((0, min(os.sched_getaffinity(0))),))
+PINNED = guest_text(GuestTopology((CELL,), "dedicated"))
+NEED_LINUX = (Passwords, Quiescing)
+
+
+def bench_for(rule: Rule, hosts: Hosts, driver: LibvirtDriver) -> Bench:
+    """Its guests are boot sectors, unless the rule needs an agent in the guest."""
+
+    def booted(server: str) -> None:
+        eventually(lambda: "state='connected'" in domains.get(driver.hypervisor("one"), server).XMLDesc())
+
+    if rule.protocol not in NEED_LINUX:
+        return _bench(hosts, driver)
+    output([*KILONOVA, "image", "tiny", "--output", hosts.directory / "tiny"])
+    linux = hosts.images.add((hosts.directory / "tiny").read_bytes(), "qcow2", hw_qemu_guest_agent="yes")
+    return replace(_bench(hosts, driver), guest=lambda: hosts.guest(image=linux, memory_mb=192), booted=booted)
+
+
+def _bench(hosts: Hosts, driver: LibvirtDriver) -> Bench:
+    disk = hosts.volume()
+    return Bench(
+        driver,
+        "one",
+        lambda: hosts.guest(vifs=(hosts.port(),)),
+        reopen=hosts.driver,
+        disk=disk,
+        moved_disk=hosts.volume(disk.volume_id),
+        vif=hosts.port(),
+        rescue_image=hosts.images.add(boot_sector.DISK),
+        empty_image=ids.new_uuid,
+        pinned=hosts.guest(numa_topology=PINNED),
+        shut_down=lambda server: domains.get(driver.hypervisor("one"), server).shutdown(),
+        patience=PATIENCE,
+        peer=(driver, "two"),
+        booted=lambda server: eventually(lambda: boot_sector.READY in driver.console_output("one", server)),
+    )

@@ -1,0 +1,16 @@
+"""`python -m tests.guests.system.block_volumes DEVICE WORDS…`: `kilonova WORDS…`, with DEVICE behind every volume.
+
+It stands for a Cinder whose volumes hosts connect through os-brick. The connector LOCAL needs no kernel module.
+"""
+
+from __future__ import annotations
+
+import sys
+
+from kilonova.cmd.main import main
+from kilonova.embedded.volumes import attachments
+
+if __name__ == "__main__":
+    connection = {"driver_volume_type": "LOCAL", "data": {"device_path": sys.argv.pop(1)}}
+    attachments._connection = lambda row, req: {} if row["connector"] is None else connection
+    sys.exit(main())
