@@ -42,12 +42,11 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _forwards(path: Path) -> list[dict[str, Any]]:
     """The ports of floating IPs that the control plane offers on this machine."""
-    import msgspec
 
     from kilonova.embedded.network.wires import forward_list
 
     with real_guests.yard_of(path) as yard:
-        return list(msgspec.to_builtins(forward_list.read(yard.directory)))
+        return [forward._asdict() for forward in forward_list.read(yard.directory)]
 
 
 def _forward(address: str, port: int, server: str, host_port: int | None) -> str:

@@ -72,6 +72,8 @@ class EmbeddedSettings:
     direct: bool = False
     starter_images: bool = True
     cheap_hashes: bool = False
+    wired: bool = False
+    """See `NetworkContext`."""
 
     @property
     def identity_url(self) -> str:
@@ -252,7 +254,9 @@ class Embedded:
             notifier=self._compute(compute_url, "neutron"),
             auth_uri=self._identity.url,
             guaranteed=bandwidth.look_soon,
+            wired=self.settings.wired,
         )
+        self.network = net.api
         bootstrap_network(
             database,
             admin_project=admin,

@@ -171,6 +171,7 @@ def _embedded_settings(settings: AllInOne, dbs: Databases, process_meters: Meter
         reset_admin=settings.reset_admin,
         meters=process_meters,
         direct=True,
+        wired=settings.real_guests,
         starter_images=not settings.real_guests,
         cheap_hashes=settings.temporary,
     )

@@ -9,11 +9,15 @@ import shutil
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from kilonova.conf.all_in_one import HOSTS_DIR, MAX_REAL_HOSTS, YARD_DIR, AllInOne
 from kilonova.conf.load import ConfigError
+from kilonova.embedded.network.wires.metadata_proxy import MetadataProxy
+from kilonova.embedded.network.wires.service import Wires
+from kilonova.metadata.finding import sign
 from kilonova.virt.driver import HypervisorSilent, Sources
 from kilonova.virt.libvirt import whole_host
 from kilonova.virt.libvirt.connection import Connection
@@ -47,7 +51,9 @@ class RealHosts:
 
     def parts(self, embedded: Embedded, metadata: WsgiApp, secret: str) -> list[Any]:
         """What starts after the embedded services and before the agent. secret: signs requests for metadata."""
-        return [Part(self.resume_guests, lambda: None)]
+        proxy = MetadataProxy(self.yard, metadata, partial(sign, secret))
+        wires = Wires(self.yard, embedded.network, proxy, {host.name: host.tap_prefix for host in self._hosts})
+        return [wires, Part(self.resume_guests, lambda: None)]
 
     def is_migrating(self) -> bool:
         """Whether a live migration is in progress."""

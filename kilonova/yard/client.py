@@ -120,6 +120,10 @@ class Yard:
         host, port = address
         return socket.socket(fileno=self._ask("connect", host=host, port=port, netns=netns, timeout=timeout))
 
+    def link_events(self) -> socket.socket:
+        """A netlink socket that gets a message whenever a link of the outer namespace comes, changes or goes."""
+        return socket.socket(fileno=self._ask("link_events"))
+
     def start_failure(self, name: str) -> YardError:
         """The error for a daemon that does not start, with the end of its log."""
         return YardError(f"The process {name} did not start: {processes.last_lines(self.layout.log(name))}")

@@ -28,6 +28,7 @@ from kilonova.yard.daemons import Daemons, namespace_file
 from kilonova.yard.layout import MOUNTS, OUTER_NETWORK, PRIVATE, READY, Layout
 
 _CLONE_NEWNET = 0x40000000
+_RTMGRP_LINK = 1
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _SUPERVISION_INTERVAL = 0.5  # seconds
 
@@ -63,6 +64,12 @@ def _connect(host: str, port: int, netns: str | None, timeout: float) -> socket.
     connection = socket.create_connection((host, port), timeout)
     connection.settimeout(None)
     return connection
+
+
+def _link_events() -> socket.socket:
+    events = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
+    events.bind((0, _RTMGRP_LINK))
+    return events
 
 
 def _prepare(layout: Layout) -> None:
@@ -114,6 +121,7 @@ class _Keeper(socketserver.ThreadingUnixStreamServer):
             "run": _run,
             "connect": _connect,
             "listen": _listen,
+            "link_events": _link_events,
             "ensure": self._daemons.ensure,
             "end": self._daemons.end,
             "signal": self._daemons.signal,

@@ -152,7 +152,7 @@ def _exact(c: Connection, network_id: str, around: list[Row], wish: FixedIp, hel
 def _some(c: Connection, network_id: str, family: list[Row], mac: str) -> FixedIp:
     for subnet in family:
         if subnet["ipv6_address_mode"] in AUTOMATIC_MODES:
-            return {"subnet_id": subnet["id"], "ip_address": str(_from_mac(subnet["cidr"], mac))}
+            return {"subnet_id": subnet["id"], "ip_address": str(from_mac(subnet["cidr"], mac))}
         number = _next_free(c, subnet)
         if number is not None:
             subnet["next_key"] = key_of(number + 1)
@@ -186,7 +186,7 @@ def _gap(c: Connection, subnet_id: str, low: int, high: int) -> int | None:
     return None
 
 
-def _from_mac(cidr: str, mac: str) -> ipaddress.IPv6Address:
+def from_mac(cidr: str, mac: str) -> ipaddress.IPv6Address:
     """The address that a host derives from its MAC (modified EUI-64, RFC 4291 appendix A)."""
     octets = [int(part, 16) for part in mac.split(":")]
     octets[0] ^= 2

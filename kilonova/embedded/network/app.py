@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -222,6 +223,19 @@ REFUSED = refused_creates(NOT_SERVED, errors.HTTPNotFound)
 # -- the application -----------------------------------------------------------------------------------------------
 
 
+@dataclass(frozen=True, slots=True)
+class NetworkApp(AppWithEvents):
+    """The application with its context."""
+
+    api: NetworkContext
+
+    def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
+        answer = self.app(environ, start_response)
+        if self.api.wired and environ["REQUEST_METHOD"] != "GET":
+            self.api.changed.set()
+        return answer
+
+
 def make_app(
     database: Database,
     *,
@@ -229,14 +243,15 @@ def make_app(
     auto_cidr: str = topology.AUTO_CIDR,
     auth_uri: str = "",
     guaranteed: Callable[[], None] = lambda: None,
-) -> AppWithEvents:
+    wired: bool = False,
+) -> NetworkApp:
     """The network service on a database. Creates its tables, and corrects the usage of quotas.
 
-    Events go to `notifier` once the service is started. guaranteed: see `NetworkContext`.
+    Events go to `notifier` once the service is started. guaranteed, wired: see `NetworkContext`.
     """
     open_tables(database, METADATA, "network")
     quotas.LIMITS.correct_usage(database)
     outbox = Outbox(notifier)
-    api = NetworkContext(database, outbox.put, auto_cidr, guaranteed)
+    api = NetworkContext(database, outbox.put, auto_cidr, guaranteed, wired)
     service = HttpService("network", (*OPS, *REFUSED), api, error_formats.NETWORK, policy=POLICY, auth_uri=auth_uri)
-    return AppWithEvents(App(service), outbox, partial(recently_plugged, database))
+    return NetworkApp(App(service), outbox, partial(recently_plugged, database), api)

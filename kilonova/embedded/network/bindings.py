@@ -25,7 +25,7 @@ _FILTERS = ("host", "status", "vif_type", "vnic_type")
 
 
 def _view(binding: Row, status: str) -> Row:
-    return {name: binding[name] for name in _STORED} | ports.VIF | {"status": status}
+    return {name: binding[name] for name in _STORED} | {"status": status}
 
 
 def _active(port: Row) -> Row:
@@ -64,16 +64,22 @@ def _bind(c: Connection, caller: Caller, port: Row, binding: Row) -> None:
     tables.ports.update(c, port["id"], changes)
 
 
+def _shown(req: Request, port: Row, binding: Row) -> Row:
+    return binding | ports.vif(req.api, port)
+
+
 def _list(req: Request) -> Row:
     with req.api.database.read() as c:
-        found = _bindings(c, fetch(c, caller_of(req), ports.PORT, req.path["id"]))
+        port = fetch(c, caller_of(req), ports.PORT, req.path["id"])
+        found = [_shown(req, port, binding) for binding in _bindings(c, port)]
     asked = [name for name in _FILTERS if name in req.query]
     return {"bindings": [binding for binding in found if all(binding[name] in req.query[name] for name in asked)]}
 
 
 def _show(req: Request) -> Row:
     with req.api.database.read() as c:
-        return {"binding": _on_host(c, fetch(c, caller_of(req), ports.PORT, req.path["id"]), req.path["host"])}
+        port = fetch(c, caller_of(req), ports.PORT, req.path["id"])
+        return {"binding": _shown(req, port, _on_host(c, port, req.path["host"]))}
 
 
 def _create(c: Connection, caller: Caller, port: Row, req: Request) -> Row:
@@ -85,9 +91,9 @@ def _create(c: Connection, caller: Caller, port: Row, req: Request) -> Row:
         raise errors.PortBindingAlreadyExists(port=port["id"], host=new["host"])
     if port["binding_host_id"]:
         inactive_bindings.insert(c, {"port_id": port["id"], **new})
-        return {"binding": _view(new, INACTIVE)}
+        return {"binding": _shown(req, port, _view(new, INACTIVE))}
     _bind(c, caller, port, new)
-    return {"binding": _view(new, ACTIVE)}
+    return {"binding": _shown(req, port, _view(new, ACTIVE))}
 
 
 def _activate(c: Connection, caller: Caller, port: Row, req: Request) -> Row:
@@ -99,7 +105,7 @@ def _activate(c: Connection, caller: Caller, port: Row, req: Request) -> Row:
     if port["binding_host_id"]:
         inactive_bindings.insert(c, {"port_id": port["id"], **_active(port)})
     _bind(c, caller, port, binding)
-    return _view(binding, ACTIVE)
+    return _shown(req, port, _view(binding, ACTIVE))
 
 
 def _delete(c: Connection, caller: Caller, port: Row, req: Request) -> None:

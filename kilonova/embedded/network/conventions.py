@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 import sqlalchemy as sa
@@ -56,13 +57,16 @@ SERVICE_ITSELF = frozenset(("admin", "service"))
 class NetworkContext:
     """The context of the network service. emit: takes events for compute and returns at once.
 
-    guaranteed: called when a QoS policy guarantees something, or when there is a new physical network.
+    guaranteed: called when a QoS policy guarantees something, or when there is a new physical network. wired: guests
+    are real, and `wires` decides when a server's port is ACTIVE. changed: then set after each request that writes.
     """
 
     database: Database
     emit: Callable[[Sequence[Event]], None]
     auto_cidr: str
     guaranteed: Callable[[], None] = lambda: None
+    wired: bool = False
+    changed: threading.Event = field(default_factory=threading.Event)
 
 
 Op = op.Op[NetworkContext, Any]

@@ -36,7 +36,7 @@ PROTOCOLS = {
     "ospf": 89, "pgm": 113, "rsvp": 46, "sctp": 132, "tcp": 6, "udp": 17, "udplite": 136, "vrrp": 112,
 }  # fmt: skip
 _PORTED = frozenset((6, 17, 33, 132, 136))
-_ICMP = frozenset((1, 58))
+ICMP = frozenset((1, 58))
 _RULES_OF = (
     sa.select(RULES)
     .where(RULES.c.security_group_id.in_(sa.bindparam("groups", type_=sa.String, expanding=True)))
@@ -145,7 +145,8 @@ def _derive_group(c: Connection, rows: list[Row]) -> None:
 # -- rules -------------------------------------------------------------------------------------------------------
 
 
-def _number(protocol: str | None) -> int | None:
+def protocol_number(protocol: str | None) -> int | None:
+    """The number of a rule's protocol; None for any."""
     if protocol is None:
         return None
     return int(protocol) if protocol.isdecimal() else PROTOCOLS[protocol]
@@ -173,7 +174,7 @@ def _meaning(row: Row) -> tuple[Any, ...]:
     return (
         row["direction"],
         row["ethertype"],
-        _number(row["protocol"]),
+        protocol_number(row["protocol"]),
         row["port_range_min"],
         row["port_range_max"],
         None if prefix == anywhere else prefix,
@@ -187,7 +188,7 @@ def _normalized(prefix: str | None) -> str | None:
 
 
 def _check_rule(row: Row) -> None:
-    number, low, high = _number(row["protocol"]), row["port_range_min"], row["port_range_max"]
+    number, low, high = protocol_number(row["protocol"]), row["port_range_min"], row["port_range_max"]
     if row["remote_group_id"] is not None and row["remote_ip_prefix"] is not None:
         raise errors.HTTPBadRequest("Only one of remote_ip_prefix and remote_group_id may be given.")
     prefix = row["remote_ip_prefix"]
@@ -197,7 +198,7 @@ def _check_rule(row: Row) -> None:
         raise errors.HTTPBadRequest("ICMP version 6 does not go with IPv4.")
     if (low, high) == (None, None):
         return
-    if number in _ICMP:
+    if number in ICMP:
         if low is None:
             raise errors.HTTPBadRequest("An ICMP code needs an ICMP type (port_range_min).")
         if low > 255 or (high is not None and high > 255):

@@ -20,6 +20,7 @@ from kilonova.embedded.network.conventions import (
     NAMED,
     SERVICES,
     SERVICES_ONLY,
+    NetworkContext,
     only_writers,
 )
 from kilonova.embedded.network.networks import NETWORK
@@ -37,6 +38,7 @@ from kilonova.embedded.resource.changes import fetch, new_row
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
 from kilonova.embedded.store import Row
 from kilonova.http.fields import Converted, Enum, Field, Obj
+from kilonova.http.views import Getter
 from kilonova.sql.connection import Connection
 
 NETWORK_OWNED = "network:"
@@ -49,10 +51,23 @@ _MOST_PARTS = 50
 _MAC_PREFIX = "fa:16:3e"
 _VIF_DETAILS = {"port_filter": True, "connectivity": "l2", "bridge_name": "br-int", "datapath_type": "system",
                 "ovs_hybrid_plug": False, "bound_drivers": {"0": "kilonova"}}  # fmt: skip
-VIF: Row = {"vif_type": "ovs", "vif_details": _VIF_DETAILS}
-"""How a port is wired on any host."""
+_SIMULATED: Row = {"vif_type": "ovs", "vif_details": _VIF_DETAILS}
+_UNBOUND: Row = {"vif_type": "unbound", "vif_details": {}}
 VNIC_TYPES = ("normal", "direct", "macvtap", "baremetal", "direct-physical", "virtio-forwarder", "smart-nic", "vdpa",
               "accelerator-direct", "accelerator-direct-physical", "remote-managed")  # fmt: skip
+
+
+def bridge_name(network_id: str) -> str:
+    """The Linux bridge of a network, in a cloud with real guests."""
+    return f"brq{network_id[:11]}"
+
+
+def vif(api: NetworkContext, port: Row) -> Row:
+    """How any host plugs the port in: `vif_type` and `vif_details`."""
+    if not api.wired:
+        return _SIMULATED
+    details = {name: _VIF_DETAILS[name] for name in ("port_filter", "connectivity", "bound_drivers")}
+    return {"vif_type": "bridge", "vif_details": details | {"bridge_name": bridge_name(port["network_id"])}}
 
 
 # -- events ------------------------------------------------------------------------------------------------------
@@ -73,22 +88,24 @@ def serves_server(port: Row) -> bool:
 
 
 def plugged(port: Row) -> bool:
-    """Whether the port is wired: it has a device, a host, and is administratively up."""
+    """Whether the port should work: it has a device, a host, and is administratively up."""
     return bool(port["admin_state_up"] and port["device_id"] and port["binding_host_id"])
 
 
-def _status(port: Row) -> str:
+def _status(port: Row, has_wire: bool) -> str:
     if port["device_owner"].startswith(NETWORK_OWNED):
         return "ACTIVE" if port["admin_state_up"] and port["device_owner"] != FLOATING else "DOWN"
-    return "ACTIVE" if plugged(port) else "DOWN"
+    return "ACTIVE" if plugged(port) and has_wire else "DOWN"
+
+
+def _moved(old: Row, new: Row) -> bool:
+    return any(old[name] != new[name] for name in ("device_id", "binding_host_id"))
 
 
 def _add_events(caller: Caller, old: Row, new: Row) -> None:
     """Add the events for a change from `old` to `new`."""
     was, now = serves_server(old) and plugged(old), serves_server(new) and plugged(new)
-    place = ("device_id", "binding_host_id")
-    moved = any(old[name] != new[name] for name in place)
-    if now and (not was or moved):
+    if now and (not was or _moved(old, new)) and new["status"] == "ACTIVE":
         caller.events.append(event("network-vif-plugged", new))
     elif was and not now and not caller.service:
         caller.events.append(event("network-vif-unplugged", new, old["device_id"]))
@@ -109,12 +126,12 @@ def _create(c: Connection, caller: Caller, row: Row) -> None:
         _check_new_addresses(row)
     _settle_security(c, caller, network, row, mine)
     qos.check_usable(c, caller, row)
-    add(c, network, row)
-    if serves_server(row) and plugged(row):
+    add(c, network, row, has_wire=not caller.api.wired)
+    if serves_server(row) and row["status"] == "ACTIVE":
         caller.events.append(event("network-vif-plugged", row))
 
 
-def add(c: Connection, network: Row, row: Row, versions: tuple[int, ...] = (4, 6)) -> None:
+def add(c: Connection, network: Row, row: Row, versions: tuple[int, ...] = (4, 6), *, has_wire: bool = True) -> None:
     """Store a port with its addresses and groups. Chooses MAC and addresses (of these IP versions) that are None.
 
     Raises MacAddressInUse and what `addresses.choose` raises; Duplicate when another request was faster.
@@ -125,7 +142,7 @@ def add(c: Connection, network: Row, row: Row, versions: tuple[int, ...] = (4, 6
     elif ports.find(c, {"network_id": network["id"], "mac_address": row["mac_address"]}):
         raise errors.MacAddressInUse(mac=row["mac_address"], network=network["id"])
     row["fixed_ips"] = addresses.choose(c, network["id"], row["mac_address"], row["fixed_ips"], (), versions)
-    row |= {"status": _status(row), "qos_network_policy_id": network["qos_policy_id"]}
+    row |= {"status": _status(row, has_wire), "qos_network_policy_id": network["qos_policy_id"]}
     PORT.insert(c, row)
     addresses.assign(c, row["id"], row["fixed_ips"])
     _join_groups(c, row["id"], row["security_groups"])
@@ -204,6 +221,8 @@ def _join_groups(c: Connection, port_id: str, wanted: list[str]) -> None:
 
 def _change(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
     _check_owner(caller, changes)
+    if changes.get("device_id", row["device_id"]) != row["device_id"]:
+        _check_owner(caller, row | changes)  # or else an interface could be moved into another project's router
     _check_changed_addresses(c, caller, row, changes)
     for name in ("fixed_ips", "security_groups"):
         if name in changes and changes[name] is None:
@@ -220,7 +239,8 @@ def _change(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
     if changes.get("binding_host_id"):
         inactive_bindings.delete(c, {"port_id": row["id"], "host": changes["binding_host_id"]})
     new = row | changes
-    changes["status"] = new["status"] = _status(new)
+    has_wire = not caller.api.wired or (row["status"] == "ACTIVE" and not _moved(row, new))
+    changes["status"] = new["status"] = _status(new, has_wire)
     _add_events(caller, row, new)
 
 
@@ -276,12 +296,8 @@ FREE: Row = {"port_id": None, "fixed_ip_address": None, "router_id": None, "stat
 # -- view and filters --------------------------------------------------------------------------------------------
 
 
-def _derive(c: Connection, rows: list[Row]) -> None:
-    port_resources.derive(c, rows)
-    for row in rows:
-        bound = bool(row["binding_host_id"])
-        row["binding:vif_type"] = VIF["vif_type"] if bound else "unbound"
-        row["binding:vif_details"] = _VIF_DETAILS if bound else {}
+def _of_binding(key: str) -> Getter:
+    return lambda row, req: (vif(req.api, row) if row["binding_host_id"] else _UNBOUND)[key]
 
 
 def _by_address(values: Sequence[str]) -> Conditions:
@@ -351,8 +367,8 @@ PORT = Resource(
                   set_by=SERVICES, seen_by=SERVICES, column="binding_host_id"),
         Attribute("binding:profile", Converted(Obj(open=True, null=True), dict, {}), {},
                   set_by=SERVICES_ONLY, seen_by=SERVICES, column="binding_profile"),
-        Attribute("binding:vif_type", seen_by=SERVICES, column=""),
-        Attribute("binding:vif_details", seen_by=SERVICES, column=""),
+        Attribute("binding:vif_type", seen_by=SERVICES, column="", get=_of_binding("vif_type")),
+        Attribute("binding:vif_details", seen_by=SERVICES, column="", get=_of_binding("vif_details")),
         Attribute("qos_policy_id", t.UUID_OR_NONE),
         Attribute("qos_network_policy_id"),
         Attribute("resource_request", seen_by=SERVICES, column=""),
@@ -361,7 +377,7 @@ PORT = Resource(
     create=_create,
     update=_change,
     delete=_delete,
-    derive=_derive,
+    derive=port_resources.derive,
     filters={
         "fixed_ips": _by_address,
         "security_groups": lambda values: condition("ids", _IN_GROUPS, groups=list(values)),

@@ -1,0 +1,164 @@
+"""The rules of a network's bridge: which frames a port may send, and which ports get them.
+
+The bridge learns no addresses, and so offers each frame to each of its ports. A frame gets a mark when it enters, and
+the chain of each port decides by mark and destination. `GUARD` drops frames without a mark, so a tap for which there
+are no rules passes nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from kilonova.embedded.network.wires import group_rules, names, nft
+from kilonova.embedded.network.wires.model import Network, Port, Prefix
+from kilonova.embedded.network.wires.network_namespace import own_addresses
+
+_ROUTED: Final = 1  # goes to the network's namespace only
+_CHECKED: Final = 2  # goes to its destination
+_DIRECT: Final = 3  # goes to its destination, if the groups there allow it without connection tracking
+
+_MULTICAST: Final = "@ll,0,8 & 1 == 1"
+_UNICAST: Final = "@ll,0,8 & 1 == 0"
+_DISCOVERY: Final = "icmpv6 type { nd-router-solicit, nd-neighbor-solicit, nd-neighbor-advert }"
+_DHCP_REQUESTS: Final = ("ip daddr 255.255.255.255 udp sport 68 udp dport 67", "ip6 daddr ff02::1:2 udp dport 547")
+_DHCP_CLIENT_MAC: Final = "@th,288,48"
+_ADVERTISED_TARGET: Final = "@th,64,128"
+_ONLY_IP: Final = "ether type != { arp, ip, ip6 } drop"
+_FLOOD_LIMITS: Final = (
+    f"{_MULTICAST} limit rate over 500/second burst 1000 packets drop",
+    "udp dport { 67, 547 } limit rate over 5/second burst 50 packets drop",
+    "icmpv6 type nd-router-solicit limit rate over 1/second burst 10 packets drop",
+)
+_SERVICE_LIMIT: Final = "tcp flags & (syn | ack) == syn limit rate over 50/second burst 300 packets drop"
+
+GUARD: Final = nft.table(
+    nft.hook("prerouting", "meta mark set 0", priority=-400),
+    nft.hook("forward", "meta mark 0 drop", priority=-400),
+    nft.hook("input", "drop"),
+    nft.hook("output", "drop"),
+)
+
+
+def table(network: Network, taps: Mapping[str, Sequence[str]]) -> str:
+    """The network's table. taps: by the id of their port, which has two during a live migration."""
+    ports = [port for port in network.ports if port.id in taps]
+    members = {tap: port.id for port in ports for tap in taps[port.id]}
+    members |= {leg.link: leg.link for leg in network.legs} | {names.service_link(network.id): "service"}
+    links = {nft.quoted(link): chain for link, chain in members.items()}
+    ours = f"iifname {nft.one_of(links)}"
+    chains = [*group_rules.chains(ports, tracked=False), _classify(network), *_service()]
+    for port in ports:
+        chains += [*_from_port(network, port), _to_port(network, port)]
+    for leg in network.legs:
+        chains += [
+            nft.chain(f"from_{leg.link}", *_for_service(network, "drop"), "goto classify"),
+            nft.chain(f"to_{leg.link}", *_only_for([leg.mac])),
+        ]
+    entering = nft.lookup("iifname vmap", {link: f"goto from_{chain}" for link, chain in links.items()})
+    leaving = nft.lookup(f"{ours} oifname vmap", {link: f"goto to_{chain}" for link, chain in links.items()})
+    return nft.table(
+        *chains,
+        nft.hook("prerouting", entering, priority=-300),
+        nft.hook("forward", leaving, f"{ours} drop", priority=-300),
+    )
+
+
+def _mark(mark: int) -> str:
+    return f"meta mark set {mark} accept"
+
+
+def _classify(network: Network) -> str:
+    """Marks a frame. It returns for frames that cannot be routed, to which the sender's groups have yet to agree."""
+    secured = [mac for port in network.ports if port.secured for mac in port.macs]
+    known = nft.one_of([*network.macs, names.SERVICE_MAC])
+    return nft.chain(
+        "classify",
+        f"ether type arp {_mark(_CHECKED)}",
+        f"{_DISCOVERY} {_mark(_CHECKED)}",
+        *(f"{request} {_mark(_DIRECT)}" for request in _DHCP_REQUESTS),
+        f"meta mark set {_DIRECT}",
+        "ether type != { ip, ip6 } return",
+        "ip6 saddr fe80::/10 return",
+        "ip6 daddr fe80::/10 return",
+        nft.when("ether saddr", secured, f"ether daddr {known} {_mark(_ROUTED)}"),
+        nft.when("ether daddr", [*secured, names.SERVICE_MAC], f"ether saddr {known} {_mark(_ROUTED)}"),
+    )
+
+
+def _service() -> list[str]:
+    return [
+        nft.chain("from_service", _mark(_CHECKED)),
+        nft.chain(
+            "to_service",
+            f"meta mark {_ROUTED} accept",
+            *(f"{request} accept" for request in _DHCP_REQUESTS),
+            f"meta mark {_DIRECT} drop",
+            *_only_for([names.SERVICE_MAC]),
+        ),
+    ]
+
+
+def _for_service(network: Network, verdict: str) -> list[str]:
+    return [f"{nft.IP[own.version]} daddr {own.ip} {verdict}" for own in own_addresses(network)]
+
+
+def _from_port(network: Network, port: Port) -> list[str]:
+    """Only a port's own addresses reach the metadata service, also without port security: they name the server."""
+    others = [mac for mac in (*network.macs, names.SERVICE_MAC) if mac not in port.macs]
+    own = [f"{nft.IP[one.version]} saddr {one} {_mark(_ROUTED)}" for one in (*port.addresses, port.link_local)]
+    entering = nft.chain(
+        f"from_{port.id}",
+        *_FLOOD_LIMITS,
+        nft.when("ether saddr", others, "drop"),
+        f"jump genuine_{port.id}" if port.secured else "",
+        *_for_service(network, f"goto asks_{port.id}"),
+        "jump classify",
+        *(group_rules.check([port], ingress=False) if port.secured else ()),
+    )
+    asking = nft.chain(f"asks_{port.id}", _SERVICE_LIMIT, *own, "drop")
+    return [*([_genuine(port)] if port.secured else []), asking, entering]
+
+
+def _genuine(port: Port) -> str:
+    """Drops frames with forged addresses, and those that only a DHCP server or a router may send."""
+    macs = nft.one_of(port.macs)
+    other_client = " ".join(f"{_DHCP_CLIENT_MAC} != 0x{mac.replace(':', '')}" for mac in port.macs)
+    other_target = " ".join(_outside(prefix) for _, prefix in port.sources if prefix.version == 6)
+    return nft.chain(
+        f"genuine_{port.id}",
+        _ONLY_IP,
+        f"ether saddr != {macs} drop",
+        f"arp saddr ether != {macs} drop",
+        "udp dport { 68, 546 } drop",
+        f"udp dport 67 {other_client} drop",
+        "icmpv6 type { nd-router-advert, nd-redirect } drop",
+        f"icmpv6 type nd-neighbor-advert {other_target} drop",
+        *(f"ether saddr {mac} {nft.IP[prefix.version]} saddr {prefix} return" for mac, prefix in port.sources),
+        *(f"arp saddr ip {prefix} return" for _, prefix in port.sources if prefix.version == 4),
+        # A guest that has no address yet asks for one, or whether its address is free.
+        f"ip saddr 0.0.0.0 {_DHCP_REQUESTS[0]} return",
+        "arp saddr ip 0.0.0.0 return",
+        "ip6 saddr :: icmpv6 type { nd-router-solicit, nd-neighbor-solicit } return",
+        "drop",
+    )
+
+
+def _outside(prefix: Prefix) -> str:
+    return f"{_ADVERTISED_TARGET} & {int(prefix.netmask):#x} != {int(prefix.network_address):#x}"
+
+
+def _to_port(network: Network, port: Port) -> str:
+    """A port without security also gets the frames for unknown MAC addresses, which may be behind it."""
+    if not port.secured:
+        others = [mac for mac in (*network.macs, names.SERVICE_MAC) if mac not in port.macs]
+        rules = [f"meta mark {_ROUTED} drop", nft.when("ether daddr", others, "drop")]
+    else:
+        checked = f"meta mark {_CHECKED} accept"
+        rules = [*_only_for(port.macs), _ONLY_IP, checked, *group_rules.check([port], ingress=True)]
+    echo = f"ether saddr {port.mac} drop"  # from the port's other tap
+    return nft.chain(f"to_{port.id}", echo, *rules)
+
+
+def _only_for(macs: Sequence[str]) -> list[str]:
+    return [f"meta mark {_ROUTED} drop", f"{_UNICAST} ether daddr != {nft.one_of(macs)} drop"]

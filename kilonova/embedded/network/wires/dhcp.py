@@ -1,0 +1,107 @@
+"""The command line of a network's dnsmasq, which serves DHCP, DHCPv6 and router advertisements.
+
+It holds the whole configuration, and leases are not stored: the yard starts the server anew when the line changes, and
+an address is free for its next port at once.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from kilonova.embedded.network.addresses import AUTOMATIC_MODES
+from kilonova.embedded.network.wires.model import Network, Port, Subnet
+from kilonova.embedded.network.wires.names import SERVICE_DEVICE, SERVICE_IPV4
+from kilonova.yard import uplink
+
+_ALWAYS: Final = (
+    "dnsmasq",
+    "--no-daemon",  # otherwise it changes its groups, which a user namespace forbids
+    "--conf-file=/dev/null",
+    "--log-facility=/dev/null",  # it writes to its standard error as well
+    "--port=0",
+    "--no-hosts",
+    "--no-resolv",
+    "--no-ping",
+    "--leasefile-ro",
+    "--dhcp-authoritative",
+    "--dhcp-ignore-clid",
+    "--dhcp-ignore-names",
+    "--dhcp-ignore=tag:!known",
+    "--quiet-dhcp",
+    "--quiet-dhcp6",
+    "--quiet-ra",
+    f"--interface={SERVICE_DEVICE}",
+)
+_LEASE: Final = "24h"
+_ON_LINK: Final = "0.0.0.0"
+_MOST_ROUTES: Final = 27  # an option has 255 bytes
+_IPV6_MODES: Final = {"slaac": "ra-only", "dhcpv6-stateless": "ra-stateless"}
+
+_OCTET: Final = r"(25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)"
+_ADDRESS: Final = rf"{_OCTET}(\.{_OCTET}){{3}}"
+_ADDRESSES: Final = rf"{_ADDRESS}(,{_ADDRESS}){{0,9}}"
+_DOMAIN: Final = r"[A-Za-z][\w-]{0,40}(\.\w[\w-]{0,40}){0,4}"
+_TEXT: Final = r"[\w./:@=+?&%-]{1,200}"
+_EXTRA_OPTIONS: Final = (
+    (3, "router", _ADDRESSES),
+    (6, "dns-server", _ADDRESSES),
+    (15, "domain-name", _DOMAIN),
+    (26, "mtu", r"[1-9]\d{1,3}"),
+    (42, "ntp-server", _ADDRESSES),
+    (66, "tftp-server", _TEXT),
+    (67, "bootfile-name", _TEXT),
+    (119, "domain-search", _DOMAIN),
+    (150, "tftp-server-address", _ADDRESSES),
+)
+"""The `extra_dhcp_opts` that are served, with their values. Another value could stop the server of a shared network."""
+
+
+def command(network: Network) -> list[str] | None:
+    """The command line, or None if no subnet needs a server. dnsmasq serves no IPv6 subnet larger than a /64."""
+    served = [one for one in network.subnets if one.dhcp and (one.prefix.version == 4 or one.prefix.prefixlen >= 64)]
+    if not served or not network.ports:
+        return None
+    line = [*_ALWAYS, f"--dhcp-option-force=option:mtu,{network.mtu}"]
+    for number, subnet in enumerate(served):
+        line += _ipv4(network, subnet, f"s{number}") if subnet.prefix.version == 4 else _ipv6(subnet, f"s{number}")
+    if ipv6 := [subnet for subnet in served if subnet.prefix.version == 6]:
+        lifetime = 9000 if any(subnet.gateway_mac for subnet in ipv6) else 0  # of the default route, in seconds
+        line += ["--enable-ra", f"--ra-param={SERVICE_DEVICE},mtu:{network.mtu},60,{lifetime}"]
+    return line + [argument for port in network.ports for argument in _host(port, served)]
+
+
+def _ipv4(network: Network, subnet: Subnet, tag: str) -> Iterator[str]:
+    first, option = subnet.prefix.network_address, f"--dhcp-option=tag:{tag},option:"
+    yield f"--shared-network={SERVICE_DEVICE},{first}"
+    yield f"--dhcp-range=set:{tag},{first},static,{subnet.prefix.netmask},{subnet.prefix.broadcast_address},{_LEASE}"
+    yield f"{option}router" + (f",{subnet.gateway}" if subnet.gateway else "")
+    named = [f",{one}" for one in subnet.name_servers if not one.is_unspecified]  # as in Neutron, 0.0.0.0 means none
+    yield f"{option}dns-server" + ("".join(named) if subnet.name_servers else f",{uplink.NAME_SERVER}")
+    routes = {f"{SERVICE_IPV4}/32": _ON_LINK} | ({"0.0.0.0/0": str(subnet.gateway)} if subnet.gateway else {})
+    routes |= {str(route.destination): str(route.nexthop) for route in subnet.routes}
+    for other in network.subnets:
+        if other != subnet and other.prefix.version == 4 and len(routes) < _MOST_ROUTES:
+            routes.setdefault(str(other.prefix), _ON_LINK)
+    yield f"{option}classless-static-route," + ",".join(f"{to},{via}" for to, via in routes.items())
+
+
+def _ipv6(subnet: Subnet, tag: str) -> Iterator[str]:
+    mode = _IPV6_MODES.get(subnet.mode or "", "static")
+    yield f"--dhcp-range=set:{tag},{subnet.prefix.network_address},{mode},{subnet.prefix.prefixlen},{_LEASE}"
+    if named := [f"[{one.exploded}]" for one in subnet.name_servers if not one.is_unspecified]:
+        yield f"--dhcp-option=tag:{tag},option6:dns-server,{','.join(named)}"
+
+
+def _host(port: Port, served: list[Subnet]) -> Iterator[str]:
+    """DHCP gives a port the first of its addresses of each IP version."""
+    leased = [subnet.prefix for subnet in served if subnet.mode not in AUTOMATIC_MODES]
+    first = {one.version: one for one in reversed(port.addresses) if any(one in prefix for prefix in leased)}
+    addresses = "".join(f",{one}" if version == 4 else f",[{one}]" for version, one in sorted(first.items()))
+    yield f"--dhcp-host={port.mac},set:{port.id}{addresses}"
+    given = dict(port.dhcp_options)
+    for number, name, pattern in _EXTRA_OPTIONS:
+        value = given.get(name, given.get(str(number), ""))
+        if re.fullmatch(pattern, value, re.ASCII):
+            yield f"--dhcp-option=tag:{port.id},option:{name},{value}"

@@ -1,0 +1,77 @@
+"""The outer namespace as the gateway of external networks: what guests may reach through it, and what they may not."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from ipaddress import IPv4Address, IPv4Network
+from pathlib import Path
+from typing import Final
+
+from kilonova.embedded.network.wires import names, nft
+from kilonova.embedded.network.wires.links import Link
+from kilonova.embedded.network.wires.model import LOOPBACK, Network
+from kilonova.yard import uplink
+
+HOST: Final = IPv4Address(uplink.GATEWAY)
+"""The address from which guests see connections of the host's loopback. They would drop packets from 127.0.0.0/8."""
+_CLOSED: Final = (
+    LOOPBACK,
+    uplink.NETWORK,
+    "0.0.0.0/8",
+    "224.0.0.0/3",
+    # The host may be a server of another cloud, with a metadata service at one of these addresses.
+    "169.254.0.0/16",
+    "100.100.100.200",
+    "168.63.129.16",
+    "192.0.0.192",
+)
+_LOCAL_ROUTE: Final = re.compile(r"-- ([\d.]+)\n(?: +/.*\n)*? +/(\d+) host LOCAL")
+
+
+def host_addresses() -> frozenset[IPv4Network]:
+    """The addresses that the host has now. The uplink would reach its services through each of them."""
+    routes = Path("/proc/net/fib_trie").read_text()
+    return frozenset(IPv4Network(f"{address}/{length}") for address, length in _LOCAL_ROUTE.findall(routes))
+
+
+def links_of(network: Network) -> list[Link]:
+    """The veth pair between the bridge of an external network and the outer namespace."""
+    if (leg := network.edge) is None:
+        return []
+    device = names.edge_device(network.id)
+    return [
+        Link(leg.link, f"veth peer name {device}", leg.mtu, leg.bridge),
+        Link(device, mtu=leg.mtu, mac=leg.mac, addresses=leg.addresses),
+    ]
+
+
+def table(networks: Iterable[Network], host: Iterable[IPv4Network]) -> str:
+    """The rules of the outer namespace. No guest may connect to it: QEMU and `kilonova inside` listen there."""
+    edges, out = nft.quoted(names.EDGE_PREFIX + "*"), nft.quoted(uplink.DEVICE)
+    public = [one.network for net in networks if net.edge for one in net.edge.addresses if one.version == 4]
+    return nft.table(
+        nft.hook(
+            "input",
+            'iifname "lo" accept',
+            f"ip daddr {LOOPBACK[1]} drop",
+            "ct state established,related accept",
+            f"iifname {edges} icmp type echo-request accept",
+            f"iifname {edges} icmpv6 type {{ echo-request, nd-neighbor-solicit, nd-neighbor-advert }} accept",
+            "drop",
+        ),
+        nft.chain(
+            "outward",
+            f"ip daddr {uplink.NAME_SERVER} meta l4proto {{ 6, 17 }} th dport 53 accept",
+            f"ip daddr {nft.ranges([*map(IPv4Network, _CLOSED), *host])} drop",
+            "ct state invalid drop",
+        ),
+        nft.hook(
+            "forward",
+            f"iifname {edges} oifname {out} ip saddr {nft.ranges(public)} goto outward" if public else "",
+            f"iifname {out} ct state established,related accept",
+            f"iifname {edges} oifname {edges} accept",
+            "drop",
+        ),
+        nft.hook("postrouting", f"oifname {out} masquerade", kind="nat", priority=100),
+    )

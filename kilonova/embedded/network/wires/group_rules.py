@@ -1,0 +1,66 @@
+"""Security groups as chains of nftables, which accept the packets that a group allows.
+
+Each packet is checked, not only the first of a connection. A reply passes if a rule allows the opposite packet. So a
+connection ends in both directions as soon as its rule is deleted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from kilonova.embedded.network.groups import ICMP
+from kilonova.embedded.network.wires import nft
+from kilonova.embedded.network.wires.model import Group, Port, Rule
+
+_ICMP_OF: Final = {4: ("icmp", 1), 6: ("icmpv6", 58)}
+
+
+def chains(ports: Iterable[Port], *, tracked: bool) -> list[str]:
+    """The chains of the ports' groups. tracked: the table has connection tracking, so that replies are known."""
+    groups = {group.id: group for port in ports for group in port.groups}
+    return [
+        nft.chain(_name(group, ingress), *_rules(group, ingress, tracked and group.stateful))
+        for group in groups.values()
+        for ingress in (True, False)
+    ]
+
+
+def check(ports: Iterable[Port], *, ingress: bool) -> list[str]:
+    """Rules that accept what one of the ports may receive or send, and drop the rest."""
+    return [*(f"jump {_name(group, ingress)}" for port in ports for group in port.groups), "drop"]
+
+
+def _name(group: Group, ingress: bool) -> str:
+    return f"{'ingress' if ingress else 'egress'}_{group.id}"
+
+
+def _rules(group: Group, ingress: bool, stateful: bool) -> list[str]:
+    rules = [rule for rule in group.rules if rule.remote != ()]
+    allowed = [_accept(rule, ingress) for rule in rules if rule.ingress == ingress]
+    if not stateful:
+        return allowed
+    replies = [f"ct direction reply {_accept(rule, ingress)}" for rule in rules if rule.ingress != ingress]
+    # A packet of another protocol that looks like a reply may as well begin an exchange of its own.
+    return ["ct state related accept", *replies, "ct direction reply meta l4proto tcp return", *allowed]
+
+
+def _accept(rule: Rule, ingress: bool) -> str:
+    """Accepts what the rule allows; in the direction opposite to the rule's, the replies to it."""
+    ip = nft.IP[rule.version]
+    remote = [f"{ip} {'saddr' if ingress else 'daddr'} {nft.ranges(rule.remote)}"] if rule.remote else []
+    return " ".join((f"meta protocol {ip}", *remote, *_transport(rule, reply=rule.ingress != ingress), "accept"))
+
+
+def _transport(rule: Rule, reply: bool) -> list[str]:
+    if rule.protocol is None:
+        return []
+    if rule.protocol in ICMP:  # as in Neutron, `icmp` in a rule for IPv6 means ICMPv6
+        header, number = _ICMP_OF[rule.version]
+        given = {} if reply else {"type": rule.low, "code": rule.high}
+        return [f"meta l4proto {number}", *(f"{header} {key} {at:d}" for key, at in given.items() if at is not None)]
+    tests = [f"meta l4proto {rule.protocol:d}"]
+    if rule.low is not None:
+        ports = f"{rule.low:d}" if rule.low == rule.high else f"{rule.low:d}-{rule.high:d}"
+        tests.append(f"th {'sport' if reply else 'dport'} {ports}")
+    return tests

@@ -1,0 +1,108 @@
+"""Serves a changing set of listening sockets, with a thread for each connection and a limit for each client."""
+
+from __future__ import annotations
+
+import logging
+import selectors
+import socket
+import threading
+from collections.abc import Callable, Hashable
+from contextlib import suppress
+from functools import partial
+from typing import Final, Generic, TypeVar
+
+from kilonova.core import clock, threads
+
+LOG = logging.getLogger(__name__)
+K = TypeVar("K", bound=Hashable)
+
+_PAUSE: Final = 0.1  # seconds after a connection could not be accepted
+
+
+class Listeners(Generic[K]):
+    """Listening sockets by key.
+
+    serve: talks to a connection; gets the key, the connection and the peer's address. client: who is at an address;
+    None refuses the connection. most: connections of one client at a time.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        serve: Callable[[K, socket.socket, str], None],
+        client: Callable[[K, str], Hashable | None],
+        most: int,
+    ) -> None:
+        self._name, self._serve, self._client, self._most = name, serve, client, most
+        self._lock = threading.Lock()
+        self.sockets: dict[K, socket.socket] = {}
+        self._connections: dict[socket.socket, tuple[K, Hashable]] = {}
+
+    def start(self) -> None:
+        """Begin to accept connections."""
+        self._selector = selectors.DefaultSelector()
+        self._stopper, self._stopped = socket.socketpair()
+        self._selector.register(self._stopped, selectors.EVENT_READ)
+        self._thread = threads.start(self._name, self._run)
+
+    def stop(self) -> None:
+        """Close all sockets and connections."""
+        self._stopper.close()
+        self._thread.join()
+        for key in list(self.sockets):
+            self.remove(key)
+        self._selector.close()
+        self._stopped.close()
+
+    def add(self, key: K, listener: socket.socket) -> None:
+        """Serve a socket, which belongs to this object from now on."""
+        listener.setblocking(False)
+        with self._lock:
+            self.sockets[key] = listener
+            self._selector.register(listener, selectors.EVENT_READ, key)
+
+    def remove(self, key: K) -> None:
+        """Close a socket, and end its connections."""
+        with self._lock, self.sockets.pop(key) as listener:
+            self._selector.unregister(listener)
+            for connection, (owner, _) in self._connections.items():
+                if owner == key:
+                    hang_up(connection)
+
+    def _run(self) -> None:
+        while True:
+            for ready, _ in self._selector.select():
+                if ready.fileobj is self._stopped:
+                    return
+                try:
+                    with self._lock, suppress(BlockingIOError, ConnectionError):
+                        if ready.data in self.sockets:
+                            self._accept(ready.data)
+                except (OSError, RuntimeError) as error:  # no descriptor or no thread is free
+                    LOG.debug("%s cannot accept a connection: %s", self._name, error)
+                    clock.sleep(_PAUSE)
+
+    def _accept(self, key: K) -> None:
+        connection, (peer, *_) = self.sockets[key].accept()
+        client = self._client(key, peer)
+        if client is None or sum(one == client for _, one in self._connections.values()) >= self._most:
+            connection.close()
+            return
+        threads.start(f"{self._name}-connection", partial(self._talk, key, connection, peer))
+        self._connections[connection] = key, client
+
+    def _talk(self, key: K, connection: socket.socket, peer: str) -> None:
+        try:
+            self._serve(key, connection, peer)
+        except OSError as error:
+            LOG.debug("A connection of %s from %s has ended: %s", self._name, peer, error)
+        except Exception:  # the supervisor would run this function again
+            LOG.exception("A connection of %s from %s has failed", self._name, peer)
+        with self._lock, connection:
+            del self._connections[connection]
+
+
+def hang_up(connection: socket.socket) -> None:
+    """End a connection, and wake the threads that wait for it."""
+    with suppress(OSError):
+        connection.shutdown(socket.SHUT_RDWR)

@@ -1,0 +1,106 @@
+"""Offers floating IPs from 127.0.0.0/8 on the host's own loopback, at each single TCP port that their groups open.
+
+A connection is passed on to the floating IP in the yard, so routers and security groups apply to it as to any other.
+"""
+
+from __future__ import annotations
+
+import select
+import socket
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+from kilonova.core import threads
+from kilonova.embedded.network.wires import forward_list
+from kilonova.embedded.network.wires.edge import HOST
+from kilonova.embedded.network.wires.forward_list import Forward
+from kilonova.embedded.network.wires.listeners import Listeners, hang_up
+from kilonova.embedded.network.wires.model import LOOPBACK, Port, Topology
+from kilonova.yard.client import Yard
+
+_STEP: Final = 20_000  # is added to a port that is privileged or taken
+_MOST_LISTENERS: Final = 500
+_MOST_CONNECTIONS: Final = 128  # to one floating IP
+_CHUNK: Final = 128 * 1024
+_KEEPALIVE_AFTER: Final = 60  # seconds
+
+
+def wanted(topology: Topology) -> list[Forward]:
+    """What should be offered. High ports come first, so that 22 does not take the place of 20022."""
+    return [
+        Forward(str(floating.address), number, floating.port.server)
+        for router in topology.routers
+        for floating in router.floating
+        if floating.port and floating.address in LOOPBACK
+        for number in sorted(_open_ports(floating.port), reverse=True)
+    ]
+
+
+def _open_ports(port: Port) -> set[int]:
+    return {
+        rule.low
+        for group in port.groups
+        for rule in group.rules
+        if rule.ingress and rule.version == 4 and rule.protocol == socket.IPPROTO_TCP
+        if rule.low and rule.low == rule.high
+        if rule.remote is None or any(HOST in prefix for prefix in rule.remote)
+    }
+
+
+class Loopback:
+    """The listening sockets on the host."""
+
+    def __init__(self, yard: Yard) -> None:
+        self._yard = yard
+        self.listeners = Listeners[Forward]("floating-ips", self._relay, lambda to, _: to.address, _MOST_CONNECTIONS)
+
+    def update(self, forwards: list[Forward]) -> None:
+        """Offer these and no others, and list them. Raises OSError if the list cannot be written."""
+        sockets = self.listeners.sockets
+        for forward in sockets.keys() - forwards:
+            self.listeners.remove(forward)
+        for forward in forwards:
+            if forward not in sockets and len(sockets) < _MOST_LISTENERS and (listener := _listen(forward)):
+                self.listeners.add(forward, listener)
+        ports = {forward: listener.getsockname()[1] for forward, listener in sockets.items()}
+        forward_list.write(self._yard.directory, [one._replace(host_port=ports.get(one)) for one in sorted(forwards)])
+
+    def _relay(self, forward: Forward, client: socket.socket, _peer: str) -> None:
+        with self._yard.connect((forward.address, forward.port)) as guest:
+            for end in (client, guest):
+                end.settimeout(None)
+                end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                end.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+                end.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _KEEPALIVE_AFTER)
+            answers = threads.start("floating-ips-answers", partial(_copy, guest, client))
+            _copy(client, guest)
+            _await_end(client)
+            with suppress(OSError):
+                guest.shutdown(socket.SHUT_RD)  # a guest that is cut off would never end its half
+            answers.join()
+
+
+def _listen(forward: Forward) -> socket.socket | None:
+    for port in range(forward.port, 2**16, _STEP):
+        with suppress(OSError):
+            return socket.create_server((forward.address, port))
+    return None
+
+
+def _copy(source: socket.socket, target: socket.socket) -> None:
+    """Pass on one direction of a connection, and its end."""
+    try:
+        while data := source.recv(_CHUNK):
+            target.sendall(data)
+        target.shutdown(socket.SHUT_WR)
+    except OSError:
+        hang_up(source)
+        hang_up(target)
+
+
+def _await_end(connection: socket.socket) -> None:
+    """Wait until both directions of a connection have ended."""
+    poll = select.poll()
+    poll.register(connection, select.POLLHUP)
+    poll.poll()

@@ -1,0 +1,43 @@
+"""Routes each packet to the MAC address that its mark stands for.
+
+Newer kernels do not let a user's rules write into frames. So each mark has a routing table, whose only route leads to
+a made-up neighbour with that MAC address.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from ipaddress import ip_network
+from typing import Final
+
+from kilonova.embedded.network.wires.links import Seen
+from kilonova.embedded.network.wires.names import SERVICE_DEVICE
+
+NEIGHBOURS: Final = {4: ip_network("240.0.0.0/4"), 6: ip_network("fe80::1:0:0/96")}
+"""The addresses of these neighbours, by IP version. They never appear in a packet."""
+_FIRST: Final = 256  # lower numbers include the kernel's own tables
+
+
+def marks(macs: Iterable[str]) -> dict[str, int]:
+    """A mark for each MAC address. It stays when ports come and go, because packets may be on their way."""
+    owners: dict[int, str] = {}
+    for mac in macs:
+        mark = _FIRST + int(mac.replace(":", "")[-6:], 16)
+        while owners.setdefault(mark, mac) != mac:
+            mark += 1
+    return {mac: mark for mark, mac in owners.items()}
+
+
+def commands(version: int, wanted: Mapping[str, int], rules: Iterable[Seen]) -> list[str]:
+    """The commands of `ip` for one IP version. rules: the routing rules that exist."""
+    held = {int(rule["fwmark"], 16) for rule in rules if "fwmark" in rule}
+    device, hops = f"dev {SERVICE_DEVICE}", NEIGHBOURS[version]
+    found = [f"route replace default {device}"]  # for the namespace's own packets
+    for mark in held - set(wanted.values()):
+        found += [f"route del default table {mark}", f"neighbour del {hops[mark]} {device}", f"rule del fwmark {mark}"]
+    for mac, mark in wanted.items():
+        found.append(f"neighbour replace {hops[mark]} lladdr {mac} {device} nud permanent")
+        found.append(f"route replace default via {hops[mark]} {device} onlink table {mark}")
+        if mark not in held:
+            found.append(f"rule add priority 100 fwmark {mark} table {mark}")
+    return found

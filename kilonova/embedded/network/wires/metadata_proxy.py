@@ -1,0 +1,136 @@
+"""Passes the requests of guests to 169.254.169.254 on to the metadata service, as Neutron's proxy does.
+
+The guest is known by the network whose socket it has reached, and by its address, which the bridge has checked. Of its
+request only method, path and body are used. No header is.
+"""
+
+from __future__ import annotations
+
+import io
+import socket
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+import httptools
+
+from kilonova.core import clock, turns
+from kilonova.embedded.network.wires import names
+from kilonova.embedded.network.wires.listeners import Listeners
+from kilonova.embedded.network.wires.model import Network, Port
+from kilonova.embedded.network.wires.network_namespace import own_addresses
+from kilonova.embedded.network.wires.reconciler import Result
+from kilonova.http.environ import of_scope
+from kilonova.yard.client import Yard
+
+_MOST_CONNECTIONS: Final = 8  # of one server
+_MOST_BYTES: Final = 16 * 1024  # of a request
+_SECONDS: Final = 15.0  # for sending a request, and for taking its answer
+_BAD_REQUEST: Final = b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
+
+
+class _Listener(NamedTuple):
+    """A listening socket. cable: see `Result.cables`."""
+
+    network: str
+    cable: int
+    address: str
+
+
+class _Request:
+    """Collects what the parser finds."""
+
+    def __init__(self) -> None:
+        self.method, self.url, self.body, self.complete = "", b"", b"", False
+
+    def on_url(self, part: bytes) -> None:
+        self.url += b"" if self.complete else part
+
+    def on_body(self, part: bytes) -> None:
+        self.body += b"" if self.complete else part
+
+    def on_message_complete(self) -> None:
+        self.complete = True
+
+
+class MetadataProxy:
+    """The proxy of all networks. app: the metadata service. sign: makes the signature of a server's id for it."""
+
+    def __init__(self, yard: Yard, app: Callable[..., Iterable[bytes]], sign: Callable[[str], str]) -> None:
+        self._yard, self._app, self._sign = yard, app, sign
+        self._ports: Mapping[tuple[str, str], Port] = {}
+        self.listeners = Listeners("metadata-proxy", self._serve, self._server_at, _MOST_CONNECTIONS)
+
+    def update(self, networks: Sequence[Network], result: Result) -> None:
+        """Listen in the namespaces of these networks and in no others. Failures are added to the result."""
+        self._ports = {
+            (network.id, str(address)): port
+            for network in networks
+            for port in network.ports
+            for address in (*port.addresses, port.link_local)
+        }
+        wanted = {
+            _Listener(network.id, result.cables[network.id], "::" if own.version == 6 else str(own.ip))
+            for network in networks
+            if network.id in result.cables
+            for own in own_addresses(network)
+        }
+        for at in self.listeners.sockets.keys() - wanted:
+            if at.network not in result.failures:
+                self.listeners.remove(at)
+        for at in wanted - self.listeners.sockets.keys():
+            with result.attempt(at.network):
+                self.listeners.add(at, self._yard.listen((at.address, 80), netns=names.namespace_of(at.network)))
+
+    def _server_at(self, at: _Listener, peer: str) -> str | None:
+        port = self._ports.get((at.network, peer))
+        return port.server if port else None
+
+    def _serve(self, at: _Listener, connection: socket.socket, peer: str) -> None:
+        port = self._ports.get((at.network, peer))  # before the wait, in which the address may go to another port
+        request = _read(connection)
+        connection.settimeout(_SECONDS)
+        connection.sendall(self._answer(request, port, peer) if request and port else _BAD_REQUEST)
+
+    def _answer(self, request: _Request, port: Port, peer: str) -> bytes:
+        scope = {
+            "method": request.method,
+            "raw_path": request.url.partition(b"?")[0],
+            "query_string": b"",
+            "scheme": "http",
+            "http_version": "1.1",
+            "headers": (),
+            "client": (peer, 0),
+            "server": (str(names.SERVICE_IPV4), 80),
+        }
+        environ = of_scope(scope) | {
+            "HTTP_X_INSTANCE_ID": port.server,
+            "HTTP_X_INSTANCE_ID_SIGNATURE": self._sign(port.server),
+            "HTTP_X_TENANT_ID": port.project,
+            "CONTENT_LENGTH": str(len(request.body)),
+            "wsgi.input": io.BytesIO(request.body),
+        }
+        head: list[str] = []
+
+        def start_response(status: str, headers: list[tuple[str, str]], _error: Any = None) -> None:
+            head[:] = f"HTTP/1.1 {status}", *(f"{name}: {value}" for name, value in headers), "Connection: close"
+
+        with turns.turn():
+            body = b"".join(self._app(environ, start_response))
+        return "\r\n".join((*head, "", "")).encode("latin-1") + body
+
+
+def _read(connection: socket.socket) -> _Request | None:
+    """The first request of a connection; None if it is malformed or too long. Raises TimeoutError."""
+    request, room, deadline = _Request(), _MOST_BYTES, clock.monotonic() + _SECONDS
+    parser = httptools.HttpRequestParser(request)
+    while not request.complete:
+        connection.settimeout(max(deadline - clock.monotonic(), 0.001))
+        if not (data := connection.recv(room)):
+            return None
+        room -= len(data)
+        try:
+            parser.feed_data(data)
+        except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+            break
+    request.method = parser.get_method().decode()
+    return request if request.complete else None

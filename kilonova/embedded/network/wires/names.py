@@ -1,0 +1,63 @@
+"""Names of links, namespaces, tables and daemons in the yard, and the addresses that are the same in each network."""
+
+from __future__ import annotations
+
+import re
+from ipaddress import IPv4Address, IPv6Address
+from typing import Final
+
+SERVICE_MAC: Final = "fa:16:a9:fe:a9:fe"
+SERVICE_IPV4: Final = IPv4Address("169.254.169.254")
+SERVICE_IPV6: Final = IPv6Address("fe80::a9fe:a9fe")
+"""The addresses of a network's namespace, which serves DHCP and metadata."""
+SERVICE_DEVICE: Final = "guests"
+"""The device that has these addresses."""
+EDGE_MAC: Final = "fa:16:a9:fe:00:01"
+"""The MAC address of the outer namespace on an external network."""
+
+EDGE_PREFIX: Final = "gw-"
+DHCP_PREFIX: Final = "dhcp-"
+OUR_LINKS: Final = re.compile(r"(brq|ns-|ex-)[0-9a-f]{8}-[0-9a-f]{2}|r[0-9a-f]{14}")
+OUR_NAMESPACES: Final = re.compile(r"(network|router)-[0-9a-f-]{36}")
+TAP: Final = re.compile(r"t(?:ap|\d{3})(?P<port>[0-9a-f]{8}-[0-9a-f]{2})")
+"""The taps that the driver makes. The digits are the number of a host."""
+
+
+def short(uuid: str) -> str:
+    """As much of an id as the name of a link has room for."""
+    return uuid[:11]
+
+
+def namespace_of(network_id: str) -> str:
+    """The network's namespace. Security groups do not apply to connections from there to a fixed IP."""
+    return f"network-{network_id}"
+
+
+def router_namespace(router_id: str) -> str:
+    """The namespace that is a router."""
+    return f"router-{router_id}"
+
+
+def service_link(network_id: str) -> str:
+    """The bridge port that leads to the network's namespace."""
+    return f"ns-{short(network_id)}"
+
+
+def router_link(router_id: str, port_id: str) -> str:
+    """The bridge port that leads to a port of a router."""
+    return f"r{router_id[:7]}{port_id[:7]}"
+
+
+def edge_link(network_id: str) -> str:
+    """The bridge port that leads from an external network to the outer namespace."""
+    return f"ex-{short(network_id)}"
+
+
+def edge_device(network_id: str) -> str:
+    """The other end of `edge_link`, which has the gateway addresses of the network."""
+    return EDGE_PREFIX + short(network_id)
+
+
+def dhcp_daemon(network_id: str) -> str:
+    """The name under which the yard keeps the network's DHCP server running."""
+    return DHCP_PREFIX + short(network_id)

@@ -1,0 +1,99 @@
+"""The namespace of a network, which applies the security groups and has the addresses of DHCP and metadata.
+
+Connection tracking on a bridge needs a kernel module that a user cannot load, so packets are routed through this
+namespace. Guests do not know it: a frame arrives with the MAC address of its true destination, which becomes the
+packet's mark, and `mark_routes` sends it there.
+"""
+
+from __future__ import annotations
+
+from ipaddress import ip_interface
+from typing import Final
+
+from kilonova.embedded.network.wires import group_rules, links, mark_routes, names, nft
+from kilonova.embedded.network.wires.links import Link, Namespace
+from kilonova.embedded.network.wires.model import IPV6_MIN_MTU, Interface, Network
+from kilonova.embedded.network.wires.names import SERVICE_DEVICE, SERVICE_MAC
+
+_NEW_CONNECTIONS: Final = "ct status & confirmed == 0 limit rate over 1000/second burst 5000 packets drop"
+_SYSCTLS: Final = {
+    **links.ROUTING,
+    f"ipv6/conf/{SERVICE_DEVICE}/addr_gen_mode": 1,  # no link-local address but ours
+}
+
+
+def own_addresses(network: Network) -> tuple[Interface, ...]:
+    """The addresses of the namespace. dnsmasq needs one in each IPv6 subnet: it is the first, which no port has."""
+    ipv6 = [ip_interface(subnet.prefix.with_prefixlen) for subnet in network.subnets if subnet.prefix.version == 6]
+    usable = [one for one in ipv6 if one.network.num_addresses > 2 and not (one.is_multicast or one.ip.is_unspecified)]
+    return ip_interface(names.SERVICE_IPV4), *([ip_interface(f"{names.SERVICE_IPV6}/64")] if ipv6 else []), *usable
+
+
+def describe(network: Network) -> Namespace:
+    """The namespace of a network that has ports of servers."""
+    name, link = names.namespace_of(network.id), names.service_link(network.id)
+    mtu, addresses, marks = max(network.mtu, IPV6_MIN_MTU), own_addresses(network), mark_routes.marks(network.macs)
+    return Namespace(
+        name,
+        cables=(Link(link, links.veth(SERVICE_DEVICE, name), mtu, network.bridge),),
+        links=(Link(SERVICE_DEVICE, mtu=mtu, mac=SERVICE_MAC, addresses=addresses),),
+        sysctls=_SYSCTLS,
+        tables={
+            "netdev arrival": _arrival(network, marks),
+            "inet groups": _groups(network, marks),
+            "inet services": _services(network, marks),
+        },
+        marks={address.version: marks for address in addresses},
+    )
+
+
+def _arrival(network: Network, marks: dict[str, int]) -> str:
+    """Router advertisements come from this namespace, so it passes packets that are sent to it on to the gateway."""
+    return nft.chain(
+        "arrival",
+        f"type filter hook ingress device {SERVICE_DEVICE} priority 0;",
+        nft.lookup("meta mark set ether daddr map", marks),
+        *(
+            f"ether daddr {SERVICE_MAC} ip6 saddr {subnet.prefix} meta mark set {marks[subnet.gateway_mac]}"
+            for subnet in network.subnets
+            if subnet.prefix.version == 6 and subnet.gateway_mac
+        ),
+        "meta pkttype other meta pkttype set host",
+    )
+
+
+def _services(network: Network, marks: dict[str, int]) -> str:
+    """Metadata and `kilonova ssh` go to the port that owns an address, whoever answers ARP for it."""
+    to_owners = (
+        f"meta l4proto tcp {nft.IP[address.version]} daddr {address} meta mark set {marks[port.mac]} accept"
+        for port in network.ports
+        for address in (*port.addresses, port.link_local)
+    )
+    return nft.table(
+        nft.hook(
+            "input",
+            "ct state established accept",
+            "tcp dport 80 tcp flags & (syn | ack) == syn accept",
+            "udp dport { 67, 547 } accept",
+            "ct state new limit rate over 100/second burst 100 packets drop",
+            "meta l4proto { 1, 58 } accept",
+            "drop",
+        ),
+        nft.hook("output", "icmp type redirect drop", "icmpv6 type nd-redirect drop", *to_owners, kind="route"),
+    )
+
+
+def _groups(network: Network, marks: dict[str, int]) -> str:
+    """A packet passes the groups of its sender, and then those of its receiver."""
+    chains = group_rules.chains(network.ports, tracked=True)
+    for mac, mark in marks.items():
+        ports = [port for port in network.ports if port.secured and mac in port.macs]
+        limit = "" if any(leg.mac == mac for leg in network.legs) else _NEW_CONNECTIONS
+        chains.append(nft.chain(f"from_{mark}", limit, *(group_rules.check(ports, ingress=False) if ports else ())))
+        chains.append(nft.chain(f"to_{mark}", *(group_rules.check(ports, ingress=True) if ports else ())))
+    senders = nft.lookup("ether saddr vmap", {mac: f"goto from_{mark}" for mac, mark in marks.items()})
+    receivers = nft.lookup("meta mark vmap", {mark: f"goto to_{mark}" for mark in marks.values()})
+    astray = (f"rt {nft.IP[version]} nexthop != {hops} drop" for version, hops in mark_routes.NEIGHBOURS.items())
+    return nft.table(
+        *chains, nft.hook("forward", *astray, senders, "drop"), nft.hook("forward", receivers, "drop", priority=1)
+    )

@@ -1,0 +1,51 @@
+"""Writes the syntax of nftables."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from ipaddress import collapse_addresses
+from typing import Any, Final
+
+IP: Final = {4: "ip", 6: "ip6"}
+"""The name of the header of each IP version."""
+
+
+def chain(name: str, *rules: str) -> str:
+    """A chain. Empty rules are left out."""
+    return "\n".join((f"chain {name} {{", *(f"  {rule}" for rule in rules if rule), "}"))
+
+
+def hook(name: str, *rules: str, priority: int = 0, kind: str = "filter") -> str:
+    """A chain at the hook of this name. It accepts what its rules do not drop."""
+    return chain(f"{kind}_{name}_{abs(priority)}", f"type {kind} hook {name} priority {priority};", *rules)
+
+
+def one_of(values: Iterable[object]) -> str:
+    """A set, which must not be empty."""
+    return "{ " + ", ".join(dict.fromkeys(map(str, values))) + " }"
+
+
+def ranges(prefixes: Iterable[Any]) -> str:
+    """A set of address ranges of one IP version. They may overlap."""
+    return one_of(collapse_addresses(prefixes))
+
+
+def when(key: str, values: Iterable[object], then: str) -> str:
+    """A rule for packets whose key has one of the values; no rule if there are none."""
+    listed = list(values)
+    return f"{key} {one_of(listed)} {then}" if listed else ""
+
+
+def lookup(statement: str, entries: Mapping[Any, object]) -> str:
+    """A rule that ends in a map; no rule if the map is empty."""
+    return f"{statement} {one_of(f'{key} : {value}' for key, value in entries.items())}" if entries else ""
+
+
+def quoted(link: str) -> str:
+    """The name of a link."""
+    return f'"{link}"'
+
+
+def table(*chains: str) -> str:
+    """The body of a table."""
+    return "\n".join(chains)

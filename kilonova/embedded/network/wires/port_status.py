@@ -1,0 +1,27 @@
+"""Makes the status of servers' ports follow their taps, and tells compute."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from kilonova.core import clock
+from kilonova.embedded.network import tables
+from kilonova.embedded.network.conventions import NetworkContext
+from kilonova.embedded.network.ports import event, serves_server
+from kilonova.embedded.store import Row
+
+
+def report(api: NetworkContext, ports: Iterable[Row], wired: Collection[str]) -> None:
+    """Set the ports with these ids ACTIVE and the others DOWN.
+
+    A port that has changed since its row was read is left to the next pass.
+    """
+    for port in filter(serves_server, ports):
+        status, name = ("ACTIVE", "network-vif-plugged") if port["id"] in wired else ("DOWN", "network-vif-unplugged")
+        if port["status"] == status:
+            continue
+        unchanged = {"id": port["id"], "revision_number": port["revision_number"]}
+        with api.database.write() as c:
+            changed = tables.ports.update(c, unchanged, {"status": status, "updated_at": clock.utcnow()})
+        if changed:
+            api.emit([event(name, port)])

@@ -1,0 +1,211 @@
+"""Compares a topology with what is in the yard, and mends the difference."""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from kilonova.core import json
+from kilonova.embedded.network.wires import (
+    bridge_rules,
+    dhcp,
+    edge,
+    links,
+    mark_routes,
+    names,
+    network_namespace,
+    router_namespace,
+)
+from kilonova.embedded.network.wires.links import Link, Namespace, Seen
+from kilonova.embedded.network.wires.model import Network, Topology
+from kilonova.yard.client import Yard
+
+LOG = logging.getLogger(__name__)
+
+_TABLE: Final = re.compile(r"^table (\S+ \S+) \{$(.*?)^\}$", re.MULTILINE | re.DOTALL)
+_SET_SYSCTLS: Final = (
+    "cd /proc/sys/net; while read keys to; do for f in $keys; do [ ! -e $f ] || echo $to >$f; done; done"
+)
+
+
+@dataclass
+class Result:
+    """What a pass has achieved.
+
+    taps: the taps that work, by the id of their port. cables: for each network whose namespace works, a number that
+    changes when it is made anew. failures: the reasons, by the id of a network or router, or by what else has failed.
+    """
+
+    taps: dict[str, list[str]] = field(default_factory=dict)
+    cables: dict[str, int] = field(default_factory=dict)
+    failures: dict[str, str] = field(default_factory=dict)
+
+    @contextmanager
+    def attempt(self, what: str) -> Iterator[None]:
+        """Note a failure of the block, and go on."""
+        try:
+            yield
+        except OSError as error:
+            self.failures[what] = str(error)
+
+
+class _Ruleset:
+    """The tables of nftables in one namespace. Each change is one transaction."""
+
+    def __init__(self, yard: Yard, netns: str | None) -> None:
+        self._yard, self._netns = yard, netns
+        self._written: dict[str, str] = {}
+        self._listed: dict[str, str] = {}  # nft lists a table in other words than it was written in
+
+    def look(self, but: Mapping[str, str] | None = None) -> None:
+        """Read the tables, and forget those that somebody else has changed."""
+        now = dict(_TABLE.findall(self._yard.run(["nft", "--stateless", "list", "ruleset"], netns=self._netns)))
+        intact = {name: body for name, body in self._written.items() if now.get(name) == self._listed.get(name)}
+        self._written, self._listed = intact | dict(but or {}), now
+
+    def write(self, tables: Mapping[str, str]) -> None:
+        """Replace those of the tables that differ."""
+        if changed := {name: body for name, body in tables.items() if self._written.get(name) != body}:
+            self._run(
+                [f"table {name}\ndelete table {name}\ntable {name} {{\n{body}\n}}" for name, body in changed.items()]
+            )
+            self.look(but=changed)
+
+    def keep_only(self, kept: Sequence[str], family: str = "") -> None:
+        """Delete all other tables, or those of one family."""
+        if stale := [name for name in self._listed if name.startswith(family) and name not in kept]:
+            self._run([f"delete table {name}" for name in stale])
+            self.look()
+
+    def _run(self, commands: list[str]) -> None:
+        self._yard.run(["nft", "-f", "-"], netns=self._netns, input="\n".join(commands) + "\n")
+
+
+class Reconciler:
+    """Mends one yard. It remembers what it has built only to skip work, and finds all else by its name."""
+
+    def __init__(self, yard: Yard) -> None:
+        self._yard = yard
+        self._outer = _Ruleset(yard, None)
+        self._rulesets: dict[str, _Ruleset] = {}
+        self._built: dict[str, Namespace] = {}
+
+    def mend(self, topology: Topology, *, thorough: bool) -> Result:
+        """One pass. Raises OSError if the outer namespace cannot be read or protected.
+
+        thorough: look also into the namespaces and tables whose description has not changed. The first pass must.
+        """
+        result = Result()
+        if thorough:
+            self._built.clear()
+            self._outer.look()
+            self._sysctls(None, links.PLAIN_BRIDGES)
+        guards = {"bridge guard": bridge_rules.GUARD, "inet edge": edge.table(topology.networks, edge.host_addresses())}
+        self._outer.write(guards)
+        spaces = {network.id: network_namespace.describe(network) for network in topology.networks if network.ports}
+        spaces |= {router.id: router_namespace.describe(router) for router in topology.routers}
+        servers = {names.dhcp_daemon(one.id): line for one in topology.networks if (line := dhcp.command(one))}
+        for daemon in self._yard.daemons():
+            if daemon.startswith(names.DHCP_PREFIX) and daemon not in servers:
+                self._yard.end(daemon)
+        seen = self._outer_links(topology.networks, list(spaces.values()), result)
+        for network in topology.networks:
+            with result.attempt(network.id):
+                self._network(network, spaces.get(network.id), servers.get(names.dhcp_daemon(network.id)), seen, result)
+        for router in topology.routers:  # after the bridges, which have to pass their announcements
+            with result.attempt(router.id):
+                self._namespace(spaces[router.id])
+        self._outer.keep_only([*guards, *(f"bridge {network.bridge}" for network in topology.networks)], "bridge")
+        return result
+
+    def _outer_links(self, networks: Sequence[Network], spaces: list[Namespace], result: Result) -> dict[str, Seen]:
+        """Make and remove namespaces, bridges and veth pairs. Returns the links of the outer namespace."""
+        seen, listed = self._look(None, "netns list")
+        existing = {one["name"] for one in listed if names.OUR_NAMESPACES.fullmatch(one["name"])}
+        working = (existing - self._half_made(existing - self._built.keys())) & {space.name for space in spaces}
+        new = [space for space in spaces if space.name not in working]
+        wanted = [Link(network.bridge, links.BRIDGE) for network in networks]
+        wanted += [link for network in networks for link in edge.links_of(network)]
+        wanted += [cable for space in spaces for cable in space.cables]
+        kept = {link.name for link in wanted} - {cable.name for space in new for cable in space.cables}
+        stale = [name for name in seen if names.OUR_LINKS.fullmatch(name) and name not in kept]
+        left = {name: link for name, link in seen.items() if name not in stale}
+        whole = {space.name for space in spaces if all(cable.name in left for cable in space.cables)} & working
+        self._built = {name: space for name, space in self._built.items() if name in whole}
+        self._rulesets = {name: rules for name, rules in self._rulesets.items() if name in working}
+        commands = [f"link del {name}" for name in stale] + [f"netns del {name}" for name in existing - working]
+        commands += [f"netns add {space.name}" for space in new] + links.link_commands(wanted, left)
+        with result.attempt("the outer namespace"):
+            self._ip(None, commands)
+        return self._look(None, "netns list")[0] if commands else seen
+
+    def _half_made(self, namespaces: set[str]) -> set[str]:
+        """Those that are only the empty file which an interrupted `ip netns add` leaves."""
+        files = [f"/run/netns/{name}" for name in namespaces]
+        kinds = self._yard.run(["stat", "--file-system", "--format=%T", *files]).splitlines() if files else []
+        return {name for name, kind in zip(namespaces, kinds, strict=True) if kind == "tmpfs"}
+
+    def _network(
+        self, network: Network, space: Namespace | None, server: list[str] | None, seen: dict[str, Seen], result: Result
+    ) -> None:
+        """The bridge lets a new tap pass last, when its groups and its DHCP server are ready."""
+        taps = _taps(network, seen)
+        if space is not None:
+            self._namespace(space)
+            if server is not None:
+                self._yard.ensure(names.dhcp_daemon(network.id), server, netns=space.name)
+            result.cables[network.id] = seen[space.cables[0].name]["ifindex"]
+        self._outer.write({f"bridge {network.bridge}": bridge_rules.table(network, taps)})
+        plugged = [Link(tap, master=network.bridge) for own in taps.values() for tap in own]
+        self._ip(None, links.link_commands(plugged, seen))  # a bridge that was made anew has lost its taps
+        result.taps |= taps
+
+    def _namespace(self, space: Namespace) -> None:
+        if self._built.get(space.name) == space:
+            return
+        rules = self._rulesets.setdefault(space.name, _Ruleset(self._yard, space.name))
+        before = self._built.pop(space.name, None)
+        if before is None:
+            rules.look()
+        rules.write(space.tables)
+        rules.keep_only(list(space.tables))
+        if before is None:
+            self._sysctls(space.name, space.sysctls)
+        if before is None or replace(before, tables=space.tables) != space:
+            seen, routes = self._look(space.name, "route show table all")
+            deletions, additions = links.route_commands(space.routes, routes)
+            self._ip(space.name, [*deletions, *links.link_commands(space.links, seen), *additions])
+            for version, marks in space.marks.items():
+                held = json.loads(self._yard.run(["ip", f"-{version}", "-json", "rule"], netns=space.name))
+                self._ip(space.name, mark_routes.commands(version, marks, held), f"-{version}")
+        self._built[space.name] = space
+
+    def _look(self, netns: str | None, listing: str) -> tuple[dict[str, Seen], list[Seen]]:
+        """The links of a namespace by name, and the result of another command of `ip`."""
+        answer = self._yard.run(["ip", "-json", "-batch", "-"], netns=netns, input=f"address show\n{listing}\n")
+        seen, _, listed = answer.strip().partition("\n")
+        return {link["ifname"]: link for link in json.loads(seen)}, json.loads(listed or "[]")
+
+    def _ip(self, netns: str | None, commands: Sequence[str], *options: str) -> None:
+        """Run all commands, also after one has failed."""
+        if commands:
+            LOG.debug("In %s: ip %s", netns or "the outer namespace", "; ".join(commands))
+            self._yard.run(["ip", *options, "-force", "-batch", "-"], netns=netns, input="\n".join(commands) + "\n")
+
+    def _sysctls(self, netns: str | None, values: Mapping[str, int]) -> None:
+        lines = "".join(f"{key} {value}\n" for key, value in values.items())
+        self._yard.run(["sh", "-ec", _SET_SYSCTLS], netns=netns, input=lines)
+
+
+def _taps(network: Network, seen: Mapping[str, Seen]) -> dict[str, list[str]]:
+    """The taps of the network's ports that are up."""
+    ports = {names.short(port.id): port.id for port in network.ports if port.up}
+    found: dict[str, list[str]] = {}
+    for name in seen:
+        if (tap := names.TAP.fullmatch(name)) and tap["port"] in ports:
+            found.setdefault(ports[tap["port"]], []).append(name)
+    return found

@@ -1,0 +1,76 @@
+"""The namespace of a router: its ports, routes, SNAT and floating IPs."""
+
+from __future__ import annotations
+
+from ipaddress import ip_interface
+from typing import Final
+
+from kilonova.embedded.network.wires import links, names, nft
+from kilonova.embedded.network.wires.edge import HOST
+from kilonova.embedded.network.wires.links import Link, Namespace
+from kilonova.embedded.network.wires.model import LOOPBACK, Leg, Router
+
+_SYSCTLS: Final = {
+    **links.ROUTING,
+    "ipv4/conf/all/route_localnet": 1,  # floating IPs may be in 127.0.0.0/8
+    "ipv4/conf/all/arp_notify": 1,
+    "ipv4/conf/all/arp_ignore": 1,  # a port answers for its own addresses only
+    "ipv4/conf/all/arp_announce": 2,
+}
+
+
+def describe(router: Router) -> Namespace:
+    """The namespace of a router. Its `lo` stays down, or else it would take all of 127.0.0.0/8."""
+    name = names.router_namespace(router.id)
+    floating = tuple(ip_interface(one.address) for one in router.floating)
+    return Namespace(
+        name,
+        cables=tuple(Link(leg.link, links.veth(leg.link, name), leg.mtu, leg.bridge) for leg in router.legs),
+        links=tuple(
+            Link(
+                leg.link,
+                mtu=leg.mtu,
+                mac=leg.mac,
+                addresses=leg.addresses + (floating if leg == router.gateway else ()),
+            )
+            for leg in router.legs
+        ),
+        sysctls=_SYSCTLS,
+        tables={"ip router": _translation(router, router.gateway)} if router.gateway else {},
+        routes=router.routes,
+    )
+
+
+def _translation(router: Router, gateway: Leg) -> str:
+    outside = nft.quoted(gateway.link)
+    own = next((address.ip for address in gateway.addresses if address.version == 4), None)
+    associated = [f"{one.address} . {one.fixed}" for one in router.floating]
+    return nft.table(
+        nft.chain(
+            "public_source",
+            nft.lookup("snat to ip saddr map", {one.fixed: one.address for one in router.floating}),
+            f"snat to {own}" if own and router.snat else "",
+        ),
+        nft.hook(
+            "prerouting",
+            nft.lookup("dnat to ip daddr map", {one.address: one.fixed for one in router.floating}),
+            kind="nat",
+            priority=-100,
+        ),
+        nft.hook(
+            "postrouting",
+            f"oifname {outside} goto public_source",
+            f"iifname != {outside} ct status dnat goto public_source",  # so that the reply comes through the router
+            f"ip saddr {LOOPBACK} snat to {HOST}",
+            kind="nat",
+            priority=100,
+        ),
+        nft.hook("prerouting", f"iifname != {outside} jump from_inside", priority=-300),
+        nft.chain("from_inside", f"ip saddr {LOOPBACK} drop", f"ip daddr {LOOPBACK} drop"),
+        nft.hook(
+            "forward",
+            nft.when("ct original ip daddr . ct reply ip saddr", associated, "accept"),
+            "ct status dnat drop",  # a connection to a floating IP that leads elsewhere now
+            f"iifname {outside} ct state new,invalid drop" if router.snat else "",
+        ),
+    )

@@ -1,0 +1,128 @@
+"""Runs the reconciler at the start, after each change of the tables or of the yard's links, and at intervals."""
+
+from __future__ import annotations
+
+import logging
+import selectors
+import socket
+import threading
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Final
+
+from kilonova.core import clock, threads
+from kilonova.embedded.network.conventions import NetworkContext
+from kilonova.embedded.network.wires import edge, loopback, port_status, wanted
+from kilonova.embedded.network.wires.metadata_proxy import MetadataProxy
+from kilonova.embedded.network.wires.reconciler import Reconciler, Result
+from kilonova.yard.client import Yard
+
+LOG = logging.getLogger(__name__)
+
+_THOROUGH_EACH: Final = 30.0  # seconds
+_FIRST_RETRY: Final = 0.25
+_WATCH_EACH: Final = 1.0  # seconds between looks at the host's addresses, and whether the yard is still the same
+
+
+class Wires:
+    """Keeps the yard's networks as the tables say. They go on working after `stop`, but for metadata and loopback.
+
+    tap_prefixes: how the names of taps begin, by host. A port is ACTIVE when it has a tap on the host of its binding.
+    """
+
+    def __init__(
+        self, yard: Yard, api: NetworkContext, metadata: MetadataProxy, tap_prefixes: Mapping[str, str]
+    ) -> None:
+        self._yard, self._api, self._metadata, self._tap_prefixes = yard, api, metadata, tap_prefixes
+        self._loopback, self._reconciler = loopback.Loopback(yard), Reconciler(yard)
+        self._identity: object = None
+        self._failures: dict[str, str] = {}
+        self._next_thorough, self._stopping = 0.0, False
+        self._one_pass = threading.Lock()
+
+    def start(self) -> None:
+        """Build the networks, and keep them from now on."""
+        self._metadata.listeners.start()
+        self._loopback.listeners.start()
+        self.mend()
+        self._stopper, self._stopped = socket.socketpair()
+        self._threads = [threads.start("wires", self._run), threads.start("wires-watch", self._watch)]
+
+    def stop(self) -> None:
+        """End the threads, and close all sockets."""
+        self._stopping = True
+        self._stopper.close()
+        self._api.changed.set()
+        for thread in self._threads:
+            thread.join()
+        self._stopped.close()
+        with suppress(OSError):
+            self._loopback.update([])
+        self._loopback.listeners.stop()
+        self._metadata.listeners.stop()
+
+    def mend(self, *, thorough: bool = False) -> dict[str, str]:
+        """Make one pass. Returns its failures, of which the new ones are logged."""
+        with self._one_pass:
+            try:
+                failures = self._pass(thorough or clock.monotonic() >= self._next_thorough).failures
+            except OSError as error:
+                failures, self._next_thorough = {"the yard": str(error)}, 0.0
+            for what, why in failures.items() - self._failures.items():
+                LOG.warning("The wiring of %s has failed and is tried again: %s", what, why)
+            self._failures = failures
+            return failures
+
+    def _pass(self, thorough: bool) -> Result:
+        if (identity := self._yard.identity()) != self._identity:
+            self._identity, self._reconciler, thorough = identity, Reconciler(self._yard), True
+            self._metadata.update((), Result())
+        rows = wanted.read(self._api.database)
+        topology = wanted.topology(rows)
+        result = self._reconciler.mend(topology, thorough=thorough)
+        if thorough:
+            self._next_thorough = clock.monotonic() + _THOROUGH_EACH
+        self._metadata.update(topology.networks, result)
+        with result.attempt("the host's loopback"):
+            self._loopback.update(loopback.wanted(topology))
+        known = [port for port in rows.ports if port["network_id"] not in result.failures]
+        wired = {
+            port["id"]
+            for port in known
+            if (prefix := self._tap_prefixes.get(port["binding_host_id"]))
+            if any(tap.startswith(prefix) for tap in result.taps.get(port["id"], ()))
+        }
+        port_status.report(self._api, known, wired)
+        return result
+
+    def _run(self) -> None:
+        retry = _FIRST_RETRY
+        while True:
+            self._api.changed.clear()
+            if self._stopping:
+                return
+            failed = self.mend()
+            self._api.changed.wait(retry if failed else self._next_thorough - clock.monotonic())
+            retry = min(2 * retry, _THOROUGH_EACH) if failed else _FIRST_RETRY
+
+    def _watch(self) -> None:
+        """Ask for a pass when a link comes or goes, when the host's addresses change, and when the yard is new."""
+        while not self._stopping:
+            with selectors.DefaultSelector() as selector:
+                selector.register(self._stopped, selectors.EVENT_READ)
+                try:
+                    self._follow_links(selector)
+                except OSError as error:  # also when the kernel had more events than the socket holds
+                    LOG.debug("The yard's links cannot be watched: %s", error)
+                    selector.select(_WATCH_EACH)
+
+    def _follow_links(self, selector: selectors.BaseSelector) -> None:
+        surroundings = self._yard.identity(), edge.host_addresses()
+        with self._yard.link_events() as events:
+            selector.register(events, selectors.EVENT_READ)
+            self._api.changed.set()
+            while not self._stopping and surroundings == (self._yard.identity(), edge.host_addresses()):
+                if selector.select(_WATCH_EACH):
+                    with suppress(BlockingIOError):
+                        while events.recv(1, socket.MSG_DONTWAIT):
+                            self._api.changed.set()

@@ -1,0 +1,241 @@
+"""Computes the topology that should exist from the rows of the network service."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from dataclasses import dataclass, fields
+from ipaddress import IPv4Address, ip_address, ip_interface, ip_network
+
+from kilonova.embedded.network import addresses, tables
+from kilonova.embedded.network.groups import protocol_number
+from kilonova.embedded.network.ports import ROUTER_GATEWAY, ROUTER_INTERFACE, bridge_name, plugged, serves_server
+from kilonova.embedded.network.wires import names
+from kilonova.embedded.network.wires.edge import HOST
+from kilonova.embedded.network.wires.model import (
+    IPV6_MIN_MTU,
+    LOOPBACK,
+    Address,
+    FloatingIP,
+    Group,
+    Interface,
+    Leg,
+    Network,
+    Port,
+    Prefix,
+    Route,
+    Router,
+    Rule,
+    Subnet,
+    Topology,
+)
+from kilonova.embedded.store import Row
+from kilonova.sql.engine import Database
+
+
+@dataclass(frozen=True)
+class Tables:
+    """All rows of these tables, oldest first."""
+
+    networks: list[Row]
+    subnets: list[Row]
+    ports: list[Row]
+    groups: list[Row]
+    rules: list[Row]
+    routers: list[Row]
+    floating_ips: list[Row]
+
+
+def read(database: Database) -> Tables:
+    """The tables as of one moment."""
+    with database.write() as c:  # only writers have a transaction
+        found = [getattr(tables, table.name).find(c) for table in fields(Tables)]
+    return Tables(*(sorted(rows, key=lambda row: (row["created_at"], row["id"])) for rows in found))
+
+
+def topology(rows: Tables) -> Topology:
+    """The networks and routers that the rows describe."""
+    groups = _groups(rows)
+    subnets, ports = _by("network_id", rows.subnets), _by("network_id", rows.ports)
+    routers = {row["id"]: row for row in rows.routers if row["admin_state_up"]}
+    networks = tuple(_network(row, subnets[row["id"]], ports[row["id"]], groups, routers) for row in rows.networks)
+    legs = {leg.link: (leg, network) for network in networks for leg in network.legs}
+    of_servers = {port.id: port for network in networks for port in network.ports}
+    floating: dict[str, list[FloatingIP]] = defaultdict(list)
+    for row in rows.floating_ips:
+        if row["port_id"]:
+            outer, inner = IPv4Address(row["floating_ip_address"]), IPv4Address(row["fixed_ip_address"])
+            floating[row["router_id"]].append(FloatingIP(outer, inner, of_servers.get(row["port_id"])))
+    owned = _by("device_id", rows.ports)
+    return Topology(networks, tuple(_router(row, owned[key], legs, floating[key]) for key, row in routers.items()))
+
+
+def _by(column: str, rows: Iterable[Row]) -> dict[str, list[Row]]:
+    found = defaultdict(list)
+    for row in rows:
+        found[row[column]].append(row)
+    return found
+
+
+# -- security groups ---------------------------------------------------------------------------------------------
+
+
+def _groups(rows: Tables) -> dict[str, Group]:
+    members: dict[str, list[Prefix]] = defaultdict(list)
+    for port in rows.ports:
+        for group in port["security_groups"]:
+            members[group] += [prefix for _, prefix in _sources(port)]
+    rules = _by("security_group_id", rows.rules)
+    return {
+        row["id"]: Group(row["id"], row["stateful"], tuple(_rule(rule, members) for rule in rules[row["id"]]))
+        for row in rows.groups
+    }
+
+
+def _rule(row: Row, members: dict[str, list[Prefix]]) -> Rule:
+    version, remote = int(row["ethertype"][-1]), None
+    if row["remote_group_id"]:
+        remote = tuple(prefix for prefix in members[row["remote_group_id"]] if prefix.version == version)
+    elif row["remote_ip_prefix"]:
+        prefix = ip_network(row["remote_ip_prefix"], strict=False)
+        remote = (prefix, ip_network(HOST)) if LOOPBACK[1] in prefix else (prefix,)
+    protocol = protocol_number(row["protocol"]) or None
+    return Rule(row["direction"] == "ingress", version, protocol, row["port_range_min"], row["port_range_max"], remote)
+
+
+# -- networks ----------------------------------------------------------------------------------------------------
+
+
+def _network(
+    row: Row, subnets: list[Row], ports: list[Row], groups: dict[str, Group], routers: dict[str, Row]
+) -> Network:
+    subnets = [subnet for subnet in subnets if subnet["ip_version"] == 4 or row["mtu"] >= IPV6_MIN_MTU]
+    reserved = {names.SERVICE_MAC, names.EDGE_MAC}
+    used = [port for port in ports if port["device_id"] and _mac(port["mac_address"]) not in reserved]
+    taken = reserved | {_mac(port["mac_address"]) for port in used}
+    of_servers = tuple(_port(port, row, groups, taken) for port in used if serves_server(port))
+    legs = [
+        _leg(names.router_link(port["device_id"], port["id"]), _mac(port["mac_address"]), _fixed(port), row, subnets)
+        for port in used
+        if port["device_owner"] in (ROUTER_INTERFACE, ROUTER_GATEWAY) and port["device_id"] in routers
+        if port["admin_state_up"] and row["admin_state_up"]
+    ]
+    edge = _edge(row, subnets, used)
+    legs += [edge] if edge else []
+    holders = {address: port.mac for port in of_servers for address in port.addresses}
+    holders |= {address.ip: leg.mac for leg in legs for address in leg.addresses}
+    made = tuple(_subnet(subnet, holders) for subnet in subnets)
+    return Network(row["id"], bridge_name(row["id"]), row["mtu"], made, of_servers, tuple(legs), edge)
+
+
+def _edge(network: Row, subnets: list[Row], ports: list[Row]) -> Leg | None:
+    """The outer namespace is the gateway of external subnets, unless a port is."""
+    if not (network["external"] and network["admin_state_up"]):
+        return None
+    held = {address for port in ports for address in _fixed(port)}
+    gateways = [ip_address(subnet["gateway_ip"]) for subnet in subnets if subnet["gateway_ip"]]
+    free = tuple(address for address in gateways if address not in held)
+    return _leg(names.edge_link(network["id"]), names.EDGE_MAC, free, network, subnets)
+
+
+def _leg(link: str, mac: str, own: tuple[Address, ...], network: Row, subnets: list[Row]) -> Leg:
+    prefixes = [ip_network(subnet["cidr"]) for subnet in subnets]
+    found = tuple(ip_interface(f"{one}/{prefix.prefixlen}") for one in own for prefix in prefixes if one in prefix)
+    return Leg(link, bridge_name(network["id"]), mac, network["mtu"], found)
+
+
+def _subnet(row: Row, holders: dict[Address, str]) -> Subnet:
+    version = row["ip_version"]
+    gateway = _address(row["gateway_ip"]) if row["gateway_ip"] else None
+    gateway = gateway if gateway and gateway.version == version else None
+    return Subnet(
+        prefix=ip_network(row["cidr"]),
+        gateway=gateway,
+        gateway_mac=holders.get(gateway) if gateway else None,
+        dhcp=row["enable_dhcp"],
+        mode=row["ipv6_address_mode"],
+        name_servers=tuple(one for one in map(_address, row["dns_nameservers"]) if one.version == version),
+        routes=tuple(route for route in _routes(row["host_routes"]) if route.nexthop.version == version),
+    )
+
+
+def _port(row: Row, network: Row, groups: dict[str, Group], taken: set[str]) -> Port:
+    """taken: MAC addresses that an allowed address pair cannot have, because it would get the frames of their ports."""
+    mac = _mac(row["mac_address"])
+    options = [one for one in row["extra_dhcp_opts"] if int(one.get("ip_version", 4)) == 4 and one.get("opt_value")]
+    return Port(
+        id=row["id"],
+        server=row["device_id"],
+        project=row["project_id"],
+        up=plugged(row) and network["admin_state_up"],
+        mac=mac,
+        addresses=_fixed(row),
+        link_local=_link_local(mac),
+        sources=tuple((one, prefix) for one, prefix in _sources(row) if one == mac or one not in taken),
+        secured=row["port_security_enabled"],
+        groups=tuple(groups[group] for group in row["security_groups"]),
+        dhcp_options=tuple((one["opt_name"], one["opt_value"]) for one in options),
+    )
+
+
+def _sources(port: Row) -> list[tuple[str, Prefix]]:
+    mac = _mac(port["mac_address"])
+    found = [(mac, ip_network(address)) for address in _fixed(port)]
+    for pair in port["allowed_address_pairs"]:
+        found.append((_mac(pair.get("mac_address") or mac), ip_network(pair["ip_address"], strict=False)))
+    return found + [(one, ip_network(_link_local(one))) for one in sorted({mac, *(one for one, _ in found)})]
+
+
+# -- routers -----------------------------------------------------------------------------------------------------
+
+
+def _router(row: Row, ports: list[Row], legs: dict[str, tuple[Leg, Network]], floating: list[FloatingIP]) -> Router:
+    own = {port["id"]: legs[link] for port in ports if (link := names.router_link(row["id"], port["id"])) in legs}
+    gateway, external = own.get(row["gateway_port_id"], (None, None))
+    defaults = [
+        Route(subnet.prefix.supernet(new_prefix=0), subnet.gateway)
+        for subnet in (external.subnets if external else ())
+        if subnet.gateway
+    ]
+    held = [address for leg, _ in own.values() for address in leg.addresses]
+    routes = {route.destination: route for route in (*defaults, *_routes(row["routes"])) if _usable(route, held)}
+    return Router(
+        id=row["id"],
+        legs=tuple(leg for leg, _ in own.values()),
+        gateway=gateway,
+        snat=bool(gateway and row["external_gateway_info"]["enable_snat"]),
+        routes=tuple(routes.values()),
+        floating=tuple(floating) if gateway else (),
+    )
+
+
+def _usable(route: Route, held: list[Interface]) -> bool:
+    """Whether the next hop is a neighbour of a router with these addresses, and the destination is not."""
+    if any(route.nexthop == own.ip or route.destination == own.network for own in held):
+        return False
+    return any(route.nexthop in own.network for own in held)
+
+
+# -- values ------------------------------------------------------------------------------------------------------
+
+
+def _routes(rows: list[Row]) -> list[Route]:
+    found = [Route(ip_network(row["destination"]), _address(row["nexthop"])) for row in rows]
+    return [route for route in found if route.destination.version == route.nexthop.version]
+
+
+def _fixed(port: Row) -> tuple[Address, ...]:
+    return tuple(_address(fixed["ip_address"]) for fixed in port["fixed_ips"])
+
+
+def _address(text: str) -> Address:
+    """The address without a zone, which may be any text."""
+    return ip_address(ip_address(text).packed)
+
+
+def _mac(text: str) -> str:
+    return bytes.fromhex(text.replace(":", "")).hex(":")
+
+
+def _link_local(mac: str) -> Address:
+    return addresses.from_mac("fe80::/64", mac)

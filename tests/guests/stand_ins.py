@@ -1,0 +1,209 @@
+"""The network service with its wires in a yard, and network namespaces that stand in for guests."""
+
+from __future__ import annotations
+
+import itertools
+import socket
+import time
+import uuid
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any
+
+from kilonova.embedded.network import topology
+from kilonova.embedded.network.app import make_app
+from kilonova.embedded.network.wires.metadata_proxy import MetadataProxy
+from kilonova.embedded.network.wires.service import Wires
+from kilonova.sql.engine import Database
+from kilonova.yard.client import Yard
+from tests.http.network.conftest import Client, Remembered
+
+Doc = dict[str, Any]
+METADATA = "169.254.169.254"
+SILENCE = 0.1  # seconds after which a packet counts as dropped; the kernel delivers it while it is sent
+_PORTS = itertools.count(10_000)
+_DHCP_SCRIPT = """#!/bin/sh
+[ "$1" = bound ] || exit 0
+env
+ip -4 address flush dev eth0
+ip address add $ip/$mask dev eth0
+set -- $staticroutes
+while [ $# -gt 0 ]; do ip route replace $1 via $2 dev eth0; shift 2; done
+"""
+
+
+def until(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 30
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.02)
+
+
+def _who_asks(environ: Doc, start_response: Callable[..., Any]) -> list[bytes]:
+    start_response("200 OK", [])
+    return [environ["HTTP_X_INSTANCE_ID"].encode(), environ["wsgi.input"].read()]
+
+
+@dataclass
+class StandIn:
+    """A namespace; None is the outer one."""
+
+    yard: Yard
+    netns: str | None
+    port: Doc
+
+    @property
+    def ip(self) -> str:
+        return str(self.port["fixed_ips"][0]["ip_address"])
+
+    def sh(self, script: str) -> str:
+        return self.yard.run(["sh", "-ec", script], netns=self.netns)
+
+    def dhcp(self) -> dict[str, str]:
+        script = self.yard.runtime_dir / "dhcp-script"
+        script.write_text(_DHCP_SCRIPT)
+        script.chmod(0o700)
+        lease = self.sh(f"busybox udhcpc -fnq -t 10 -T 1 -O staticroutes -O mtu -O bootfile -s {script}")
+        return dict(line.split("=", 1) for line in lease.splitlines())
+
+    def pings(self, address: str, options: str = "") -> bool:
+        return "bytes from" in self.sh(f"ping -n -c 1 -W {SILENCE} {options} {address} || true")
+
+    def connects(self, address: str, port: int, timeout: float = SILENCE) -> bool:
+        try:
+            self.yard.connect((address, port), netns=self.netns, timeout=timeout).close()
+        except OSError:
+            return False
+        return True
+
+    def listen(self, port: int, ipv6: bool = False) -> socket.socket:
+        listener = self.yard.listen(("::" if ipv6 else "0.0.0.0", port), netns=self.netns)
+        listener.settimeout(10)
+        return listener
+
+    def seen_by(self, other: StandIn, port: int = 0, at: str = "") -> str | None:
+        """The address from which the other gets a TCP connection of this one; None if it gets none."""
+        port, at = port or next(_PORTS), at or other.ip
+        with other.listen(port, ":" in at) as listener:
+            if not self.connects(at, port):
+                return None
+            connection, peer = listener.accept()
+            connection.close()
+            return str(peer[0])
+
+    def receives(self, match: str, send: Callable[[], object]) -> bool:
+        """Whether a frame that matches this expression of nftables arrives during the call."""
+        hook = "type filter hook ingress device eth0 priority 0"
+        self.sh(f"nft 'flush ruleset; table netdev t {{ chain c {{ {hook}; {match} counter; }}; }}'")
+        send()
+        return "packets 0 " not in self.sh("nft list ruleset")
+
+    def metadata(self, request: str = "GET / HTTP/1.0\r\n\r\n", at: str = METADATA) -> str:
+        with self.yard.connect((at, 80), netns=self.netns) as connection, connection.makefile() as answer:
+            connection.sendall(request.encode())
+            return answer.read().partition("\n\n")[2]
+
+
+class Site:
+    """Changes go through the API."""
+
+    def __init__(self, yard: Yard) -> None:
+        self.yard, self.events, self.outer = yard, Remembered(), StandIn(yard, None, {})
+        database = Database(f"sqlite:///{yard.directory.parent}/network.db")
+        topology.bootstrap(database, admin_project="p", demo_project="p", public_cidr="127.102.0.0/16")
+        self.app = make_app(database, notifier=self.events, wired=True)
+        self.api = Client(self.app, "p", ("admin", "service"))
+        self.api.put("quota", "p", security_group=-1, router=-1)
+        self.public, self.private = (self.api.get(f"/networks?name={n}")["networks"][0] for n in ("public", "private"))
+        self.open = self.group({}, {"ethertype": "IPv6"})
+        self.app.start()
+        self._start()
+
+    def _start(self) -> None:
+        proxy = MetadataProxy(self.yard, _who_asks, str)
+        self.wires = Wires(self.yard, self.app.api, proxy, {"one": "t001", "two": "t002"})
+        self.wires.start()
+
+    def close(self) -> None:
+        self.wires.stop()
+        self.app.stop()
+        self.app.api.database.dispose()
+
+    @contextmanager
+    def stopped(self) -> Iterator[None]:
+        self.wires.stop()
+        try:
+            yield
+        finally:
+            self._start()
+
+    def settle(self) -> None:
+        assert self.wires.mend() == {}
+
+    def change(self, noun: str, resource: Doc, **values: Any) -> None:
+        status, document = self.api.put(noun, resource["id"], **values)
+        assert status == 200, document
+        self.settle()
+
+    def delete(self, noun: str, resource: Doc) -> None:
+        assert self.api.ask("DELETE", f"/{noun}s/{resource['id']}")[0] == 204
+        self.settle()
+
+    def status(self, port: Doc) -> str:
+        return str(self.api.get(f"/ports/{port['id']}")["port"]["status"])
+
+    def subnet(self, cidr: str, network: Doc | None = None, **values: Any) -> Doc:
+        key = (network or self.api.make("network"))["id"]
+        return self.api.make("subnet", network_id=key, cidr=cidr, ip_version=6 if ":" in cidr else 4, **values)
+
+    def router(self, *subnets: Doc, external: Doc | None = None) -> Doc:
+        router = self.api.make("router", external_gateway_info=external and {"network_id": external["id"]})
+        for subnet in subnets:
+            self.api.ask("PUT", f"/routers/{router['id']}/add_router_interface", {"subnet_id": subnet["id"]})
+        return router
+
+    def group(self, *rules: Doc, **values: Any) -> Doc:
+        group = self.api.make("security_group", **values)
+        for rule in rules:
+            self.rule(group, **rule)
+        return group
+
+    def rule(self, group: Doc, tcp: int = 0, **values: Any) -> Doc:
+        values |= {"protocol": "tcp", "port_range_min": tcp, "port_range_max": tcp} if tcp else {}
+        return self.api.make("security_group_rule", security_group_id=group["id"], **{"direction": "ingress"} | values)
+
+    def floating(self, guest: StandIn, external: Doc | None = None) -> Doc:
+        made = self.api.make(
+            "floatingip", floating_network_id=(external or self.public)["id"], port_id=guest.port["id"]
+        )
+        self.settle()
+        return made
+
+    def port(self, subnet: Doc | None = None, group: Doc | None = None, **values: Any) -> Doc:
+        usual = {
+            "network_id": subnet["network_id"] if subnet else self.private["id"],
+            "device_id": str(uuid.uuid4()),
+            "device_owner": "compute:nova",
+            "binding__host_id": "one",
+            "security_groups": [(group or self.open)["id"]],
+        }
+        return self.api.make("port", **usual | values)
+
+    def plug(self, port: Doc, prefix: str = "t001") -> StandIn:
+        """Do what the driver does."""
+        tap, bridge = prefix + port["id"][:11], port["binding:vif_details"]["bridge_name"]
+        self.outer.sh(f"""ip netns add {tap}
+            ip link add {tap} master {bridge} up type veth peer name eth0 address {port["mac_address"]} netns {tap}""")
+        guest = StandIn(self.yard, tap, port)
+        guest.sh("echo 0 > /proc/sys/net/ipv6/conf/eth0/accept_dad; ip link set eth0 up")
+        return guest
+
+    def guest(self, subnet: Doc | None = None, group: Doc | None = None, **values: Any) -> StandIn:
+        """A stand-in that has its address from DHCP."""
+        port = self.port(subnet, group, **values)
+        self.settle()
+        guest = self.plug(port)
+        until(lambda: self.status(port) == "ACTIVE")
+        assert guest.dhcp()["ip"] == guest.ip
+        return guest

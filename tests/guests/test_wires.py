@@ -1,0 +1,309 @@
+"""Networks are as the API describes them, and a hostile guest gets nothing. Namespaces stand in for the guests."""
+
+from __future__ import annotations
+
+import select
+import socket
+from collections.abc import Iterator
+from contextlib import ExitStack
+from functools import partial
+
+import pytest
+
+from kilonova.embedded.network.wires import forward_list, names
+from kilonova.yard import uplink
+from kilonova.yard.client import Yard
+from tests.guests.outside import MACHINE
+from tests.guests.stand_ins import METADATA, SILENCE, Site, StandIn, until
+
+
+@pytest.fixture(scope="module")
+def site(yard: Yard) -> Iterator[Site]:
+    made = Site(yard)
+    yield made
+    made.close()
+
+
+@pytest.fixture(scope="module")
+def peer(site: Site) -> StandIn:
+    """A guest on the network `private` that admits everything."""
+    return site.guest()
+
+
+def test_a_port_is_active_while_it_has_a_tap_on_its_host(site: Site, peer: StandIn) -> None:
+    port = site.port()
+    site.settle()
+
+    def events() -> list[str]:
+        return [one["name"] for batch in site.events.batches for one in batch if one["tag"] == port["id"]]
+
+    assert (port["binding:vif_type"], site.status(port), events()) == ("bridge", "DOWN", [])
+    site.plug(port)
+    until(lambda: events() == ["network-vif-plugged"])
+    assert site.status(port) == "ACTIVE"
+    site.change("port", port, binding__host_id="two")
+    assert site.status(port) == "DOWN"
+    moved = site.plug(port, "t002")
+    until(lambda: events() == ["network-vif-plugged"] * 2)
+    moved.dhcp()
+    assert peer.pings(moved.ip)
+    moved.sh("ip link del eth0")
+    until(lambda: site.status(port) == "DOWN")
+
+
+def test_dhcp_gives_what_the_api_says(site: Site, peer: StandIn) -> None:
+    network = site.api.make("network", mtu=1400)
+    route = {"destination": "10.9.0.0/16", "nexthop": "10.1.0.9"}
+    first, second = site.subnet("10.1.0.0/24", network, host_routes=[route]), site.subnet("10.2.0.0/28", network)
+    options = {"bootfile-name": "boot/x.0", "ntp-server": "x\n--dhcp-script=/bin/sh", "dns-server": "10.2.0.7"}
+    extra = [{"opt_name": name, "opt_value": value} for name, value in options.items()]
+    one, two = site.guest(first), site.guest(second, fixed_ips=[{"subnet_id": second["id"]}], extra_dhcp_opts=extra)
+    lease = one.dhcp()
+    assert (lease["mtu"], lease["router"], lease["dns"]) == ("1400", "10.1.0.1", uplink.NAME_SERVER)
+    assert "10.9.0.0/16 10.1.0.9" in lease["staticroutes"]
+    assert two.dhcp().items() >= {"mask": "28", "bootfile": "boot/x.0", "dns": "10.2.0.7"}.items()
+    assert one.seen_by(two) == one.ip
+    assert two.metadata() == two.port["device_id"]  # without a router
+    site.change("subnet", first, dns_nameservers=["10.1.0.53", "10.1.0.54"])
+    assert one.dhcp()["dns"] == "10.1.0.53 10.1.0.54"
+
+
+def test_networks_with_the_same_range_are_apart(site: Site, peer: StandIn) -> None:
+    subnet = site.subnet("10.0.0.0/24")
+    site.router(subnet, external=site.public)
+    twin = site.guest(subnet, fixed_ips=[{"ip_address": peer.ip}])
+    for guest in (peer, twin):
+        assert guest.metadata() == guest.port["device_id"]
+    floating = site.floating(peer)
+    assert site.outer.seen_by(peer, 22, floating["floating_ip_address"]) == uplink.GATEWAY
+    site.change("floatingip", floating, port_id=twin.port["id"])
+    assert site.outer.seen_by(twin, 22, floating["floating_ip_address"])
+    site.change("floatingip", floating, port_id=None)
+    assert not site.outer.pings(floating["floating_ip_address"])
+
+
+def test_groups_admit_what_their_rules_say(site: Site, peer: StandIn) -> None:
+    group = site.group(
+        {"protocol": "6", "port_range_min": 100, "port_range_max": 102},
+        {"tcp": 200, "remote_group_id": site.open["id"]},
+        {"tcp": 201, "remote_group_id": site.group()["id"]},
+        {"tcp": 300, "remote_ip_prefix": f"{peer.ip}/24"},
+        {"tcp": 301, "remote_ip_prefix": "10.7.0.0/24"},
+        {"protocol": "icmp", "port_range_min": 8, "port_range_max": 1},
+        {"protocol": "sctp", "port_range_min": 0, "port_range_max": 103},
+        {"protocol": "vrrp"},
+    )
+    guest = site.guest(group=group)
+    assert [port for port in (102, 103, 200, 201, 300, 301) if peer.seen_by(guest, port)] == [102, 200, 300]
+    assert StandIn(site.yard, names.namespace_of(site.private["id"]), {}).seen_by(guest, 22)  # as `kilonova ssh`
+    broadcast = partial(peer.pings, "10.0.0.255", "-b")
+    assert guest.pings(peer.ip)
+    assert not peer.pings(guest.ip)
+    assert not guest.receives("ip protocol icmp", broadcast)
+    site.rule(group, protocol="icmp", port_range_min=8)
+    until(lambda: peer.pings(guest.ip, "-s 4000"))
+    site.rule(group, tcp=400, direction="egress")
+    for rule in group["security_group_rules"]:
+        site.delete("security-group-rule", rule)
+    assert guest.receives("ip protocol icmp", broadcast)
+    assert [port for port in (400, 401) if guest.seen_by(peer, port)] == [400]
+    assert peer.seen_by(guest, 100)
+    assert guest.metadata() == guest.port["device_id"]
+    site.change("port", guest.port, security_groups=[site.group(stateful=False)["id"]])
+    assert not guest.pings(peer.ip)
+
+
+def test_a_connection_ends_with_its_rule_and_not_before(site: Site, peer: StandIn) -> None:
+    group = site.group()
+    rule, guest = site.rule(group, tcp=22), site.guest(group=group)
+    with guest.listen(22) as listener, site.yard.connect((guest.ip, 22), netns=peer.netns) as client:
+        with site.stopped():
+            site.rule(group, tcp=23)
+        with listener.accept()[0] as server:
+            server.sendall(b"1")
+            assert client.recv(1) == b"1"
+            site.delete("security-group-rule", rule)
+            server.sendall(b"2")
+            client.sendall(b"2")
+            assert select.select([client, server], [], [], SILENCE)[0] == []
+
+
+def test_only_allowed_addresses_leave_a_port(site: Site, peer: StandIn) -> None:
+    guest, mac = site.guest(), "02:00:00:00:00:07"
+    guest.sh("ip address add 10.0.0.200/24 dev eth0; ip address add 10.0.0.204/24 dev eth0")
+    assert guest.pings(peer.ip)
+    assert not peer.receives("ip saddr 10.0.0.200", lambda: guest.pings(peer.ip, "-I 10.0.0.200"))
+    assert not peer.receives("arp saddr ip 10.0.0.200", lambda: peer.pings("10.0.0.200"))
+    for port, passes in ((68, False), (69, True)):  # 68 is that of DHCP clients
+        assert (
+            peer.receives("ip protocol udp", partial(guest.sh, f"bash -c 'echo >/dev/udp/{peer.ip}/{port}'")) == passes
+        )
+    site.change("port", guest.port, allowed_address_pairs=[{"ip_address": "10.0.0.200/30"}])
+    peer.sh("ip neighbour flush all")
+    assert peer.seen_by(guest, at="10.0.0.200")
+    assert not peer.pings("10.0.0.204")
+    guest.sh(f"ip link set eth0 address {mac}")
+    assert not peer.receives(f"ether saddr {mac}", lambda: guest.pings(peer.ip))
+    site.change("port", guest.port, allowed_address_pairs=[{"ip_address": guest.ip, "mac_address": mac}])
+    until(lambda: guest.pings(peer.ip))
+    site.change("port", guest.port, allowed_address_pairs=[], security_groups=[], port_security_enabled=False)
+    until(lambda: guest.pings(peer.ip, "-I 10.0.0.204"))
+
+
+def test_a_guest_gets_only_its_own_metadata_and_cannot_keep_others_from_theirs(site: Site, peer: StandIn) -> None:
+    guest = site.guest(port_security_enabled=False, security_groups=[])
+    headers = f"X-Instance-ID: {peer.port['device_id']}\r\nX-Forwarded-For: {peer.ip}\r\nContent-Length: 1"
+    assert guest.metadata(f"POST / HTTP/1.1\r\n{headers}\r\n\r\n!") == guest.port["device_id"] + "!"
+    assert guest.metadata("nonsense\r\n\r\n") == ""
+    with ExitStack() as stack:
+        idle = [stack.enter_context(site.yard.connect((METADATA, 80), netns=guest.netns)) for _ in range(20)]
+        assert idle[-1].recv(1) == b""
+        assert peer.metadata() == peer.port["device_id"]
+    guest.sh(f"ip address add {peer.ip}/32 dev eth0; ip route replace {METADATA} dev eth0 src {peer.ip}")
+    assert not peer.receives("tcp flags & syn == syn", lambda: guest.connects(METADATA, 80))
+    site.delete("port", guest.port)
+
+
+def test_guests_reach_the_outside_but_not_the_host(site: Site, peer: StandIn, outside: str) -> None:
+    assert peer.connects(outside, 80, timeout=10)
+    external = site.api.make("network", router__external=True, port_security_enabled=False)
+    bare = site.guest(site.subnet("172.25.0.0/24", external), security_groups=[])
+    assert bare.connects(outside, 80, timeout=10)
+    with socket.create_server(("", 0)) as of_host, site.outer.listen(port := of_host.getsockname()[1]):
+        assert site.outer.connects(MACHINE, port, timeout=10)
+        for guest, gateway in ((peer, "127.102.0.1"), (bare, "172.25.0.1")):
+            guest.sh("echo 1 > /proc/sys/net/ipv4/conf/all/route_localnet")
+            targets = (MACHINE, "127.0.0.1", gateway, uplink.GATEWAY, uplink.NAME_SERVER, uplink.ADDRESS)
+            assert [one for one in targets if guest.connects(one, port)] == []
+
+
+def test_routers_route_and_translate(site: Site) -> None:
+    external = site.api.make("network", router__external=True)
+    site.subnet("172.24.4.0/24", external)
+    subnets = [site.subnet(f"10.3.{number}.0/24") for number in range(3)]
+    first, second = site.router(*subnets[:2], external=external), site.router(subnets[2], external=external)
+    one, two, far = map(site.guest, subnets)
+    assert one.seen_by(two) == one.ip
+    assert one.pings("10.3.0.1")
+    assert one.pings("172.24.4.1")
+    gateway = first["external_gateway_info"]["external_fixed_ips"][0]["ip_address"]
+    of_two, of_far = (site.floating(guest, external)["floating_ip_address"] for guest in (two, far))
+    assert (one.seen_by(far, at=of_far), two.seen_by(far, at=of_far)) == (gateway, of_two)
+    assert (one.seen_by(two, at=of_two), two.seen_by(two, at=of_two)) == (gateway, of_two)
+    site.change("router", second, routes=[{"destination": "10.3.0.0/24", "nexthop": gateway}])
+    assert not far.pings(one.ip)
+    two.sh("ip address add 10.4.0.1/32 dev eth0")
+    site.change("port", two.port, allowed_address_pairs=[{"ip_address": "10.4.0.0/16"}])
+    site.change("router", first, routes=[{"destination": "10.4.0.0/16", "nexthop": two.ip}])
+    assert one.seen_by(two, at="10.4.0.1") == one.ip
+    site.change("router", first, routes=[])
+    assert "10.4." not in site.yard.run(["ip", "route"], netns=names.router_namespace(first["id"]))
+    for noun, resource in (("port", two.port), ("network", {"id": two.port["network_id"]}), ("router", first)):
+        site.change(noun, resource, admin_state_up=False)
+        assert not site.outer.pings(of_two)
+        site.change(noun, resource, admin_state_up=True)
+        until(lambda: site.outer.pings(of_two))
+
+
+def test_floating_ips_answer_on_the_loopback_of_the_host(site: Site) -> None:
+    wide = {"protocol": "tcp", "port_range_min": 1000, "port_range_max": 2000}
+    group = site.group(
+        {"tcp": 8080, "remote_ip_prefix": "127.0.0.1/32"}, {"tcp": 81, "remote_ip_prefix": "10.0.0.0/8"}, wide
+    )
+    guest = site.guest(group=group)
+    address = site.floating(guest)["floating_ip_address"]
+    with socket.create_server((address, 2222)):
+        rule = site.rule(group, tcp=2222)
+        site.settle()
+    offered = {one.port: one.host_port or 0 for one in forward_list.read(site.yard.directory)}
+    assert offered == {2222: 22222, 8080: 8080}
+    for port, host_port in offered.items():
+        with guest.listen(port) as listener, socket.create_connection((address, host_port), 10) as client:
+            client.sendall(b"?")
+            client.shutdown(socket.SHUT_WR)
+            with listener.accept()[0] as server:
+                server.sendall(server.recv(2, socket.MSG_WAITALL) + b"!")
+            assert client.recv(2) == b"?!"
+    with guest.listen(2222) as listener, socket.create_connection((address, 22222), 10) as client, listener.accept()[0]:
+        site.delete("security-group-rule", rule)
+        assert client.recv(1) == b""
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection((address, 22222))
+
+
+def test_ipv6_by_slaac_and_dhcp(site: Site) -> None:
+    networks = [site.api.make("network") for _ in range(2)]
+    slaac, stateful = (
+        site.subnet(f"fd00:{number + 1}::/64", networks[number], ipv6_address_mode=mode, ipv6_ra_mode=mode)
+        for number, mode in enumerate(("slaac", "dhcpv6-stateful"))
+    )
+    site.router(slaac, stateful)
+    group = site.group({"tcp": 22, "ethertype": "IPv6", "remote_group_id": site.open["id"]}, {"tcp": 23})
+    ports = site.port(slaac), site.port(slaac, group), site.port(stateful)
+    site.settle()
+    one, two, far = guests = [site.plug(port) for port in ports]
+    site.settle()
+    for guest in guests:
+        guest.sh("ip link set eth0 down; ip link set eth0 up")  # it asks for a router again
+    until(lambda: all("default" in guest.sh("ip -6 route") for guest in guests))
+    asked = far.sh("dhclient -6 -1 -sf /bin/true -lf /run/lease -pf /run/pid eth0; cat /run/lease")
+    assert f"iaaddr {far.ip} " in asked
+    far.sh(f"ip address add {far.ip}/64 dev eth0")
+    assert [port for port in (22, 23) if one.seen_by(two, port)] == [22]
+    assert far.seen_by(two, 22) == far.ip
+    assert two.pings(one.ip, "-s 3000")
+    assert two.pings("fd00:1::1")
+    assert two.metadata(at="fe80::a9fe:a9fe%eth0") == two.port["device_id"]
+    assert StandIn(site.yard, names.namespace_of(slaac["network_id"]), {}).seen_by(two, 23)
+    two.sh("echo 1 | tee /proc/sys/net/ipv6/conf/*/proxy_ndp /proc/sys/net/ipv6/conf/eth0/forwarding")
+    two.sh("echo 0 > /proc/sys/net/ipv6/neigh/eth0/proxy_delay; ip neighbour add proxy fd00:1::8 dev eth0")
+    two.sh("ip address add fd00:1::9/64 dev eth0")
+    assert not one.receives("ip6 saddr fd00:1::9", lambda: two.pings(one.ip, "-I fd00:1::9"))
+    claimed = "ping -c 1 -W 0.1 fd00:1::8 || ip neighbour show fd00:1::8; ip neighbour flush all"
+    assert "lladdr" not in one.sh(claimed)
+    site.change("port", two.port, allowed_address_pairs=[{"ip_address": "fd00:1::8/127"}])
+    assert "lladdr" in one.sh(claimed)
+
+
+def test_a_tap_without_rules_passes_nothing(site: Site, peer: StandIn) -> None:
+    with site.stopped():
+        guest = site.plug(site.port())
+        guest.sh(f"ip address add {guest.ip}/24 dev eth0; ip route add default via 10.0.0.1")
+        assert not peer.receives(f"ether saddr {guest.port['mac_address']}", lambda: guest.pings(peer.ip))
+        assert not guest.receives("ether type arp", lambda: peer.pings(guest.ip))
+        assert peer.pings("10.0.0.1")
+    until(lambda: guest.pings(peer.ip))
+    assert guest.metadata() == guest.port["device_id"]
+
+
+def test_damage_is_mended(site: Site, peer: StandIn) -> None:
+    namespace, bridge = names.namespace_of(site.private["id"]), peer.port["binding:vif_details"]["bridge_name"]
+    router = names.router_namespace(site.api.get("/routers?name=router1")["routers"][0]["id"])
+    address = site.floating(peer)["floating_ip_address"]
+    site.outer.sh(f"""nft flush table bridge {bridge}; umount /run/netns/{namespace}; ip link del {bridge}
+        ip netns exec {router} nft flush ruleset; ip -n {router} -4 address flush scope global""")
+    until(lambda: not site.wires.mend(thorough=True))
+    assert peer.dhcp()["ip"] == peer.ip
+    assert peer.metadata() == peer.port["device_id"]
+    assert site.outer.pings(address)
+
+
+def test_what_is_gone_is_removed_and_a_broken_router_stops_nothing_else(site: Site, peer: StandIn) -> None:
+    def everything() -> set[str]:
+        listed = site.outer.sh("ip -brief link | cut -d ' ' -f 1; ls /run/netns; nft list tables")
+        return {*listed.splitlines(), *site.yard.daemons()}
+
+    before = everything()
+    subnet = site.subnet("ff05::/64")  # the kernel refuses such an address
+    router, port = site.router(subnet, external=site.public), site.port(subnet)
+    assert list(site.wires.mend()) == [router["id"]]
+    assert everything() > before
+    for up, status in ((False, "DOWN"), (True, "ACTIVE")):
+        site.api.put("port", peer.port["id"], admin_state_up=up)
+        site.wires.mend()
+        assert (site.status(peer.port), peer.pings(METADATA)) == (status, up)
+    with site.stopped():
+        site.api.ask("PUT", f"/routers/{router['id']}/remove_router_interface", {"subnet_id": subnet["id"]})
+        for path in (f"/routers/{router['id']}", f"/ports/{port['id']}", f"/networks/{subnet['network_id']}"):
+            assert site.api.ask("DELETE", path)[0] == 204
+    assert everything() == before
