@@ -9,6 +9,7 @@ from kilonova.clients.images import ImageNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid
+from kilonova.core.image_properties import boot_images
 from kilonova.core.request_spec import FlavorSpec, ImageSpec
 
 GIB = 1024**3
@@ -113,7 +114,17 @@ def for_boot(api: ApiContext, ctx: Context, image_id: str) -> ImageSpec:
         raise ImageUnusable(image=image_id, why="could not be found") from None
     if record.get("status") != "active":
         raise ImageUnusable(image=image_id, why=f"is not active but {record.get('status')}")
+    check_boot_images(api, ctx, record)
     return to_spec(record)
+
+
+def check_boot_images(api: ApiContext, ctx: Context, image: dict[str, Any]) -> None:
+    """Raise ImageUnusable unless the caller sees the image's kernel and ramdisk: hosts may read every image."""
+    for role, named in boot_images(image).items():
+        try:
+            record(api, ctx, named)
+        except (ImageNotFound, Forbidden):
+            raise ImageUnusable(image=image["id"], why=f"names the {role} {named}, which could not be found") from None
 
 
 def check_use(image: ImageSpec, *, is_bfv: bool, resized: bool) -> None:

@@ -10,6 +10,21 @@ DEFAULT = (
         default="$state_path/instances",
         help="Directory for the disks of guests and the image cache. Hosts may share it.",
     ),
+    cfg.StrOpt(
+        "default_ephemeral_format",
+        choices=["ext2", "ext3", "ext4", "xfs", "vfat", "ntfs"],
+        help="File system of ephemeral disks whose user names none. Unset means ext4, and ntfs for Windows.",
+    ),
+)
+
+IMAGE_CACHE = (
+    cfg.IntOpt("manager_interval", default=2400, min=-1, help="Seconds between looks for unused images; -1 is never."),
+    cfg.BoolOpt("remove_unused_base_images", default=True, help="Whether hosts delete images that no guest uses."),
+    cfg.IntOpt(
+        "remove_unused_original_minimum_age_seconds",
+        default=86400,
+        help="Seconds for which a host keeps an unused image; at least 600.",
+    ),
 )
 
 OPTS = (
@@ -37,6 +52,13 @@ OPTS = (
         item_type=types.String(regex=r"^(file|block|network)=(default|none|writethrough|writeback|directsync|unsafe)$"),
         help="Cache modes by type of disk, as file=writeback. Unset means none, but writeback for files without KVM.",
     ),
+    cfg.BoolOpt("volume_use_multipath", default=False, help="Reach iSCSI, FC and NVMe volumes by several paths."),
+    cfg.IntOpt("num_volume_scan_tries", default=5, min=1, help="How often os-brick looks for the device of a volume."),
+    cfg.StrOpt("rbd_user", help="Ceph user for volumes whose connection names none."),
+    cfg.StrOpt("rbd_secret_uuid", help="The secret in libvirt that has the key of rbd_user."),
+    cfg.StrOpt("nfs_mount_point_base", default="$state_path/mnt", help="Where NFS volumes and all shares are mounted."),
+    cfg.StrOpt("nfs_mount_options", help="Mount options for NFS volumes and shares."),
+    cfg.ListOpt("ceph_mount_options", default=[], help="Mount options for CephFS shares."),
     cfg.StrOpt("hw_disk_discard", choices=["ignore", "unmap"], help="Whether blocks that a guest discards are freed."),
     cfg.IntOpt("rx_queue_size", choices=[256, 512, 1024], help="Size of the receive queue of virtio interfaces."),
     cfg.IntOpt("max_queues", min=1, max=256, help="Maximum number of queues of a multiqueue interface."),

@@ -69,6 +69,7 @@ COMPUTE: Options = {
     "database": database.OPTS,
     "filter_scheduler": filter_scheduler.OPTS,
     "glance": services.GLANCE,
+    "image_cache": libvirt.IMAGE_CACHE,
     "ironic": services.IRONIC,
     "keystone": services.KEYSTONE,
     "libvirt": (*libvirt.OPTS, *live_migration.LIBVIRT),

@@ -7,6 +7,7 @@ qemu-img sees only images that have their declared format and name no other file
 from __future__ import annotations
 
 import logging
+import os
 import struct
 from pathlib import Path
 from typing import Final
@@ -36,13 +37,14 @@ _DAMAGED: Final = "it is truncated or damaged"
 _SECTOR: Final = 512
 _HEADER: Final = 64 << 10  # bytes; QEMU looks for the parent of a VMDK in the first 21 sectors
 _VHD_TYPE, _VHD_DIFFERENCING = slice(60, 64), b"\0\0\0\4"
+_QCOW2_OFFSET, _QCOW2_COMPRESSED, _QCOW2_EXTENDED_L2 = (1 << 56) - _SECTOR, 1 << 62, 1 << 4
 _MBR_PARTITIONS: Final = slice(446, 510)
 
 
 class ImageRefused(Invalid):
     """No host will accept the image."""
 
-    code, message = "image_refused", "The image cannot be used, because {why}."
+    code, message = "image_data_refused", "The image cannot be used, because {why}."
 
 
 def detect_format(path: Path) -> str:
@@ -53,6 +55,8 @@ def detect_format(path: Path) -> str:
 def check(path: Path, disk_format: str, *, limit: int | None = None) -> int:
     """Return the size of the disk in an image, in bytes. limit: the largest size allowed. Raises ImageRefused."""
     format, found = qemu_format(disk_format), _inspect(path)
+    if _is_descriptor(_header(path)):
+        raise ImageRefused(why=_UNSAFE["descriptor"])
     if found.keys() - _RAW_CONTENTS != (set() if format == "raw" else {disk_format}):
         raise ImageRefused(why=f"its disk format is {disk_format}, but its content is {_format_of(found)}")
     if format == "raw":
@@ -102,20 +106,18 @@ def _check_names_no_file(path: Path, inspector: FileInspector) -> None:
     except format_inspector.SafetyCheckFailed as error:
         raise ImageRefused(why=_UNSAFE.get(min(error.failures), _DAMAGED)) from error
     except format_inspector.ImageFormatError as error:
-        raise ImageRefused(why=_UNSAFE["descriptor"] if _is_descriptor(path, inspector) else _DAMAGED) from error
-    # The inspectors let the following cases pass.
-    if _is_descriptor(path, inspector):
+        raise ImageRefused(why=_DAMAGED) from error
+    header = _header(path)  # the inspectors do not look for parents
+    if inspector.NAME == "vmdk" and not header.startswith(b"KDMV"):
         raise ImageRefused(why=_UNSAFE["descriptor"])
-    header = _header(path)
     has_parent = {"vmdk": b"parentfilenamehint" in header.lower(), "vhd": header[_VHD_TYPE] == _VHD_DIFFERENCING}
     if has_parent.get(inspector.NAME):
         raise ImageRefused(why=_UNSAFE["backing_file"])
 
 
-def _is_descriptor(path: Path, inspector: FileInspector) -> bool:
-    """Whether QEMU would take a VMDK for a list of other files: it has no binary header, or no capacity in it."""
-    header = _header(path)
-    return inspector.NAME == "vmdk" and not (header.startswith(b"KDMV") and any(header[12:20]))
+def _is_descriptor(header: bytes) -> bool:
+    """Whether it is a VMDK that lists other files: a text, or one whose binary header has no capacity."""
+    return header.startswith(b"# Disk DescriptorFile") or (header.startswith(b"KDMV") and not any(header[12:20]))
 
 
 def _check_tables(path: Path, format: str, limit: int | None) -> int:
@@ -125,9 +127,28 @@ def _check_tables(path: Path, format: str, limit: int | None) -> int:
     check_fits(info.virtual_size, limit)
     qemu_img.check(path, format)
     stored = (one.offset + one.length for one in qemu_img.extents(path, format) if one.offset and not one.zero)
-    if max(stored, default=0) > path.stat().st_size:  # QEMU would read zeros there, and report nothing
+    end = max(max(stored, default=0), _last_compressed_sector(path) if format == "qcow2" else 0)
+    if end > path.stat().st_size:  # QEMU would read zeros there, and report nothing
         raise ImageRefused(why=_DAMAGED)
     return info.virtual_size
+
+
+def _last_compressed_sector(path: Path) -> int:
+    """The offset in a qcow2 file that its compressed clusters reach at least. qemu-img does not tell it."""
+    cluster_bits, tables, tables_at, features = struct.unpack_from(">20xI12xIQ24xQ", header := _header(path))
+    entry = ">Q8x" if header[7] >= 3 and features & _QCOW2_EXTENDED_L2 else ">Q"
+    offset_bits, last = 70 - cluster_bits, 0
+    with path.open("rb") as file:
+
+        def read(offset: int, length: int) -> bytes:
+            return os.pread(file.fileno(), length, offset).ljust(length, b"\0")
+
+        for table in {one & _QCOW2_OFFSET for (one,) in struct.iter_unpack(">Q", read(tables_at, 8 * tables))} - {0}:
+            for (cluster,) in struct.iter_unpack(entry, read(table, 1 << cluster_bits)):
+                if cluster & _QCOW2_COMPRESSED:
+                    more_sectors, offset = divmod(cluster % _QCOW2_COMPRESSED, 1 << offset_bits)
+                    last = max(last, (offset // _SECTOR + more_sectors) * _SECTOR)
+    return last
 
 
 def _least_raw_size(path: Path, found: dict[str, FileInspector]) -> int:

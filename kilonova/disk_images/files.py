@@ -92,9 +92,17 @@ def write(path: Path, content: Iterable[bytes]) -> None:
 
 
 def copy(source: Path, target: Path) -> None:
-    """Copy a file with its holes. Where the file system can share blocks (Btrfs, XFS), the copy is atomic."""
+    """Copy a file with its holes."""
     require_space(target, source.stat().st_blocks * 512)
     programs.run("cp", "--reflink=auto", "--", source, target)
+
+
+def share_blocks(source: Path, target: Path) -> bool:
+    """Copy a file atomically and without taking space. False unless the file system can do so, as Btrfs and XFS can."""
+    with suppress(programs.ProgramFailed):
+        programs.run("cp", "--reflink=always", "--", source, target)
+        return True
+    return False
 
 
 def grow(path: Path, size: int) -> None:

@@ -34,6 +34,14 @@ class Notifier(Protocol):
         ...
 
 
+class Worker(Protocol):
+    """Background work of a service that may cause events."""
+
+    def start(self) -> None: ...
+
+    def stop(self) -> None: ...
+
+
 class Outbox:
     """The queue of events and its thread. `put` never blocks.
 
@@ -109,6 +117,7 @@ class AppWithEvents:
     app: Callable[..., Iterable[bytes]]
     outbox: Outbox | None
     lost: Callable[[], Sequence[Event]]
+    worker: Worker | None = None
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         return self.app(environ, start_response)
@@ -117,8 +126,12 @@ class AppWithEvents:
         """Begin to deliver events."""
         if self.outbox is not None:
             self.outbox.start(self.lost())
+        if self.worker is not None:
+            self.worker.start()
 
     def stop(self) -> None:
         """Deliver what is waiting and stop."""
+        if self.worker is not None:
+            self.worker.stop()
         if self.outbox is not None:
             self.outbox.stop()

@@ -74,6 +74,8 @@ class EmbeddedSettings:
     cheap_hashes: bool = False
     wired: bool = False
     """See `NetworkContext`."""
+    volume_dir: Path | None = None
+    """Where volumes have their files. None: they have no data."""
 
     @property
     def identity_url(self) -> str:
@@ -267,10 +269,16 @@ class Embedded:
         return net, bandwidth
 
     def _volumes(self, image_client: HttpImages, compute_url: str) -> AppWithEvents:
+        files = None
+        if self.settings.volume_dir is not None:
+            from kilonova.embedded.volumes.file_backend import FileBackend  # a simulated cloud starts without it
+
+            files = FileBackend(self.settings.volume_dir, image_client)
         return volumes.make_app(
             self.databases["volumes"],
             images=lambda ctx, image: image_client.as_user(ctx).show(image),
             compute=self._compute(compute_url, "cinder"),
+            files=files,
             auth_uri=self._identity.url,
         )
 

@@ -67,7 +67,8 @@ def rescue(
     if password is None and api.passwords:
         password = ids.new_server_password(api.settings.password_length)
     sealed = None if password is None else api.passwords.seal(password)
-    begin(api, ctx, found, "rescue", Rescue(record["id"], images.properties(record), device, bus, sealed))
+    properties = images.properties(record) | {"disk_format": record.get("disk_format")}
+    begin(api, ctx, found, "rescue", Rescue(record["id"], properties, device, bus, sealed))
     return password
 
 
@@ -83,6 +84,7 @@ def _image(api: ApiContext, ctx: Context, server: Server, image: str | None) -> 
         raise RescueInvalid(server=server.uuid, why=f"image {wanted} is {record.get('status')}, not active")
     if record.get("block_device_mapping") or record.get("img_block_device_mapping"):
         raise RescueInvalid(server=server.uuid, why=f"image {wanted} is a snapshot of volumes")
+    images.check_boot_images(api, ctx, record)
     return record
 
 

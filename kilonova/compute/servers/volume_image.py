@@ -19,7 +19,7 @@ from kilonova.compute.journaled_call import RequestOverdue, begin_call
 from kilonova.compute.servers import device_names, host_agent, lookup
 from kilonova.compute.servers.image_record import minimums, record_of
 from kilonova.compute.servers.lookup import FoundServer
-from kilonova.core import ids, json, states
+from kilonova.core import clock, ids, json, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, KilonovaError, NotFound, Unavailable, Unsupported
 from kilonova.core.server import BlockDevice, Server
@@ -28,6 +28,7 @@ LOG = logging.getLogger(__name__)
 
 OUR_KEY: Final = "kilonova_image"
 """Metadata key that marks the snapshot of a volume as taken for an image. Its value is the image's id."""
+_LONGEST_FREEZE: Final = 20.0  # seconds
 _NOT_IN_IMAGES: Final = ("uuid", "attachment_id", "connection_info")
 
 
@@ -82,10 +83,21 @@ def _snapshots(api: ApiContext, ctx: Context, server: Server, params: VolumeImag
     fields: dict[str, Any] = {"name": f"snapshot for {name}"[:255], "metadata": {OUR_KEY: params.image}}
     frozen = params.quiesce and _freeze(api, ctx, server)
     try:
-        return {volume: api.volumes.create_snapshot(ctx, volume, force=True, **fields) for volume in params.volumes}
+        taken = {volume: api.volumes.create_snapshot(ctx, volume, force=True, **fields) for volume in params.volumes}
+        if frozen:
+            _wait_until_taken(api, ctx, [snapshot["id"] for snapshot in taken.values()])
+        return taken
     finally:
         if frozen:
             thaw(api, ctx, server)
+
+
+def _wait_until_taken(api: ApiContext, ctx: Context, snapshots: Sequence[str]) -> None:
+    """The volume service answers before it has taken a snapshot, and the guest should stay frozen until it has."""
+    deadline = clock.monotonic() + _LONGEST_FREEZE
+    for snapshot in snapshots:
+        while api.volumes.show_snapshot(ctx, snapshot)["status"] == "creating" and clock.monotonic() < deadline:
+            clock.sleep(0.2)
 
 
 def _freeze(api: ApiContext, ctx: Context, server: Server) -> bool:

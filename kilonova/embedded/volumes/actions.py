@@ -23,7 +23,7 @@ Act = Callable[[Connection, Caller, Row, Any], Any]
 
 _STATUSES = ("available", "in-use", "creating", "deleting", "detaching", "attaching", "reserved", "error",
              "error_deleting", "error_extending", "error_restoring", "extending", "downloading",
-             "maintenance")  # fmt: skip
+             "uploading", "maintenance")  # fmt: skip
 
 
 def _on_volume(act: Act) -> Callable[[Request], Any]:
@@ -69,6 +69,7 @@ def _extend(req: Request) -> None:
             status=EXTENDING if events else volume["status"],
         )
         USAGE.grow(c, volume["project_id"], "gigabytes", size - volume["size"])
+        req.api.backend.allocate(volume | {"size": size})
         caller.events.extend(events)
 
     commit(caller, work)

@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from copy import copy
 from dataclasses import replace
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kilonova.core import clock
-from kilonova.core.errors import Unsupported
 from kilonova.embedded import error_formats
 from kilonova.embedded.events import AppWithEvents, Outbox
 from kilonova.embedded.resource.absent import Absent, empty_lists, refusal
@@ -24,10 +24,13 @@ from kilonova.embedded.volumes import (
     server_events,
     snapshots,
     types,
+    upload,
     volumes,
 )
+from kilonova.embedded.volumes.backend import SimulatedBackend
 from kilonova.embedded.volumes.conventions import Compute, Images, Op, Request, VolumeContext
-from kilonova.embedded.volumes.errors import InvalidInput
+from kilonova.embedded.volumes.errors import InvalidInput, NotServed
+from kilonova.embedded.volumes.jobs import JobRunner
 from kilonova.embedded.volumes.policy import POLICY
 from kilonova.embedded.volumes.tables import METADATA
 from kilonova.embedded.volumes.volumes import HOST, ZONE
@@ -35,6 +38,9 @@ from kilonova.http.app import App, HttpService
 from kilonova.http.fields import Query
 from kilonova.http.versions import Versions, show
 from kilonova.sql.engine import Database
+
+if TYPE_CHECKING:
+    from kilonova.embedded.volumes.file_backend import FileBackend
 
 # The versions at which something served here changes.
 VERSIONS = Versions(
@@ -89,7 +95,7 @@ NOT_SERVED: tuple[Absent, ...] = (
     Absent("/v3/os-volume-transfer", _NO_TRANSFERS, "transfers", _DETAIL, "volume:get_all_transfers"),
     Absent("/v3/volume-transfers", _NO_TRANSFERS),
     Absent("/v3/capabilities", "the simulated backend has none to list"),
-    Absent("/v3/messages", "failures are answered at once", "messages", policy="message:get_all"),
+    Absent("/v3/messages", "failures are answered at once, or logged", "messages", policy="message:get_all"),
     Absent("/v3/resource_filters", "lists are filtered by the columns shown"),
     Absent("/v3/default-types", "there is one default type"),
     Absent("/v3/os-volume-manage", "there are no volumes outside the service"),
@@ -98,17 +104,12 @@ NOT_SERVED: tuple[Absent, ...] = (
 
 NOT_SERVED_ACTIONS: tuple[Absent, ...] = (
     Absent("os-retype", "volumes keep their type"),
-    Absent("os-volume_upload_image", "the simulated backend holds no bytes"),
     Absent("os-initialize_connection", "hosts connect by attachments"),
     Absent("os-terminate_connection", "hosts connect by attachments"),
     Absent("os-extend_volume_completion", "volumes are extended at once"),
-    Absent("revert", "the simulated backend holds no bytes"),
+    Absent("revert", "make a new volume from the snapshot"),
 )
 """Cinder's actions that this service does not have; they answer 501."""
-
-
-class NotServed(Unsupported):
-    code, message = "not_served", "The embedded volume service does not have {path}: {why}."
 
 
 # -- documents -----------------------------------------------------------------------------------------------------
@@ -198,7 +199,7 @@ def _everywhere(ops: Iterable[Op]) -> tuple[Op, ...]:
     return (*rows, *inside)
 
 
-_PARTS = (volumes, create, actions, reimage, attachments, migrating, snapshots, types, quotas)
+_PARTS = (volumes, create, actions, reimage, upload, attachments, migrating, snapshots, types, quotas)
 OPS: tuple[Op, ...] = (
     *(Op("GET", path, _versions, ok=300, auth=False) for path in ("", "/")),
     *(Op("GET", path, _versions, auth=False) for path in ("/v3", "/v3/")),
@@ -220,19 +221,26 @@ def _no_compute(_server: str, _old: str, _new: str) -> None:
 
 
 def make_app(
-    database: Database, *, images: Images, compute: Compute | None = None, auth_uri: str = ""
+    database: Database,
+    *,
+    images: Images,
+    compute: Compute | None = None,
+    auth_uri: str = "",
+    files: FileBackend | None = None,
 ) -> AppWithEvents:
     """The volume service on a database. Creates its tables and first types, and corrects the usage of quotas.
 
     images: looks images up as the caller. compute: gets events once the application is started. Without it there are no
-    servers that could use the volumes.
+    servers that could use the volumes. files: keeps the data of volumes; without it they have none.
     """
     open_tables(database, METADATA, "volumes")
     quotas.LIMITS.correct_usage(database)
     types.bootstrap(database)
-    migrating.end_forgotten(database)
+    backend = files or SimulatedBackend()
+    migrating.end_forgotten(database, backend)
     tell = partial(server_events.told, database)
     outbox = Outbox(compute, tell) if compute is not None else None
+    emit = tell if outbox is None else outbox.put
     app = App(
         HttpService(
             name="volume",
@@ -240,8 +248,10 @@ def make_app(
             api=VolumeContext(
                 database,
                 images,
-                emit=tell if outbox is None else outbox.put,
+                emit=emit,
                 swap=_no_compute if compute is None else compute.swap_volume,
+                backend=backend,
+                image_service=files.images if files else None,
             ),
             error_format=error_formats.VOLUMES,
             versions=VERSIONS,
@@ -249,4 +259,7 @@ def make_app(
             auth_uri=auth_uri,
         )
     )
-    return AppWithEvents(app, outbox, partial(server_events.not_told, database))
+    runner = JobRunner(database, files, emit) if files else None
+    return AppWithEvents(
+        runner.woken_by(app) if runner else app, outbox, partial(server_events.not_told, database), runner
+    )

@@ -13,6 +13,7 @@ from kilonova.embedded.resource import handlers
 from kilonova.embedded.resource.changes import fetch, new_row
 from kilonova.embedded.resource.definition import Attribute, Caller, Resource, caller_of
 from kilonova.embedded.store import Row
+from kilonova.embedded.volumes.backend import CREATING, REIMAGING, UPLOADING, has_job
 from kilonova.embedded.volumes.conventions import CONVENTIONS, HIDDEN, LIST, TEXT, Op, Request
 from kilonova.embedded.volumes.errors import (
     AttachmentNotFound,
@@ -21,7 +22,7 @@ from kilonova.embedded.volumes.errors import (
     InvalidStatus,
     TooManyAttachments,
 )
-from kilonova.embedded.volumes.tables import attachments
+from kilonova.embedded.volumes.tables import attachments, volumes
 from kilonova.embedded.volumes.volumes import VOLUME, change
 from kilonova.http.fields import UUID, Enum, Field, Obj, nullable, wrap
 from kilonova.http.views import Out, View, item
@@ -33,7 +34,7 @@ _PENDING = ("attaching", "reserved")
 
 
 def settle(c: Connection, volume: Row) -> None:
-    """Give the volume the status that its attachments imply; one that is in error stays so."""
+    """Give the volume the status that its attachments imply; one that is in error, or has a job, stays so."""
     held = {row["status"] for row in attachments.find(c, {"volume_id": volume["id"]})}
     status = next(
         (
@@ -43,7 +44,7 @@ def settle(c: Connection, volume: Row) -> None:
         ),
         "available",
     )
-    if volume["status"] != "error":
+    if volume["status"] != "error" and not has_job(c, volume, CREATING, REIMAGING, UPLOADING):
         change(c, volume["id"], status=status)
 
 
@@ -60,7 +61,7 @@ def _create(req: Request) -> Row:
         check_room(c, volume)
         attachments.insert(c, row)
         if given.get("connector"):
-            row |= _connect(c, row, given["connector"])
+            row |= _connect(c, volume, row, given["connector"])
         settle(c, volume)
     return handlers.shown(req, ATTACHMENT, row)
 
@@ -86,7 +87,9 @@ def check_room(c: Connection, volume: Row) -> None:
         raise TooManyAttachments(id=volume["id"], limit=MOST_ATTACHMENTS)
 
 
-def _connect(c: Connection, row: Row, connector: dict[str, Any]) -> Row:
+def _connect(c: Connection, volume: Row, row: Row, connector: dict[str, Any]) -> Row:
+    if has_job(c, volume, REIMAGING):  # a guest would write to the file that is about to be replaced
+        raise InvalidStatus(what="volume", id=volume["id"], wanted="ready to be connected", now=volume["status"])
     changes: Row = {
         "connector": connector,
         "attached_host": connector.get("host"),
@@ -108,7 +111,7 @@ def _held(c: Connection, caller: Caller, key: str) -> tuple[Row, Row]:
 def _update(req: Request) -> Row:
     with req.api.database.write() as c:
         volume, row = _held(c, caller_of(req), req.path["id"])
-        row |= _connect(c, row, req.body["attachment"]["connector"])
+        row |= _connect(c, volume, row, req.body["attachment"]["connector"])
         settle(c, volume)
     return handlers.shown(req, ATTACHMENT, row)
 
@@ -143,18 +146,21 @@ def drop(c: Connection, caller: Caller, volume: Row, row: Row) -> list[Row]:
 
 
 def _connection(row: Row, req: Request) -> Row:
-    """The connection of a host to the volume. The simulated backend needs only the volume's id."""
+    """The connection of a host to the volume."""
     if row["connector"] is None:
         return {}
-    return {
-        "driver_volume_type": "simulated",
+    with req.api.database.read() as c:
+        volume = volumes.get(c, row["volume_id"])
+    if volume is None:  # it was deleted a moment ago
+        return {}
+    return req.api.backend.connection(volume) | {
         "volume_id": row["volume_id"],
         "attachment_id": row["id"],
         "access_mode": row["attach_mode"],
         "encrypted": False,
         "qos_specs": None,
         "cacheable": False,
-        "data": {"volume_id": row["volume_id"]},
+        "multiattach": volume["multiattach"],
     }
 
 

@@ -10,6 +10,7 @@ from typing import Any, Protocol
 
 import sqlalchemy as sa
 
+from kilonova.clients.images import Images as ImageService
 from kilonova.core import clock
 from kilonova.core.context import Context
 from kilonova.embedded.events import Event, Notifier
@@ -17,6 +18,7 @@ from kilonova.embedded.list_queries import EVERYTHING, Conditions, Term, columns
 from kilonova.embedded.resource import lists
 from kilonova.embedded.resource.definition import Attribute, Caller, Conventions, Page, Resource, Search, When
 from kilonova.embedded.store import Row
+from kilonova.embedded.volumes.backend import Backend
 from kilonova.embedded.volumes.errors import InvalidInput, TooManyEntries
 from kilonova.http import op
 from kilonova.http.fields import Map, Query, Str
@@ -50,13 +52,15 @@ class VolumeContext:
     """The context of the volume service.
 
     emit: takes events for compute and returns at once. swap(server, old, new): has compute copy the data of a volume
-    that a server uses to a new one.
+    that a server uses to a new one. image_service: takes uploads, if volumes have data.
     """
 
     database: Database
     images: Images
     emit: Callable[[Sequence[Event]], None]
     swap: Callable[[str, str, str], None]
+    backend: Backend
+    image_service: ImageService | None
 
 
 Op = op.Op[VolumeContext, Any]

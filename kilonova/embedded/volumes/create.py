@@ -1,6 +1,6 @@
 """The create of a volume: empty, from an image, a snapshot or another volume.
 
-A volume is ready when it is stored (the backend is simulated), so `creating` is seen in the create's answer only.
+A volume whose data have to be copied is `creating` until its job has ended. Any other is ready when it is stored.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from kilonova.embedded.resource.changes import commit, fetch, new_row
 from kilonova.embedded.resource.definition import Caller, caller_of
 from kilonova.embedded.store import Row
 from kilonova.embedded.volumes import quotas, types
+from kilonova.embedded.volumes.backend import CREATING, Backend, has_job, snapshot_file, volume_file
 from kilonova.embedded.volumes.conventions import Op, Request
 from kilonova.embedded.volumes.errors import InvalidInput, InvalidStatus
 from kilonova.embedded.volumes.snapshots import SNAPSHOT
@@ -51,11 +52,26 @@ def _create(req: Request) -> Row:
         row["type_id"] = kind["id"]
         row["multiattach"] = bool(row["multiattach"]) or kind["extra_specs"].get("multiattach") == "<is> True"
         quotas.check(c, row["project_id"], row["size"], volumes=1, gigabytes=row["size"])
+        _provide_data(c, req.api.backend, row, image)
         VOLUME.insert(c, row)
         VOLUME.derive(c, [row])
         return row
 
-    return handlers.shown(req, VOLUME, commit(caller, work) | {"status": "creating"}, "create")
+    return handlers.shown(req, VOLUME, commit(caller, work) | {"status": CREATING}, "create")
+
+
+def _provide_data(c: Connection, backend: Backend, row: Row, image: Mapping[str, Any] | None) -> None:
+    backend.allocate(row)
+    if image is not None:
+        backend.queue(c, "download", row, image["id"], volume_file(row))
+    elif row["snapshot_id"]:
+        backend.queue(c, "clone", row, snapshot_file(row["snapshot_id"]), volume_file(row))
+    elif row["source_volid"]:
+        backend.queue(c, "clone", row, volume_file(volumes.get(c, row["source_volid"]) or {}), volume_file(row))
+    else:
+        return
+    if backend.has_data:
+        row["status"] = CREATING
 
 
 def image_of(req: Request, reference: str) -> Mapping[str, Any]:
@@ -98,7 +114,7 @@ def check_size(size: int, image: Mapping[str, Any]) -> None:
 def _source(c: Connection, caller: Caller, row: Row) -> Row | None:
     if row["snapshot_id"]:
         snapshot = fetch(c, caller, SNAPSHOT, row["snapshot_id"])
-        if snapshot["status"] != "available":
+        if snapshot["status"] != "available" and not has_job(c, snapshot, CREATING):  # jobs keep their order
             raise InvalidStatus(what="snapshot", id=snapshot["id"], wanted="available", now=snapshot["status"])
         origin = volumes.get(c, snapshot["volume_id"]) or {}
         return origin | {"size": snapshot["size"]}
@@ -127,6 +143,12 @@ def metadata_of(image: Mapping[str, Any]) -> dict[str, str]:
     kept = {"image_id": image["id"], "image_name": image.get("name") or ""}
     kept |= {name: str(image[name]) for name in _IMAGE_KEYS if image.get(name) is not None}
     return kept | {name: value for name, value in image.items() if name not in _IMAGE_OWN and isinstance(value, str)}
+
+
+def properties_of(metadata: Mapping[str, str]) -> dict[str, str]:
+    """The custom properties in a volume's image metadata, which an image of the volume inherits."""
+    dropped = _IMAGE_OWN | {"image_id", "image_name"}
+    return {name: value for name, value in metadata.items() if name not in dropped and not name.startswith("os_glance")}
 
 
 _BODY = VOLUME.body("create").plus(Field("OS-SCH-HNT:scheduler_hints", Any_))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kilonova.core.errors import Conflict, Forbidden, Invalid, KilonovaError, NotFound
+from kilonova.core.errors import Conflict, Forbidden, Invalid, KilonovaError, NotFound, Unsupported
 
 
 class VolumeNotFound(NotFound):
@@ -47,6 +47,10 @@ class InvalidInput(Invalid):
 
 class InvalidStatus(Invalid):
     code, message = "invalid_status", "Invalid volume: {what} {id} must be {wanted}, but it is {now}."
+
+
+class NotServed(Unsupported):
+    code, message = "not_served", "The embedded volume service does not have {path}: {why}."
 
 
 class NotAllowed(Forbidden):

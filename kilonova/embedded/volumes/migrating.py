@@ -1,8 +1,8 @@
-"""Migration of volumes between the two pools of the simulated backend.
+"""Migration of volumes between the two pools of the backend.
 
 A volume that no server has changes its pool at once. For one in use there is a second volume in the other pool, the
-target, until compute has copied the guest's data to it and reports so. Then the volume gets the target's attachment and
-pool, and the target is gone.
+target, until compute has copied the guest's data to it and reports so. Then the volume gets the target's attachment,
+file and pool, and the target is gone.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from kilonova.embedded.resource.changes import commit, fetch, new_row
 from kilonova.embedded.resource.definition import caller_of
 from kilonova.embedded.store import Row
 from kilonova.embedded.volumes.attachments import settle
+from kilonova.embedded.volumes.backend import Backend, volume_file
 from kilonova.embedded.volumes.conventions import Op, Request
 from kilonova.embedded.volumes.errors import InvalidInput
 from kilonova.embedded.volumes.tables import attachments, snapshots, volumes
@@ -45,11 +46,12 @@ def _migrate(req: Request) -> None:
             return None
         if len(held) > 1 or held[0]["status"] != "attached" or held[0]["instance_uuid"] is None:
             raise InvalidInput(f"Invalid volume: volume {key} has an attachment that cannot be moved.")
-        kept = {name: volume[name] for name in volume if name not in ("id", "created_at", "updated_at")}
+        kept = {name: volume[name] for name in volume if name not in ("id", "name_id", "created_at", "updated_at")}
         target = new_row(
             VOLUME, kept | {"project_id": "", "status": "available", "host": host, "migration_status": _target_of(key)}
         )
         volumes.insert(c, target)
+        req.api.backend.allocate(target)
         change(c, key, migration_status=MIGRATING)
         return held[0]["instance_uuid"], target["id"]
 
@@ -60,9 +62,9 @@ def _migrate(req: Request) -> None:
             req.api.swap(server, key, target)
         except KilonovaError as error:
             if error.status < 500:  # compute will not do it
-                commit(caller, lambda c: finish(c, key, target, failed=True))
+                commit(caller, lambda c: finish(c, req.api.backend, key, target, failed=True))
             else:
-                commit(caller, lambda c: _end_unless_begun(c, key, target))
+                commit(caller, lambda c: _end_unless_begun(c, req.api.backend, key, target))
             raise InvalidInput(f"Compute does not move the data of volume {key}: {error.text}") from error
 
 
@@ -87,13 +89,13 @@ def _complete(req: Request) -> Row:
 
     def work(c: Connection) -> None:
         fetch(c, caller, VOLUME, key, lock=True)
-        finish(c, key, target, failed=req.body.get("error", False))
+        finish(c, req.api.backend, key, target, failed=req.body.get("error", False))
 
     commit(caller, work)
     return {"save_volume_id": key}
 
 
-def finish(c: Connection, key: str, target: str, *, failed: bool) -> None:
+def finish(c: Connection, backend: Backend, key: str, target: str, *, failed: bool) -> None:
     """Give a volume the pool and the attachment of its target, or leave it as it is; and remove the target."""
     volume, other = volumes.get(c, key, lock=True), volumes.get(c, target, lock=True)
     if volume is None or other is None or other["migration_status"] != _target_of(key):
@@ -103,25 +105,27 @@ def finish(c: Connection, key: str, target: str, *, failed: bool) -> None:
         change(c, key, migration_status=ERROR)
     else:
         attachments.update(c, {"volume_id": target}, {"volume_id": key})
-        change(c, key, host=other["host"], migration_status=SUCCESS)
+        change(c, key, host=other["host"], name_id=target, migration_status=SUCCESS)
+        backend.allocate(volume | {"name_id": target})  # it may have been extended meanwhile
         settle(c, volume)
     volumes.delete(c, target)
+    backend.queue(c, "delete", other, None, volume_file(other if failed else volume))
 
 
-def end_forgotten(database: Database) -> None:
+def end_forgotten(database: Database, backend: Backend) -> None:
     """At the start: end migrations that compute does not know of, because the service ended before it asked."""
     with database.write() as c:
         for volume in volumes.find(c, {"migration_status": MIGRATING}):
             targets = volumes.find(c, {"migration_status": _target_of(volume["id"])})
             for target in targets:
-                _end_unless_begun(c, volume["id"], target["id"])
+                _end_unless_begun(c, backend, volume["id"], target["id"])
 
 
-def _end_unless_begun(c: Connection, key: str, target: str) -> None:
+def _end_unless_begun(c: Connection, backend: Backend, key: str, target: str) -> None:
     """Compute reports how a migration has ended once it has reserved the target, and cannot begin without one."""
     there = volumes.get(c, key, lock=True) and volumes.get(c, target, lock=True)
     if there and not attachments.find(c, {"volume_id": target}):
-        finish(c, key, target, failed=True)
+        finish(c, backend, key, target, failed=True)
 
 
 def _pools(req: Request) -> dict[str, Any]:

@@ -20,7 +20,7 @@ _WRITE = (
     "volume:create", "volume:update", "volume:delete", "volumes:update_metadata", "snapshots:update_metadata",
     "volume:reimage", "volume:create_snapshot", "volume:update_snapshot", "volume:delete_snapshot",
     "volume:attachment_create", "volume:attachment_update", "volume:attachment_complete", "volume:attachment_delete",
-    "snapshot_extension:snapshot_actions:update_snapshot_status",
+    "snapshot_extension:snapshot_actions:update_snapshot_status", f"{_ACTION}:upload_image",
     *(f"{_ACTION}:os-{name}" for name in (
         "set_bootable", "update_readonly_flag", "extend", "reserve", "unreserve", "begin_detaching", "roll_detaching",
         "attach", "detach", "set_image_metadata", "unset_image_metadata")),

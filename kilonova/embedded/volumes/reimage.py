@@ -1,7 +1,7 @@
 """The action that gives a volume the content of another image.
 
-The simulated backend has no bytes, so only the image metadata changes. If servers have the volume, it has the status
-"downloading" until compute has the events that say that it is done.
+The volume has the status "downloading" until its job has ended, if it has data, and until compute has the events that
+say so, if servers have it.
 """
 
 from __future__ import annotations
@@ -9,10 +9,11 @@ from __future__ import annotations
 from kilonova.embedded.resource.changes import commit, fetch
 from kilonova.embedded.resource.definition import caller_of
 from kilonova.embedded.volumes.attachments import settle
+from kilonova.embedded.volumes.backend import REIMAGING, volume_file
 from kilonova.embedded.volumes.conventions import Op, Request
 from kilonova.embedded.volumes.create import check_size, image_of, metadata_of
 from kilonova.embedded.volumes.errors import InvalidStatus
-from kilonova.embedded.volumes.server_events import REIMAGING, events_of
+from kilonova.embedded.volumes.server_events import events_of
 from kilonova.embedded.volumes.volumes import VOLUME, change
 from kilonova.http.fields import BOOL, UUID, Field, Obj
 from kilonova.sql.connection import Connection
@@ -29,6 +30,9 @@ def _reimage(req: Request) -> None:
             raise InvalidStatus(what="volume", id=volume["id"], wanted=" or ".join(statuses), now=volume["status"])
         check_size(volume["size"], image)
         change(c, volume["id"], status=REIMAGING, bootable=True, image_metadata=metadata_of(image))
+        if req.api.backend.has_data:
+            req.api.backend.queue(c, "download", volume, image["id"], volume_file(volume))
+            return
         events = events_of(c, volume | {"status": REIMAGING})
         if not events:
             settle(c, volume | {"status": REIMAGING})

@@ -12,12 +12,12 @@ from typing import Final
 from kilonova.embedded.events import Event
 from kilonova.embedded.store import Row
 from kilonova.embedded.volumes.attachments import settle
+from kilonova.embedded.volumes.backend import REIMAGING, has_job
 from kilonova.embedded.volumes.tables import attachments, volumes
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
 EXTENDING: Final = "extending"
-REIMAGING: Final = "downloading"
 _EVENTS: Final = {EXTENDING: ("volume-extended", "attached"), REIMAGING: ("volume-reimaged", "reserved")}
 """By the volume's status: the event, and the status of the attachments whose servers get it."""
 
@@ -36,7 +36,8 @@ def events_of(c: Connection, volume: Row) -> list[Event]:
 def not_told(database: Database) -> list[Event]:
     """The events that compute may not have."""
     with database.read() as c:
-        return [event for volume in volumes.find(c, {"status": list(_EVENTS)}) for event in events_of(c, volume)]
+        done = [one for one in volumes.find(c, {"status": list(_EVENTS)}) if not has_job(c, one, REIMAGING)]
+        return [event for volume in done for event in events_of(c, volume)]
 
 
 def told(database: Database, events: Sequence[Event]) -> None:

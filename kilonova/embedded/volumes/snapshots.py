@@ -1,4 +1,4 @@
-"""Snapshots of volumes, ready as soon as they are stored."""
+"""Snapshots of volumes. One whose data have to be copied is `creating` until its job has ended."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from kilonova.embedded.resource.changes import fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource, caller_of
 from kilonova.embedded.store import Row, transact
 from kilonova.embedded.volumes import quotas
+from kilonova.embedded.volumes.backend import CREATING, has_job, snapshot_file, volume_file
 from kilonova.embedded.volumes.conventions import (
     COMMON,
     CONVENTIONS,
@@ -54,13 +55,21 @@ def _store(c: Connection, caller: Caller, row: Row) -> None:
         raise InvalidStatus(what="volume", id=volume["id"], wanted=" or ".join(wanted), now=volume["status"])
     row |= {"project_id": volume["project_id"], "size": volume["size"], "status": "available"}
     quotas.check(c, row["project_id"], 0, snapshots=1, gigabytes=row["size"])
+    if caller.api.backend.has_data:
+        row |= {"status": CREATING, "progress": "0%"}
+        caller.api.backend.queue(c, "snapshot", row, volume_file(volume), snapshot_file(row["id"]))
     SNAPSHOT.insert(c, row)
 
 
 def _delete(c: Connection, caller: Caller, row: Row) -> None:
-    if row["status"] not in ("available", "error"):
+    if row["status"] not in ("available", "error") and not has_job(c, row, CREATING):
         raise InvalidStatus(what="snapshot", id=row["id"], wanted="available or error", now=row["status"])
+    _remove(c, caller, row)
+
+
+def _remove(c: Connection, caller: Caller, row: Row) -> None:
     snapshots.remove(c, row)
+    caller.api.backend.queue(c, "delete", row, None, snapshot_file(row["id"]))
 
 
 def _reset(req: Request) -> None:
@@ -85,7 +94,7 @@ def _report(req: Request) -> None:
 
 def _force_delete(req: Request) -> None:
     with req.api.database.write() as c:
-        snapshots.remove(c, fetch(c, caller_of(req), SNAPSHOT, req.path["id"]))
+        _remove(c, caller_of(req), fetch(c, caller_of(req), SNAPSHOT, req.path["id"]))
 
 
 SNAPSHOT = Resource(

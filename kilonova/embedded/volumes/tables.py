@@ -58,6 +58,7 @@ VOLUMES = _owned(
     sa.Column("image_metadata", Json),
     sa.Column("host", sa.String(255)),
     sa.Column("migration_status", sa.String(64)),
+    sa.Column("name_id", Uuid),
 )
 SNAPSHOTS = _owned(
     "snapshots",
@@ -90,6 +91,15 @@ QUOTA_CLASSES = sa.Table(
     sa.Column("name", sa.String(255), primary_key=True),
     sa.Column("limits", Json, nullable=False),
 )
+JOBS = sa.Table(
+    "volume_jobs",
+    METADATA,
+    sa.Column("id", sa.Integer, primary_key=True, autoincrement=True),
+    sa.Column("kind", sa.String(16), nullable=False),
+    sa.Column("subject", Uuid, nullable=False),
+    sa.Column("source", sa.String(255)),
+    sa.Column("target", sa.String(255), nullable=False),
+)
 USAGE = ProjectUsage(
     usage_table(METADATA),
     {VOLUMES: {"volumes": ONE, "gigabytes": "size"}, SNAPSHOTS: {"snapshots": ONE, "gigabytes": "size"}},
@@ -100,5 +110,6 @@ types = Rows(TYPES)
 volumes = Rows(VOLUMES, usage=USAGE)
 snapshots = Rows(SNAPSHOTS, usage=USAGE)
 attachments = Rows(ATTACHMENTS)
+jobs = Rows(JOBS)
 quotas = Rows(QUOTAS, key="project_id")
 quota_classes = Rows(QUOTA_CLASSES, key="name")

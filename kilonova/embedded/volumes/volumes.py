@@ -11,6 +11,7 @@ from kilonova.embedded.resource import handlers, lists
 from kilonova.embedded.resource.changes import fetch
 from kilonova.embedded.resource.definition import Attribute, Caller, Resource, caller_of
 from kilonova.embedded.store import Row
+from kilonova.embedded.volumes.backend import CREATING, UPLOADING, has_job, snapshot_file, volume_file
 from kilonova.embedded.volumes.conventions import (
     COMMON,
     CONVENTIONS,
@@ -40,8 +41,8 @@ DELETABLE = ("available", "error", "error_restoring", "error_extending", "error_
 
 # -- status ------------------------------------------------------------------------------------------------------
 
-_WITH_TASK = ("reserved", "attaching", "detaching", "extending", "downloading")
-"""The statuses of a volume for which compute has something to do. Everything else is done at once."""
+_WITH_TASK = ("reserved", "attaching", "detaching", "extending", "downloading", CREATING, UPLOADING)
+"""The statuses of a volume for which compute or a job has something to do. Everything else is done at once."""
 
 
 def change(c: Connection, key: str, **values: Any) -> None:
@@ -71,7 +72,7 @@ def remove(caller: Caller, key: str, *, forced: bool = False, cascade: bool = Fa
     """Delete a volume. Raises VolumeNotFound, InvalidStatus, InvalidInput (attached, has snapshots)."""
     with caller.api.database.write() as c:
         row = fetch(c, caller, VOLUME, key, lock=True)
-        if row["status"] not in DELETABLE and not forced:
+        if row["status"] not in DELETABLE and not forced and not has_job(c, row, CREATING):
             raise InvalidStatus(what="volume", id=key, wanted=" or ".join(DELETABLE), now=row["status"])
         if attachments.find(c, {"volume_id": key}) and not forced:
             raise InvalidInput(f"Invalid volume: volume {key} is still attached, so it cannot be deleted.")
@@ -80,8 +81,10 @@ def remove(caller: Caller, key: str, *, forced: bool = False, cascade: bool = Fa
             raise InvalidInput(f"Invalid volume: volume {key} still has snapshots, so it cannot be deleted.")
         for snapshot in held:
             snapshots.remove(c, snapshot)
+            caller.api.backend.queue(c, "delete", snapshot, None, snapshot_file(snapshot["id"]))
         attachments.delete(c, {"volume_id": key})
         volumes.remove(c, row)
+        caller.api.backend.queue(c, "delete", row, None, volume_file(row))
         c.announce(key)
 
 
@@ -144,6 +147,7 @@ VOLUME = Resource(
         Attribute("consistencygroup_id", _EMPTY, set="create", get=_none),
         Attribute("group_id", _EMPTY, set="create", get=_none, since="3.13"),
         Attribute("bootable", default=False, get=lambda row, req: str(row["bootable"]).lower()),
+        Attribute("name_id", at=HIDDEN),
         Attribute("readonly", at=HIDDEN),
         Attribute("image_metadata", at=HIDDEN),
         Attribute("attachments", get=_attachments, column=""),
@@ -161,7 +165,7 @@ VOLUME = Resource(
         Attribute("os-vol-host-attr:host", column="host", at=SHOWN_LATER, seen_by=ADMINS,
                   get=lambda row, req: row["host"] or HOST),
         Attribute("os-vol-mig-status-attr:migstat", column="migration_status", at=SHOWN_LATER, seen_by=ADMINS),
-        Attribute("os-vol-mig-status-attr:name_id", column="", at=SHOWN_LATER, seen_by=ADMINS),
+        Attribute("os-vol-mig-status-attr:name_id", column="name_id", at=SHOWN_LATER, seen_by=ADMINS),
         Attribute("volume_image_metadata", column="", at=SHOWN_LATER,
                   get=lambda row, req: row["image_metadata"] or ABSENT),
     ),

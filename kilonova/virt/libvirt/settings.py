@@ -17,6 +17,9 @@ _OF_OTHER_GROUPS: Final = {
     "serial_enabled": ("serial_console", "enabled"),
     "serial_address": ("serial_console", "proxyclient_address"),
     "serial_port_range": ("serial_console", "port_range"),
+    "image_cache_interval": ("image_cache", "manager_interval"),
+    "remove_unused_base_images": ("image_cache", "remove_unused_base_images"),
+    "remove_unused_original_minimum_age_seconds": ("image_cache", "remove_unused_original_minimum_age_seconds"),
     "cpu_shared_set": ("compute", "cpu_shared_set"),
 }
 
@@ -29,6 +32,18 @@ class LibvirtSettings:
     my_ip: str | None = None
     virt_type: str = "kvm"
     connection_uri: str = ""
+
+    image_cache_interval: int = 2400
+    remove_unused_base_images: bool = True
+    remove_unused_original_minimum_age_seconds: int = 86400
+    default_ephemeral_format: str | None = None
+    volume_use_multipath: bool = False
+    num_volume_scan_tries: int = 5
+    rbd_user: str | None = None
+    rbd_secret_uuid: str | None = None
+    nfs_mount_point_base: str = ""
+    nfs_mount_options: str | None = None
+    ceph_mount_options: tuple[str, ...] = ()
 
     cpu_mode: str | None = None
     cpu_models: tuple[str, ...] = ()

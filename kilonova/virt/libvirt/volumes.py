@@ -91,7 +91,8 @@ def _unmount_nfs(host: Hypervisor, server: str, disk: Disk) -> None:
 
 
 def _nfs_use(host: Hypervisor, server: str, disk: Disk) -> Use:
-    return Use.of(host, disk.connection_data["export"], server, str(disk.volume_id))
+    data = disk.connection_data
+    return Use.of(host, data["export"], server, data["name"].partition(".")[0])  # a snapshot adds a suffix to the name
 
 
 def _format(disk: Disk) -> str:

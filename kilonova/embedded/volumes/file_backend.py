@@ -1,0 +1,122 @@
+"""A sparse raw file for each volume and each snapshot. No file depends on another one, and none is ever probed."""
+
+from __future__ import annotations
+
+import errno
+import logging
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from kilonova.clients.images import Images
+from kilonova.core import clock
+from kilonova.core.image_data import ImageData
+from kilonova.disk_images import checks, download, files, qemu_img
+from kilonova.disk_images.files import GIB
+from kilonova.embedded.store import Row
+from kilonova.embedded.volumes.backend import JobKind, snapshot_file, volume_file
+from kilonova.embedded.volumes.errors import InvalidInput
+from kilonova.embedded.volumes.tables import jobs, snapshots, volumes
+from kilonova.sql.connection import Connection
+
+LOG = logging.getLogger(__name__)
+
+_COPY_ATTEMPTS: Final = 20
+_TICK: Final = 0.02  # seconds; longer than the resolution of a file's times
+
+
+class FileBackend:
+    """A `Backend`, and the work of its jobs, which can be repeated. images: with a user who may use every image."""
+
+    has_data = True
+
+    def __init__(self, directory: Path, images: Images) -> None:
+        self._directory, self.images = directory.absolute(), images
+        self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self.closed = False
+        """From now on no job replaces a file: the laboratory may have restored the directory."""
+
+    def connection(self, volume: Row) -> Row:
+        path = self._directory / volume_file(volume)
+        return {"driver_volume_type": "local", "data": {"volume_id": volume["id"], "device_path": str(path)}}
+
+    def allocate(self, volume: Row) -> None:
+        path = self._directory / volume_file(volume)
+        try:
+            files.grow(path, volume["size"] * GIB)
+        except OSError as error:
+            if path.exists() and not path.stat().st_size:
+                path.unlink()
+            if error.errno == errno.EFBIG:
+                raise InvalidInput(f"The file system of the volumes has no files of {volume['size']} GB.") from error
+            raise
+        files.sync(self._directory)
+
+    def queue(self, c: Connection, kind: JobKind, subject: Row, source: str | None, target: str) -> None:
+        jobs.insert(c, {"kind": kind, "subject": subject["id"], "source": source, "target": target})
+
+    def remove_orphans(self, c: Connection) -> None:
+        """Delete the files that nothing in the tables needs. No request or job may be under way."""
+        needed = {*map(volume_file, volumes.find(c)), *(snapshot_file(row["id"]) for row in snapshots.find(c))}
+        needed |= {job["source"] for job in jobs.find(c)}
+        for path in (*self._directory.glob("volume-*"), *self._directory.glob("snapshot-*")):
+            if path.name not in needed:
+                LOG.info("The file %s belongs to no volume and is deleted", path.name)
+                path.unlink()
+
+    def download(self, image: str, target: str, size: int) -> None:
+        """Replace a file by the disk of an image. size: in GiB."""
+        with self._replacing(target, size) as partial:
+            data = ImageData.of(self.images.show(image), self.images.download(image))
+            download.to_raw(data, partial, limit=size * GIB)
+
+    def copy(self, source: str, target: str, size: int) -> None:
+        """Replace a file by the content of another one. size: in GiB."""
+        with self._replacing(target, size) as partial:
+            _copy_of_one_moment(self._directory / source, partial)
+
+    def upload(self, source: str, image: str, _size: int) -> None:
+        """Store a file as the data of an image, in the disk format of its record. A failure deletes the image."""
+        record, path = self.images.show(image), self._directory / source
+        if record["status"] == "active":
+            return
+        format = checks.qemu_format(record["disk_format"])
+        try:
+            with files.temporary(path, ".copy") as copy, files.temporary(path, ".image") as converted:
+                _copy_of_one_moment(path, copy)
+                qemu_img.convert(copy, "raw", converted, format)
+                copy.unlink()
+                self.images.upload(image, files.pieces(converted))
+        except Exception:
+            if not self.closed:
+                self.images.delete(image)
+            raise
+
+    def delete(self, name: str) -> None:
+        """Delete a file, if it is there."""
+        (self._directory / name).unlink(missing_ok=True)
+
+    @contextmanager
+    def _replacing(self, name: str, size: int) -> Iterator[Path]:
+        with files.locked(self._directory / name), files.created(self._directory / name) as partial:
+            yield partial
+            os.truncate(partial, size * GIB)
+            if self.closed:
+                raise InterruptedError("the volume service has stopped")
+
+
+def _copy_of_one_moment(source: Path, target: Path) -> None:
+    """Copy a file that a guest may be writing to. A copy that mixes older and newer blocks is never the result."""
+    if files.share_blocks(source, target):
+        return
+    for attempt in range(_COPY_ATTEMPTS):
+        target.unlink(missing_ok=True)
+        clock.sleep(attempt * 0.1)
+        written = source.stat().st_mtime_ns
+        clock.sleep(_TICK)
+        files.copy(source, target)
+        if source.stat().st_mtime_ns == written:
+            return
+    raise OSError("a guest wrote to the volume during each attempt to copy it; pause its server and try again")

@@ -1,0 +1,161 @@
+"""Runs the jobs of the file backend in threads of their own, outside requests and transactions.
+
+Jobs that name the same file run in the order in which they were stored. So a volume can be deleted while a clone still
+reads it. A job's row is deleted with the change of status that ends it; after a crash the job runs again.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final
+
+from kilonova.core import clock, threads
+from kilonova.core.errors import KilonovaError
+from kilonova.embedded.events import Event
+from kilonova.embedded.store import Row, Rows, transact
+from kilonova.embedded.volumes.attachments import settle
+from kilonova.embedded.volumes.backend import REIMAGING, JobKind
+from kilonova.embedded.volumes.server_events import events_of
+from kilonova.embedded.volumes.tables import jobs, snapshots, volumes
+from kilonova.embedded.volumes.volumes import change
+from kilonova.sql.connection import Connection
+from kilonova.sql.engine import Database
+
+if TYPE_CHECKING:
+    from kilonova.embedded.volumes.file_backend import FileBackend
+
+LOG = logging.getLogger(__name__)
+
+_THREADS: Final = 3
+_SECONDS_TO_STOP: Final = 1.0
+
+
+def _volume_filled(c: Connection, volume: Row, succeeded: bool) -> list[Event]:
+    events = events_of(c, volume) if volume["status"] == REIMAGING else []
+    if not succeeded:
+        change(c, volume["id"], status="error")
+        return [event | {"status": "failed"} for event in events]
+    if not events:  # else when compute has them
+        settle(c, volume)
+    return events
+
+
+def _volume_read(c: Connection, volume: Row, succeeded: bool) -> list[Event]:
+    settle(c, volume)
+    return []
+
+
+def _snapshot_taken(c: Connection, snapshot: Row, succeeded: bool) -> list[Event]:
+    ended = {"status": "available", "progress": None} if succeeded else {"status": "error"}
+    snapshots.update(c, snapshot["id"], ended | {"updated_at": clock.utcnow()})
+    return []
+
+
+@dataclass(frozen=True, slots=True)
+class _Copy:
+    """A kind of job that copies data. work(source, target, size). ended: sets the status, and returns events."""
+
+    subjects: Rows
+    work: Callable[[str, str, int], None]
+    ended: Callable[[Connection, Row, bool], list[Event]]
+
+
+class JobRunner:
+    """The threads of one volume service. emit: takes events for compute."""
+
+    def __init__(self, database: Database, backend: FileBackend, emit: Callable[[Sequence[Event]], None]) -> None:
+        self._database, self._backend, self._emit = database, backend, emit
+        self._copies: Mapping[JobKind, _Copy] = {
+            "download": _Copy(volumes, backend.download, _volume_filled),
+            "clone": _Copy(volumes, backend.copy, _volume_filled),
+            "snapshot": _Copy(snapshots, backend.copy, _snapshot_taken),
+            "upload": _Copy(volumes, backend.upload, _volume_read),
+        }
+        self._changed = threading.Condition()
+        self._running: set[int] = set()
+        self._threads: list[threading.Thread] = []
+        with database.read() as c:
+            backend.remove_orphans(c)
+
+    def start(self) -> None:
+        """Begin with the jobs that are stored."""
+        self._threads = [threads.start(f"volume-jobs-{number}", self._work) for number in range(_THREADS)]
+
+    def stop(self) -> None:
+        """End the threads. A job that is under way runs again after the next start."""
+        self._backend.closed = True
+        self._wake()
+        for thread in self._threads:
+            thread.join(_SECONDS_TO_STOP)
+
+    def woken_by(self, app: Callable[..., Iterable[bytes]]) -> Callable[..., Iterable[bytes]]:
+        """The WSGI application, with a look for new jobs after each request that may have stored one."""
+
+        def waking(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
+            try:
+                return app(environ, start_response)
+            finally:
+                if environ["REQUEST_METHOD"] != "GET":
+                    self._wake()
+
+        return waking
+
+    def _wake(self, ended: int | None = None) -> None:
+        with self._changed:
+            self._running -= {ended}
+            self._changed.notify_all()
+
+    def _work(self) -> None:
+        while (job := self._take()) is not None:
+            try:
+                self._run(job)
+            finally:
+                self._wake(job["id"])
+
+    def _take(self) -> Row | None:
+        """Wait for a job whose files no earlier job needs. None when the service stops."""
+        with self._changed:
+            while not self._backend.closed:
+                with self._database.read() as c:
+                    waiting = sorted(jobs.find(c), key=lambda job: job["id"])
+                needed: set[str] = set()
+                for job in waiting:
+                    names = {job["source"], job["target"]} - {None}
+                    if job["id"] not in self._running and needed.isdisjoint(names):
+                        self._running.add(job["id"])
+                        return job
+                    needed |= names
+                self._changed.wait()
+        return None
+
+    def _run(self, job: Row) -> None:
+        if job["kind"] == "delete":
+            self._backend.delete(job["target"])
+            transact(self._database, lambda c: jobs.delete(c, {"id": job["id"]}))
+            return
+        copy = self._copies[job["kind"]]
+        succeeded = self._attempt(copy, job)
+
+        def end(c: Connection) -> list[Event]:
+            subject = copy.subjects.get(c, job["subject"], lock=True)
+            jobs.delete(c, {"id": job["id"]})
+            return [] if subject is None else copy.ended(c, subject, succeeded)
+
+        if not self._backend.closed:
+            self._emit(transact(self._database, end))
+
+    def _attempt(self, copy: _Copy, job: Row) -> bool:
+        with self._database.read() as c:
+            subject = copy.subjects.get(c, job["subject"])
+        if subject is None:  # it was deleted meanwhile
+            return False
+        try:
+            copy.work(job["source"], job["target"], subject["size"])
+        except Exception as error:
+            expected = isinstance(error, OSError | KilonovaError)
+            LOG.warning("The %s job for %s failed: %s", job["kind"], job["subject"], error, exc_info=not expected)
+            return False
+        return True

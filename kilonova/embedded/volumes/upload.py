@@ -1,0 +1,65 @@
+"""The action that copies a volume into a new image. The volume is "uploading" until its job has ended."""
+
+from __future__ import annotations
+
+from kilonova.core import clock
+from kilonova.embedded.resource.changes import commit, fetch
+from kilonova.embedded.resource.definition import caller_of
+from kilonova.embedded.store import Row
+from kilonova.embedded.volumes.backend import UPLOADING, volume_file
+from kilonova.embedded.volumes.conventions import NAME, Op, Request
+from kilonova.embedded.volumes.create import properties_of
+from kilonova.embedded.volumes.errors import InvalidStatus, NotServed
+from kilonova.embedded.volumes.volumes import VOLUME, change
+from kilonova.http.fields import Bool, Enum, Field, Obj
+from kilonova.sql.connection import Connection
+
+_ACTION = "os-volume_upload_image"
+_DEFAULTS = {"disk_format": "raw", "container_format": "bare", "visibility": "private", "protected": False}
+
+
+def _upload(req: Request) -> Row:
+    """Copy a volume into a new image. Only volumes of real guests have data."""
+    if req.api.image_service is None:
+        raise NotServed(path=_ACTION, why="the simulated backend holds no bytes")
+    images, name = req.api.image_service.as_user(req.ctx), req.body["image_name"]
+    chosen = {key: req.body.get(key) or default for key, default in _DEFAULTS.items()}
+    with req.api.database.read() as c:
+        volume = _volume(c, req)
+    image = images.create(properties_of(volume["image_metadata"] or {}) | chosen | {"name": name})["id"]
+
+    def begin(c: Connection) -> None:
+        req.api.backend.queue(c, "upload", volume, volume_file(_volume(c, req, lock=True)), image)
+        change(c, volume["id"], status=UPLOADING)
+
+    try:
+        commit(caller_of(req), begin)
+    except Exception:
+        images.delete(image)
+        raise
+    shown = {key: volume[key] for key in ("id", "size", "volume_type")} | {"display_description": volume["description"]}
+    state = {"status": UPLOADING, "updated_at": clock.raw(clock.utcnow()), "image_id": image, "image_name": name}
+    return {_ACTION: shown | chosen | state}
+
+
+def _volume(c: Connection, req: Request, *, lock: bool = False) -> Row:
+    volume = fetch(c, caller_of(req), VOLUME, req.path["id"], lock=lock)
+    wanted = ("available", "in-use") if req.body.get("force") else ("available",)
+    if volume["status"] not in wanted:
+        raise InvalidStatus(what="volume", id=volume["id"], wanted=" or ".join(wanted), now=volume["status"])
+    VOLUME.derive(c, [volume])
+    return volume
+
+
+_BODY = Obj(
+    Field("image_name", NAME, required=True),
+    Field("force", Bool()),
+    Field("disk_format", Enum("raw", "qcow2", "vmdk", "vdi", "vhd", "vhdx")),
+    Field("container_format", Enum("bare")),
+    Field("visibility", Enum("private", "shared", "community", "public")),
+    Field("protected", Bool()),
+)
+OPS: tuple[Op, ...] = (
+    Op("POST", "/volumes/{id}/action", _upload, policy="volume_extension:volume_actions:upload_image", action=_ACTION,
+       body=_BODY, errors=(409, 501), ok=202),
+)  # fmt: skip
