@@ -178,7 +178,8 @@ class HttpVolumes:
 
     def show_attachment(self, ctx: Context | None, attachment: str) -> Doc:
         """An attachment with its connection_info. Raises AttachmentNotFound."""
-        return self._one(ctx, "attachment", attachment, {404: AttachmentNotFound}, attachment=attachment)
+        found = self._one(ctx, "attachment", attachment, {404: AttachmentNotFound}, attachment=attachment)
+        return self._with_multiattach(ctx, found)
 
     def create_attachment(
         self, ctx: Context | None, volume: str, server: str, *, connector: Doc | None = None, mode: str | None = None
@@ -194,7 +195,7 @@ class HttpVolumes:
         if mode is not None:
             body["mode"], version = mode, "3.54"
         found = self._call(ctx, "POST", "/attachments", {"attachment": body}, _VOLUME, version, volume=volume)
-        return dict(found["attachment"])
+        return self._with_multiattach(ctx, found["attachment"])
 
     def update_attachment(self, ctx: Context | None, attachment: str, connector: Doc) -> Doc:
         """Connect a reserved volume to a host; returns the attachment with its connection_info.
@@ -204,7 +205,15 @@ class HttpVolumes:
         path = f"/attachments/{segment(attachment)}"
         body = {"attachment": {"connector": connector}}
         found = self._call(ctx, "PUT", path, body, {404: AttachmentNotFound}, attachment=attachment)
-        return dict(found["attachment"])
+        return self._with_multiattach(ctx, found["attachment"])
+
+    def _with_multiattach(self, ctx: Context | None, attachment: Doc) -> Doc:
+        """A hypervisor must know whether guests share a volume, and Cinder's connections do not say so."""
+        connection = attachment.get("connection_info")
+        if not connection or "multiattach" in connection:
+            return attachment
+        shared = bool(self.show(ctx, attachment["volume_id"]).get("multiattach"))
+        return attachment | {"connection_info": connection | {"multiattach": shared}}
 
     def complete_attachment(self, ctx: Context | None, attachment: str) -> None:
         """Mark an attachment as complete, which makes the volume in-use. Raises AttachmentNotFound."""

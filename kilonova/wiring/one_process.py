@@ -33,7 +33,7 @@ from kilonova.conductor.service import Conductor
 from kilonova.conductor.usage_audit import UsageAuditor
 from kilonova.conductor.volume_usage import VolumeUsage
 from kilonova.conf import databases
-from kilonova.conf.all_in_one import AllInOne
+from kilonova.conf.all_in_one import VOLUMES_DIR, AllInOne
 from kilonova.conf.load import ConfigError
 from kilonova.consoleproxy.app import ConsoleProxy
 from kilonova.core import clock, liveness
@@ -164,6 +164,7 @@ def _embedded_settings(settings: AllInOne, dbs: Databases, process_meters: Meter
     return EmbeddedSettings(
         base_url=settings.base_url,
         image_dir=settings.image_dir,
+        volume_dir=settings.state_dir / VOLUMES_DIR if settings.real_guests else None,
         private_cidr=settings.private_cidr,
         public_cidr=settings.public_cidr,
         secrets=settings.secrets,

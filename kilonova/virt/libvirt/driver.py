@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from kilonova.bus.guest import GuestSpec
+from kilonova.core import threads
 from kilonova.virt.driver import Changed, HostUnknown, HypervisorSilent
 from kilonova.virt.host import Held, HostIdentity, HostState, Usage
 from kilonova.virt.libvirt import (
@@ -15,11 +18,15 @@ from kilonova.virt.libvirt import (
     errors,
     guest_agent,
     host_facts,
+    image_cache,
     inventory,
     leftovers,
     lifecycle,
     power,
     rescue,
+    shares,
+    volume_changes,
+    volume_snapshots,
     volumes,
 )
 from kilonova.virt.libvirt.events import Watcher
@@ -65,10 +72,12 @@ class LibvirtDriver:
         self._hosts = {host.name: host for host in hosts}
         self._watchers = {name: Watcher(host) for name, host in self._hosts.items()}
         self._answers: dict[tuple[str, object], Any] = {}
+        self._closed = threading.Event()
         for host in self._hosts.values():
             for directory in filter(None, (host.instances_path, host.socket_dir)):
                 directory.mkdir(parents=True, exist_ok=True)
             _asks(leftovers.sweep)(self, host.name)
+            threads.start(f"image-cache-{host.name}", partial(image_cache.keep_clean, host, self._closed))
 
     def hypervisor(self, host: str) -> Hypervisor:
         """The host of a name. Raises HostUnknown."""
@@ -80,6 +89,7 @@ class LibvirtDriver:
         return self._latest(self.hosts()[0], host_facts.capabilities)
 
     def close(self) -> None:
+        self._closed.set()
         for name, host in self._hosts.items():
             self._watchers[name].close()
             host.connection.close()
@@ -128,6 +138,15 @@ class LibvirtDriver:
 
     attach = _changes(devices.attach)
     detach = _changes(devices.detach)
+
+    grow = _changes(volume_changes.grow)
+    swap = _changes(volume_changes.swap)
+    take_snapshot = _changes(volume_snapshots.take_snapshot)
+    merge_snapshot = _changes(volume_snapshots.merge_snapshot)
+    mount = _asks(shares.mount)
+    unmount = _asks(shares.unmount)
+    cache_image = _asks(image_cache.cache_image)
+    cached_images = _asks(image_cache.cached_images)
 
     unrescue = _changes(rescue.unrescue)
     rescue = _changes(rescue.rescue)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import logging
 import os
 import re
+import threading
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -66,6 +67,20 @@ def cache_image(host: Hypervisor, image: str) -> None:
 def cached_images(host: Hypervisor) -> list[str]:
     """See `virt.driver.ImageCache`."""
     return sorted(path.name for path in host.instances_path.glob(f"{IMAGE_CACHE}/*") if _ID.fullmatch(path.name))
+
+
+def keep_clean(host: Hypervisor, closed: threading.Event) -> None:
+    """Delete the downloads that a killed agent has left, and then unused images now and then, until `closed` is set."""
+    for left in list(host.instances_path.glob(f"{IMAGE_CACHE}/*.*")):
+        with files.locked(left.with_name(left.name.partition(".")[0] or "_")):  # waits for a download under way
+            if left.suffix == files.PARTIAL:
+                left.unlink(missing_ok=True)
+    interval = host.settings.image_cache_interval
+    while interval >= 0 and not closed.wait(interval or _LEAST_AGE):
+        try:
+            remove_unused(host)
+        except OSError as error:
+            LOG.warning("Unused images stay on %s for now: %s", host.name, error)
 
 
 def remove_unused(host: Hypervisor) -> None:
