@@ -10,7 +10,7 @@ import logging
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
 from kilonova.core import threads, turns
@@ -117,7 +117,7 @@ class AppWithEvents:
     app: Callable[..., Iterable[bytes]]
     outbox: Outbox | None
     lost: Callable[[], Sequence[Event]]
-    worker: Worker | None = None
+    worker: Worker | None = field(default=None, kw_only=True)
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         return self.app(environ, start_response)

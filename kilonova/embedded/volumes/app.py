@@ -261,5 +261,5 @@ def make_app(
     )
     runner = JobRunner(database, files, emit) if files else None
     return AppWithEvents(
-        runner.woken_by(app) if runner else app, outbox, partial(server_events.not_told, database), runner
+        runner.woken_by(app) if runner else app, outbox, partial(server_events.not_told, database), worker=runner
     )

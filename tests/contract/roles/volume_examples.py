@@ -66,6 +66,7 @@ BODIES = {
     f"{_ACTION}os-set_bootable": {"bootable": True},
     f"{_ACTION}os-update_readonly_flag": {"readonly": False},
     f"{_ACTION}os-extend": {"new_size": 2},
+    f"{_ACTION}os-volume_upload_image": {"image_name": "<new>"},
     f"{_ACTION}os-reimage": {"image_id": "<image>"},
     f"{_ACTION}os-migrate_volume": {"host": "kilonova@simulated#second"},
     f"{_ACTION}os-migrate_volume_completion": {"new_volume": "<volume>"},
@@ -91,6 +92,7 @@ BODIES = {
 }  # fmt: skip
 
 REFUSALS = {
+    f"{_ACTION}os-volume_upload_image": 501,  # simulated volumes have no data
     f"{_ACTION}os-begin_detaching": 400,  # no server has the volume
     f"{_ACTION}os-migrate_volume_completion": 400,  # the volume is not being migrated
     "POST /v3/snapshots/{id}/action os-update_snapshot_status": 400,  # the snapshot is complete
