@@ -107,6 +107,7 @@ release: $(VENV)/.dev  ## Commit and tag a version, and write its files to dist/
 lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also takes newer versions of what is there
 	$(UV_COMPILE) --group build pyproject.toml -o requirements.lock
 	$(UV_COMPILE) --group build --group dev --extra postgresql --extra mysql --extra pytest --extra rabbitmq -c requirements.lock pyproject.toml -o requirements-dev.lock
+	$(UV_COMPILE) --extra libvirt -c requirements.lock pyproject.toml -o requirements-libvirt.lock
 	$(UV_COMPILE) --group client -o requirements-client.lock
 	$(UV_COMPILE) --group peers -o requirements-peers.lock
 	$(UV_COMPILE) --group suites -o requirements-suites.lock

@@ -242,7 +242,7 @@ def test_16_only_the_kit_compares_versions() -> None:
 LOCKS = {
     "runtime": "requirements.lock", "build": "requirements.lock", "client": "requirements-client.lock",
     "peers": "requirements-peers.lock", "suites": "requirements-suites.lock", "interop": "requirements-interop.lock",
-    "examples": "requirements-examples.lock",
+    "examples": "requirements-examples.lock", "libvirt": "requirements-libvirt.lock",
 }  # fmt: skip
 LOCK_FILES = sorted({*LOCKS.values(), "requirements-dev.lock"})
 

@@ -13,7 +13,7 @@ from kilonova.core import states
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.embedded.volumes.tables import ATTACHMENTS
-from kilonova.virt.driver import GuestState, GuestUnharmed
+from kilonova.virt.driver import GuestState, GuestUnharmed, HypervisorSilent
 from tests.workflows.census import assert_stable, attachments, living
 from tests.workflows.cloud import Cloud
 from tests.workflows.stories import attach, booted, order, volume
@@ -122,6 +122,20 @@ def test_a_server_follows_its_guest_as_soon_as_nothing_is_being_done_to_it(cloud
     assert changes.send() is not None
     cloud.run()
     assert server_of(cloud, uuid).vm_state == states.ACTIVE
+    assert changes.send() is None
+    assert server_of(cloud, uuid).vm_state == states.STOPPED
+
+
+def test_a_change_is_told_when_the_hypervisor_answers_again(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
+    def silent(*_: object) -> None:
+        raise HypervisorSilent
+
+    (uuid,) = booted(cloud)
+    cloud.driver.power(str(server_of(cloud, uuid).host), uuid, "shutdown", 0)
+    changes = changes_of(cloud, uuid)
+    with monkeypatch.context() as patched:
+        patched.setattr(cloud.driver, "guest", silent)
+        assert changes.send() is not None
     assert changes.send() is None
     assert server_of(cloud, uuid).vm_state == states.STOPPED
 

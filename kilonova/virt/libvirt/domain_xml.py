@@ -12,7 +12,7 @@ from xml.etree import ElementTree as ET
 
 from kilonova.bus.guest import GuestSpec, Vif
 from kilonova.virt.host import CellFacts
-from kilonova.virt.libvirt import cpu_xml, domains, machine_xml, peripherals_xml, properties, storage_xml
+from kilonova.virt.libvirt import cpu_xml, domains, machine_xml, peripherals_xml, properties, sr_iov, storage_xml
 from kilonova.virt.libvirt.drives import Drive
 from kilonova.virt.libvirt.elements import add, as_text, put
 from kilonova.virt.libvirt.hypervisor import Hypervisor
@@ -69,6 +69,8 @@ def queues(host: Hypervisor, spec: GuestSpec) -> int:
 
 
 def _interface(host: Hypervisor, spec: GuestSpec, vif: Vif) -> ET.Element:
+    if vif.vif_type in sr_iov.VIF_TYPES:
+        return sr_iov.device(vif)
     model, count = properties.VIF_MODEL.of(spec), queues(host, spec)
     interface = ET.Element("interface", type="ethernet")
     put(interface, "mac/@address", vif.mac or None)

@@ -13,18 +13,17 @@ from xml.etree import ElementTree as ET
 
 from kilonova.bus.guest import GuestSpec, Vif
 from kilonova.virt.driver import GuestFailed
-from kilonova.virt.libvirt import domain_xml, domains
+from kilonova.virt.libvirt import domain_xml, domains, sr_iov
 from kilonova.virt.libvirt.hypervisor import Hypervisor
 
 _BRIDGE_SECONDS: Final = 30.0  # that the network service has for making a bridge
 _OVS: Final = ("ovs-vsctl", "--timeout=60")
 _INTEGRATION_BRIDGE: Final = "br-int"
-_SR_IOV: Final = ("hw_veb", "hostdev_physical")
 
 
 def plug(host: Hypervisor, spec: GuestSpec, vif: Vif) -> None:
     """Make the port's tap and put it on its bridge; done already is done. GuestFailed."""
-    if vif.vif_type in _SR_IOV:
+    if vif.vif_type in sr_iov.VIF_TYPES:
         return
     if vif.vif_type not in _JOINS:
         raise GuestFailed(reason=f"port {vif.id} has the binding type {vif.vif_type}, which this host cannot plug")
@@ -67,17 +66,12 @@ def plugged(host: Hypervisor) -> dict[str, tuple[str, str]]:
 
 
 def element_of(domain: ET.Element, vif: Vif) -> ET.Element | None:
-    """The device of a port in the XML of a domain. Ports of different networks may have the same MAC address."""
-    for device in (*domain.iterfind("devices/interface"), *domain.iterfind("devices/hostdev[@type='pci']")):
-        if (address := device.find("source/address")) is not None:
-            numbers = (int(address.get(part, "0"), 16) for part in ("domain", "bus", "slot", "function"))
-            found = vif.profile.get("pci_slot") == "{:04x}:{:02x}:{:02x}.{:x}".format(*numbers)
-        elif device.get("type") == "ethernet":
-            found = any(target.get("dev", "").endswith(vif.id[:11]) for target in device.iterfind("target"))
-        else:
-            found = device.find(f"mac[@address='{vif.mac.lower()}']") is not None
-        if found:
-            return device
+    """The device of a port in the XML of a domain. Not by its MAC address, which is unique only in its network."""
+    if vif.vif_type in sr_iov.VIF_TYPES:
+        return sr_iov.find(domain, vif)
+    for interface in domain.iterfind("devices/interface"):
+        if any(target.get("dev", "").endswith(vif.id[:11]) for target in interface.iterfind("target")):
+            return interface
     return None
 
 

@@ -1,0 +1,82 @@
+"""Compares what is in the yard and on the hosts with the servers of a cloud. It does not ask the driver."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from kilonova.embedded.network.wires import names
+from kilonova.virt.libvirt.binding import libvirt
+from kilonova.virt.libvirt.connection import Connection
+from kilonova.yard import libvirtd
+from tests.guests.cloud import GuestCloud
+from tests.scenario.stage import NETWORK
+
+
+def differences(cloud: GuestCloud, hosts: int) -> list[str]:
+    """Servers that are not at rest, what no server owns, and what a server lacks."""
+    servers = cloud.admin.get("/servers/detail?all_tenants=1")["servers"]
+    ports = cloud.admin.get("/ports", service=NETWORK)["ports"]
+    found, allowed = [*_in_yard(cloud), *(thing for n in range(hosts) for thing in _on_host(cloud, n + 1))], set()
+    wrong = [f"twice: {thing}" for thing in set(found) if found.count(thing) > 1]
+    for server in servers:
+        status, task = server["status"], server["OS-EXT-STS:task_state"]
+        if task or not (status in ("ACTIVE", "SHUTOFF") or server.get("fault", {}).get("message")):
+            wrong.append(f"server {server['id']} is {status}, {task}")
+        always, running = _of_server(server, [port for port in ports if port["device_id"] == server["id"]])
+        needed = {"ACTIVE": always | running, "SHUTOFF": always}.get(status, set())
+        wrong += [f"missing while {status}: {thing}" for thing in needed - set(found)]
+        allowed |= always | {thing for thing in running if status != "SHUTOFF" or thing[0] not in ("qemu", "runs")}
+    allowed |= {("rules", port["mac_address"]) for port in ports}
+    return wrong + [f"left: {thing}" for thing in set(found) - allowed]
+
+
+def processes(cloud: GuestCloud, program: str) -> Iterator[tuple[int, str]]:
+    """(id, command line) of the yard's processes of a program."""
+    for member in cloud.yard.layout.members():
+        with suppress(OSError):
+            argv = Path(f"/proc/{member.pid}/cmdline").read_text().split("\0")
+            if program in argv[0]:
+                yield member.pid, " ".join(argv)
+
+
+def _of_server(server: dict[str, Any], ports: list[dict[str, Any]]) -> tuple[set[Any], set[Any]]:
+    """What a server always has, and what it has while it runs."""
+    uuid, host = server["id"], int((server["OS-EXT-SRV-ATTR:host"] or "qemu-0").removeprefix("qemu-"))
+    devices = [volume["id"] for volume in server["os-extended-volumes:volumes_attached"]]
+    devices += [port["mac_address"] for port in ports]
+    always = {("domain", host, uuid), ("directory", host, uuid), *(("device", host, uuid, one) for one in devices)}
+    running: set[Any] = {("qemu", uuid), ("runs", host, uuid), ("sockets", host, uuid)}
+    for port in ports:
+        running |= {("tap", f"t{host:03}{port['id'][:11]}"), ("rules", port["mac_address"])}
+        running.add(("dhcp", port["network_id"][:11]))
+    return always, running
+
+
+def _in_yard(cloud: GuestCloud) -> Iterator[tuple[object, ...]]:
+    yard = cloud.yard
+    yield from (("qemu", *re.findall(r"-uuid (\S+)", line)) for _, line in processes(cloud, libvirtd.EMULATOR))
+    daemons = {pid: name.removeprefix(names.DHCP_PREFIX) for name, pid in yard.daemons().items()}
+    yield from (("dhcp", daemons.get(pid)) for pid, _ in processes(cloud, "dnsmasq"))
+    links = json.loads(yard.run(["ip", "-json", "link"]))
+    yield from (("tap", link["ifname"]) for link in links if names.TAP.fullmatch(link["ifname"]))
+    rules = yard.run(["sh", "-c", "nft list ruleset; ip -all netns exec nft list ruleset; true"])
+    yield from {("rules", mac) for mac in re.findall(r"fa:16:3e(?::\w\w){3}", rules)}
+
+
+def _on_host(cloud: GuestCloud, host: int) -> Iterator[tuple[object, ...]]:
+    daemon, instances = libvirtd.of(cloud.yard, host), cloud.directory / f"hosts/qemu-{host}/instances"
+    for domain in Connection(daemon.uri).get().listAllDomains():
+        uuid = domain.UUIDString()
+        yield "domain", host, uuid
+        if domain.state()[0] == libvirt.VIR_DOMAIN_RUNNING:
+            yield "runs", host, uuid
+        for device in re.findall(r"(?:<serial>|<mac address=')([-:\w]+)", domain.XMLDesc()):
+            yield "device", host, uuid, device
+    yield from (("directory", host, path.name) for path in instances.glob("[!_]*"))
+    yield from (("file", path) for path in instances.rglob("*.part"))
+    yield from {("sockets", host, path.stem) for path in daemon.socket_dir.iterdir()}

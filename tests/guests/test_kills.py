@@ -1,0 +1,171 @@
+"""Each process is killed, and all together, at each command of a build, attachment, resize, migration and deletion.
+
+The laboratory holds the command. The kill comes while it is held, or at a moment while it runs. Afterwards the server
+is ACTIVE, SHUTOFF or in ERROR with a reason, it has what it should have, and nothing else is there.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import signal
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+
+import pytest
+
+from kilonova.virt.driver import HypervisorSilent
+from kilonova.virt.libvirt.binding import libvirt
+from tests.guests import boot_sector, census
+from tests.guests.cloud import PATIENCE, Guest, GuestCloud, eventually
+from tests.scenario import stage
+
+pytestmark = pytest.mark.long
+
+HOSTS, NAME, LAB = 2, "victim", "/lab"
+LONGEST_COMMAND = 0.6  # seconds
+
+
+def attach_volume(guest: Guest) -> None:
+    body = {"volumeAttachment": {"volumeId": stage.volume(guest.cloud.demo), "delete_on_termination": True}}
+    guest.cloud.demo.ask("POST", f"/servers/{guest.id}/os-volume_attachments", body)
+
+
+def attach_port(guest: Guest) -> None:
+    body = {"interfaceAttachment": {"net_id": stage.network(guest.cloud.demo)}}
+    guest.cloud.demo.ask("POST", f"/servers/{guest.id}/os-interface", body)
+
+
+def resize(guest: Guest) -> None:
+    stage.act(guest.cloud.demo, guest.id, "resize", {"flavorRef": "larger"})
+
+
+def confirm(guest: Guest) -> None:
+    guest.act("resize", {"flavorRef": "larger"}, then="VERIFY_RESIZE")
+    guest.cloud.demo.ask("POST", f"/servers/{guest.id}/action", {"confirmResize": None})
+
+
+def revert(guest: Guest) -> None:
+    guest.act("resize", {"flavorRef": "larger"}, then="VERIFY_RESIZE")
+    stage.act(guest.cloud.demo, guest.id, "revertResize")
+
+
+def migrate(guest: Guest) -> None:
+    stage.act(guest.cloud.admin, guest.id, "os-migrateLive", {"host": None, "block_migration": "auto"})
+
+
+def delete(guest: Guest) -> None:
+    guest.cloud.demo.ask("DELETE", f"/servers/{guest.id}")
+
+
+OPERATIONS: dict[str, tuple[Callable[[Guest], None] | None, tuple[str, ...]]] = {
+    "build": (None, ("spawn", "power")),
+    "volume": (attach_volume, ("disk",)),
+    "port": (attach_port, ("disk",)),
+    "resize": (resize, ("pack", "unpack", "power")),
+    "confirm": (confirm, ("discard",)),
+    "revert": (revert, ("activate", "discard")),
+    "live": (migrate, ("offer", "check", "migrate", "land", "withdraw")),
+    "delete": (delete, ("destroy",)),
+}
+"""How each operation is asked for, and its commands to the agent."""
+STEPS = [(operation, call) for operation, (_, calls) in OPERATIONS.items() for call in calls]
+VICTIMS = ("qemu", "libvirtd", "control", "keeper", "dhcp", "uplink")
+KILLS = [("all", "during"), *((victim, "during") for victim in VICTIMS), ("qemu", "before"), ("all", "before")]
+
+
+@pytest.fixture(scope="module")
+def cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[GuestCloud]:
+    folder = tmp_path_factory.mktemp("kills")
+    made = GuestCloud(folder / "state", [f"--hosts={HOSTS}"])
+    (folder / "sector.raw").write_bytes(boot_sector.DISK)
+    try:
+        made.start()
+        made.kilonova("image", "add", folder / "sector.raw", "--name=sector")
+        for name, ram in (("small", 32), ("larger", 48)):
+            made.admin.ok("POST", "/flavors", {"flavor": {"id": name, "name": name, "ram": ram, "vcpus": 1, "disk": 1}})
+        yield made
+    finally:
+        made.kilonova("down", "--guests")
+
+
+@pytest.fixture(autouse=True)
+def emptied(cloud: GuestCloud) -> Iterator[None]:
+    yield
+    cloud.admin.ok("DELETE", "/faults", service=LAB)
+    while cloud.guests:
+        cloud.guests.pop().delete()
+    comes_to_rest(cloud)
+
+
+def create(cloud: GuestCloud) -> Guest:
+    server = stage.create(cloud.demo, name=NAME, flavorRef="small", imageRef=stage.image(cloud.demo, "sector"))
+    cloud.guests.append(Guest(cloud, server, NAME))
+    return cloud.guests[-1]
+
+
+def hold(cloud: GuestCloud, operation: str, call: str) -> Guest:
+    """Begin an operation, and return when its command is held."""
+    begin, _ = OPERATIONS[operation]
+    guest = create(cloud).becomes("ACTIVE") if begin else None
+    cloud.admin.ok("POST", "/faults", {"fault": {"kind": "server-hold", "server": NAME, "call": call}}, service=LAB)
+    if begin:  # some requests are answered only at the end, or never
+        threading.Thread(target=begin, args=(guest,), daemon=True).start()
+    guest = guest or create(cloud)
+    eventually(lambda: cloud.admin.get("/faults", service=LAB)["faults"][0]["hits"], guest.show)
+    return guest
+
+
+def kill(cloud: GuestCloud, victims: tuple[str, ...]) -> None:
+    known = {"control": cloud.pid, **cloud.yard.pids()}
+    known |= {f"qemu-{pid}": pid for pid, _ in census.processes(cloud, "qemu-system")}
+    for name, pid in known.items():
+        if name.startswith(victims):
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+    if "control" in victims:
+        cloud.start()
+
+
+def is_finished(guest: Guest) -> bool:
+    """Whether the server's last action has ended. An attachment has no task state."""
+    path = f"/servers/{guest.id}/os-instance-actions"
+    request = guest.cloud.admin.get(path)["instanceActions"][0]["request_id"]
+    events = guest.cloud.admin.get(f"{path}/{request}")["instanceAction"]["events"]
+    return all(event["finish_time"] for event in events)
+
+
+def comes_to_rest(cloud: GuestCloud) -> None:
+    def at_rest() -> bool:
+        for server in cloud.demo.get("/servers?status=VERIFY_RESIZE")["servers"]:
+            cloud.demo.ask("POST", f"/servers/{server['id']}/action", {"confirmResize": None})
+        with suppress(HypervisorSilent, libvirt.libvirtError, OSError):
+            return not census.differences(cloud, HOSTS)
+        return False
+
+    eventually(at_rest, lambda: census.differences(cloud, HOSTS))
+
+
+@pytest.mark.parametrize(("operation", "call"), STEPS)
+@pytest.mark.parametrize(("victim", "moment"), KILLS)
+def test_a_kill_leaves_nothing_half_done(
+    cloud: GuestCloud, operation: str, call: str, victim: str, moment: str
+) -> None:
+    guest = hold(cloud, operation, call)
+    if moment == "during":
+        cloud.admin.ok("DELETE", "/faults", service=LAB)
+        time.sleep(LONGEST_COMMAND * random.random() ** 2)
+    kill(cloud, VICTIMS if victim == "all" else (victim,))
+    cloud.admin.ok("DELETE", "/faults", service=LAB)
+    if operation == "delete":
+        stage.server_gone(cloud.demo, guest.id, PATIENCE)
+        return
+    eventually(lambda: is_finished(guest), guest.show)
+    comes_to_rest(cloud)
+    if victim not in ("all", "qemu", "libvirtd"):
+        assert guest.show()["status"] == "ACTIVE", guest.show()
+    elif guest.show()["status"] == "SHUTOFF":
+        guest.act("os-start")
+        comes_to_rest(cloud)

@@ -1,0 +1,30 @@
+"""The connection to a libvirt daemon that hangs, with a stand-in for the binding."""
+
+from __future__ import annotations
+
+import threading
+from contextlib import suppress
+from unittest.mock import Mock
+
+import pytest
+
+from kilonova.virt.driver import HypervisorSilent
+from kilonova.virt.libvirt import connection
+from tests.http.compute.cloud import until
+
+
+def test_callers_do_not_pile_up_behind_a_daemon_that_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
+    awake, daemon = threading.Event(), connection.Connection("qemu:///system", patience=0)
+    binding = Mock(libvirtError=OSError, open=Mock(side_effect=lambda _uri: awake.wait() and Mock()))
+    monkeypatch.setattr(connection, "libvirt", binding)
+    monkeypatch.setattr(connection, "_start_event_loop", lambda: None)
+
+    def answers() -> bool:
+        with suppress(HypervisorSilent):
+            return bool(daemon.get())
+        return False
+
+    assert not any(answers() for _ in range(3))
+    awake.set()
+    until(answers)
+    assert binding.open.call_count == 1

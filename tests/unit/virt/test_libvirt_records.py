@@ -1,0 +1,66 @@
+"""What the libvirt driver writes down and tells about guests. These tests need no libvirt."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from xml.etree import ElementTree as ET
+
+import pytest
+
+from kilonova.bus.guest import Disk, GuestSpec, Share, Vif
+from kilonova.virt.driver import GuestAborted, Keep
+from kilonova.virt.libvirt import errors, record, sr_iov
+from kilonova.virt.libvirt.layout import GuestDirectory
+from kilonova.virt.libvirt.record import Record
+
+
+def test_a_record_has_no_secrets_and_survives_any_name() -> None:
+    disk = Disk(connection={"data": {"auth_password": "SECRET", "keyring": "SECRET", "secret_uuid": "u"}})
+    share = Share("s", "tag", "CEPHFS", "export", key="SECRET")
+    spec = GuestSpec(
+        "id", "<&\x01\uffff", "h", "p", "u", 1, 1, 1,
+        admin_password="SECRET", user_data="SECRET", disks=(disk,), shares=(share,),
+    )  # fmt: skip
+    text = ET.tostring(record.element(Record(spec)), encoding="unicode")
+    read = record.from_element(ET.fromstring(text)).spec
+    assert "SECRET" not in text
+    assert (read.name, read.disks[0].connection) == (spec.name, {"data": {"secret_uuid": "u"}})
+
+
+def test_a_reason_names_no_places_of_the_host() -> None:
+    error = OSError("I/O error on '/srv/my guests/disk' and /dev/sdb: no route to 10.0.0.1 by qemu+tcp://b/system")
+    assert errors.reason(error) == "I/O error on '…' and …: no route to … by …"
+
+
+@pytest.mark.parametrize(
+    ("keep", "left"),
+    [("all", "disk disk.eph0 nvram.fd"), ("root", "disk nvram.fd"), ("ephemeral", "disk.eph0"), ("nothing", "")],
+)
+def test_a_removal_keeps_the_disks_that_it_is_told_to(tmp_path: Path, keep: Keep, left: str) -> None:
+    directory = GuestDirectory(tmp_path / "server")
+    directory.claim("host")
+    for name in ("disk", "disk.eph0", "disk.rescue", "nvram.fd"):
+        (directory.path / name).touch()
+    directory.delete(keep)
+    assert sorted(path.name for path in directory.files()) == left.split()
+    assert directory.path.exists() == bool(left)
+
+
+def test_an_sr_iov_port_is_the_function_that_its_profile_names() -> None:
+    def port(slot: str) -> Vif:
+        return Vif(
+            "p",
+            "fa:16:3e:00:00:01",
+            vnic_type="direct",
+            vif_type="hw_veb",
+            details={"vlan": "7"},
+            profile={"pci_slot": slot},
+        )
+
+    domain, ports = ET.Element("domain"), [port("0000:81:0a.1"), port("0000:81:0a.2")]
+    devices = [sr_iov.device(one) for one in ports]
+    ET.SubElement(domain, "devices").extend(devices)
+    assert [sr_iov.find(domain, one) for one in ports] == devices
+    assert devices[0].find("vlan/tag[@id='7']") is not None
+    with pytest.raises(GuestAborted):
+        sr_iov.device(port(""))
