@@ -22,6 +22,7 @@ MIGRATION_ADDRESS: Final = "127.0.0.1"
 """Where QEMU processes reach each other: the loopback of the outer namespace."""
 
 _FIRST_PORT, _PORTS_PER_HOST = 61000, 64  # for migrations; above the ports that Linux gives to clients
+_DRIVER_FOLDERS: Final = ("/usr/lib/x86_64-linux-gnu", "/usr/lib64", "/usr/lib", "/usr/local/lib", "/usr/local/lib64")
 _START_TIMEOUT: Final = 60  # seconds
 
 # As root, libvirtd would act as the system's daemon. In a second user namespace it is user 1, whom every system
@@ -77,6 +78,7 @@ def start(yard: Yard, name: str, number: int, home: Path, *, kvm: bool = False) 
         "XDG_CONFIG_HOME": config,
         "XDG_CACHE_HOME": config / "cache",
         "XDG_RUNTIME_DIR": runtime,
+        **_only_needed_drivers(yard.runtime_dir / "drivers"),
     }
     yard.ensure(f"libvirtd-{name}", [*AS_USER, "libvirtd"], env={key: str(path) for key, path in folders.items()})
     daemon = of(yard, number)
@@ -148,6 +150,17 @@ def _configure(folder: Path, name: str, number: int) -> None:
         path, text = folder / file, "\n".join(lines) + "\n"
         if not path.exists() or path.read_text() != text:
             path.write_text(text)
+
+
+def _only_needed_drivers(folder: Path) -> dict[str, Path]:
+    """The variable that keeps libvirtd from loading drivers for the machine's devices, networks and containers."""
+    installed = [found for place in _DRIVER_FOLDERS if (found := Path(place, "libvirt/connection-driver")).is_dir()]
+    if len({found.resolve() for found in installed}) != 1:  # which of them is ours?
+        return {}
+    folder.mkdir(exist_ok=True)
+    for file in (f"libvirt_driver_{name}.so" for name in ("qemu", "secret", "storage")):
+        _link(folder / file, installed[0] / file)
+    return {"LIBVIRT_DRIVER_DIR": folder}
 
 
 def _not_to_probe(kvm: bool) -> list[str]:

@@ -1,0 +1,81 @@
+"""The yard survives the death of its processes, keeps to itself, and ends without a trace."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import socket
+import sys
+from pathlib import Path
+
+import pytest
+
+from kilonova.yard import machine, processes, uplink
+from kilonova.yard.client import NEW_NAMESPACES, Yard, YardError
+from kilonova.yard.layout import search_path
+from tests.guests.cloud import eventually, output
+
+
+@pytest.mark.parametrize("victims", ["keeper", "uplink", "anchor daemon", "keeper anchor uplink"])
+def test_only_killed_processes_are_started_again(yard: Yard, victims: str) -> None:
+    if "tenant" not in yard.run(["ip", "netns"]):
+        yard.run(["ip", "netns", "add", "tenant"])
+        yard.ensure("daemon", ["sleep", "infinity"], netns="tenant")
+    before, identity = yard.pids(), yard.identity()
+    for name in victims.split():
+        os.kill(before[name], signal.SIGKILL)
+
+    def replaced() -> set[str]:
+        yard.repair()
+        return {name for name, pid in yard.pids().items() if pid != before[name]}
+
+    eventually(lambda: replaced() == set(victims.split()), replaced)
+    assert yard.identity() == identity
+    assert uplink.DEVICE in yard.run(["ip", "route", "show", "default"])
+    assert uplink.DEVICE not in yard.run(["ip", "link"], netns="tenant")
+
+
+def test_a_daemon_is_replaced_only_by_a_different_one(yard: Yard) -> None:
+    pids = []
+    for seconds in ("600", "600", "700"):
+        yard.ensure("sleeper", ["sleep", seconds])
+        pids.append(yard.daemons()["sleeper"])
+    yard.end("sleeper")
+    assert pids[0] == pids[1] != pids[2]
+    assert not any(map(processes.find, pids))
+
+
+def test_a_program_that_fails_is_quoted(yard: Yard) -> None:
+    with pytest.raises(YardError, match="code 3: no luck"):
+        yard.run(["sh", "-c", "cat >&2; exit 3"], input="no luck")
+
+
+@pytest.mark.parametrize(
+    ("listening", "tried"),
+    [("127.0.0.1", uplink.GATEWAY), ("127.0.0.1", uplink.NAME_SERVER), ("127.0.0.2", "127.0.0.2")],
+)
+def test_the_loopback_of_the_machine_is_out_of_reach(yard: Yard, listening: str, tried: str) -> None:
+    with socket.create_server((listening, 0)) as server, pytest.raises(YardError):
+        yard.connect((tried, server.getsockname()[1]), timeout=1)
+
+
+def test_a_yard_ends_with_its_directory_and_spares_its_neighbour(yard: Yard, tmp_path: Path) -> None:
+    neighbours, other = yard.pids(), Yard(tmp_path / "yard").open()
+    pids = other.pids().values()
+    shutil.rmtree(other.directory)
+    eventually(lambda: not any(map(processes.find, pids)))
+    assert not other.runtime_dir.exists()
+    assert yard.pids() == neighbours
+
+
+@pytest.mark.usefixtures("yard")
+def test_the_uplink_starts_off_line_and_follows_the_machine_to_other_networks(tmp_path: Path) -> None:
+    laptop = [*NEW_NAMESPACES, "env", f"PATH={search_path()}"]
+    output([*laptop, sys.executable, "-m", "tests.guests.travelling_laptop", tmp_path])
+
+
+@pytest.mark.usefixtures("yard")
+def test_the_probe_tells_an_accelerator_that_boots_from_one_that_does_not() -> None:
+    assert machine.boots("tcg")
+    assert not machine.boots("hvf")

@@ -1,0 +1,40 @@
+"""A program for empty namespaces, which stand for a laptop: it opens a yard off line, and then joins two networks."""
+
+from __future__ import annotations
+
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+from kilonova.yard import uplink
+from kilonova.yard.client import Yard
+
+
+def _visit(yard: Yard, resolver: Path, address: str) -> None:
+    subprocess.run(["ip", "address", "add", address, "dev", "lo"], check=True)
+    resolver.write_text(f"nameserver {address}\n")
+    with socket.create_server((address, 80)), socket.socket(type=socket.SOCK_DGRAM) as name_server:
+        yard.connect((address, 80)).close()
+        name_server.bind((address, 53))
+        name_server.settimeout(30)
+        assert name_server.recv(100) == b"question\n"
+    subprocess.run(["ip", "address", "delete", f"{address}/32", "dev", "lo"], check=True)
+
+
+def main(directory: Path) -> None:
+    resolver, yard = directory / "resolv.conf", Yard(directory / "yard")
+    resolver.touch()
+    subprocess.run(["mount", "-n", "--bind", resolver, "/etc/resolv.conf"], check=True)
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    try:
+        asking = f"while sleep 0.1; do echo question >/dev/udp/{uplink.NAME_SERVER}/53; done"
+        yard.open().ensure("asker", ["bash", "-c", asking])
+        for address in ("192.0.2.1", "203.0.113.1"):
+            _visit(yard, resolver, address)
+    finally:
+        yard.destroy()
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))
