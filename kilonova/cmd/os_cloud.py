@@ -79,13 +79,14 @@ def selected_by_env(environ: Mapping[str, str]) -> bool:
     return bool(auth["auth_url"] == environ.get("OS_AUTH_URL"))
 
 
-def transport(login: Login) -> SocketTransport:
-    """A transport with the TLS options of a login."""
+def transport(login: Login, timeout: float | None = None) -> SocketTransport:
+    """A transport with the TLS options of a login. timeout: seconds to wait for a response."""
     from kilonova.http.transport import SocketTransport
 
     verify: Any = login.session.verify
     cert: tuple[str, ...] = login.session.cert or ()
     return SocketTransport(
+        timeout=timeout or _TIMEOUT,
         insecure=verify is False,
         cafile=verify if isinstance(verify, str) else None,
         certfile=cert[0] if cert else None,

@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from kilonova.clients.rest import RestClient
     from kilonova.cmd.os_cloud import Login
 
+_TIMEOUTS = {"lab": 3600}  # seconds; a snapshot copies the disks of real guests
+
 
 class NoServerDescribed(Invalid):
     """The command does not say which server is to be scheduled."""
@@ -182,7 +184,8 @@ def _client(
     login = selected_login(arguments, environ)
     login.session.additional_headers["X-Kilonova-Page"] = "1"  # as with the page, no fault on demand hits this login
     tokens = ServiceTokens(login.session.auth, login.session)
-    return RestClient(service, endpoint(tokens, arguments.region or login.region), os_cloud.transport(login), tokens)
+    transport = os_cloud.transport(login, _TIMEOUTS.get(service))
+    return RestClient(service, endpoint(tokens, arguments.region or login.region), transport, tokens)
 
 
 def _compute_endpoint(tokens: Any, region: str | None) -> Callable[[], str]:

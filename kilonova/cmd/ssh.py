@@ -48,6 +48,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     add("server", metavar="[USER@]SERVER", help="name or id (default user: the image's os_admin_user)")
     add("remote", nargs=argparse.REMAINDER, metavar="COMMAND", help="what to run in the guest (default: a shell)")
     add("-i", dest="keys", action="append", default=[], metavar="FILE", help="a private key; repeatable")
+    add("-l", dest="user", help="the user, as an alternative to USER@")
     add("-o", dest="options", action="append", default=[], metavar="OPTION", help="an option of ssh; repeatable")
     add("-p", dest="port", type=int, default=22, help="the port of the guest's SSH server (default %(default)s)")
     add("-t", dest="options", action="append_const", const="RequestTTY=yes", help="give COMMAND a terminal")
@@ -70,9 +71,9 @@ def run(arguments: argparse.Namespace) -> NoReturn:
             sys.exit(128 + signal.SIGINT)
         if not server["key_name"] and not arguments.keys:
             _note(f"{name} has no key pair. If the login fails, create it with --key-name {KEY_PAIR}.")
-        proxy = shlex.join([sys.executable, "-m", "kilonova.yard.ssh_proxy", str(yard.directory), netns, address])
+        proxy = shlex.join([sys.executable, "-Pm", "kilonova.yard.ssh_proxy", str(yard.directory), netns, address])
         options = [*arguments.options, *_OPTIONS, f"ProxyCommand={proxy.replace('%', '%%')} %p", *_identities(path)]
-        options += [f"Port={arguments.port}", f"User={user or user_of(_image(arguments, server))}"]
+        options += [f"Port={arguments.port}", f"User={user or arguments.user or user_of(_image(arguments, server))}"]
         flags = [*(f"-i{key}" for key in arguments.keys), *(f"-o{option}" for option in options)]
         become(["ssh", *flags, "--", server["id"], *arguments.remote])
 

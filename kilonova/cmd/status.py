@@ -35,7 +35,7 @@ def run(arguments: argparse.Namespace) -> int:
         "state_dir": str(path),
     }
     if real_guests.are_in(path):
-        facts |= {"guests": real_guests.running(path), "forwards": _forwards(path) if cloud.pid else []}
+        facts |= {"guests": real_guests.running(path), "forwards": _forwards(path) if cloud.state == "ready" else []}
     print(json.dumps(facts, indent=2) if arguments.format == "json" else _table(facts), flush=True)
     return _exit_code(cloud)
 
@@ -49,10 +49,12 @@ def _forwards(path: Path) -> list[dict[str, Any]]:
         return [forward._asdict() for forward in forward_list.read(yard.directory)]
 
 
-def _forward(address: str, port: int, server: str, host_port: int | None) -> str:
+def _forward(address: str, port: int, server: str, name: str | None, host_port: int | None) -> str:
     if host_port is None:
-        return f"{address}:{port} leads to server {server} only with `kilonova inside`: it cannot be opened here"
-    return f"{address}:{host_port} leads to port {port} of server {server}"
+        return (
+            f"{address}:{port} leads to server {name or server} only with `kilonova inside`: it cannot be opened here"
+        )
+    return f"{address}:{host_port} leads to port {port} of server {name or server}"
 
 
 def _table(facts: dict[str, Any]) -> str:

@@ -100,6 +100,11 @@ class StateFiles:
         self._sync(draft)
         draft.replace(self._directory / _STARTS)
 
+    def require_room(self, size: int = 0) -> None:
+        """Raises StateNotWritten unless the cloud could still start after so many more bytes were written."""
+        if shutil.disk_usage(self._directory).free < (needed := size + _ROOM):
+            raise StateNotWritten(path=str(self._directory), reason=f"less than {needed >> 20} MB are free")
+
     # -- snapshots
 
     def snapshots(self) -> list[Snapshot]:
@@ -182,8 +187,7 @@ class StateFiles:
                 (draft / _STARTS).write_bytes(msgspec.json.encode(Starts(self.starts().origin)))
             else:
                 self._copy_snapshot(self._manifest(name), draft)
-            if shutil.disk_usage(draft).free < _ROOM:
-                raise StateNotWritten(path=str(self._directory), reason=f"less than {_ROOM >> 20} MB are free")
+            self.require_room()
             self._sync(*draft.rglob("*"), draft)
             draft.rename(self._directory / _NEXT)
 

@@ -59,6 +59,10 @@ class RealHosts:
         """Whether a live migration is in progress."""
         return any(map(whole_host.is_migrating, self._hosts))
 
+    def memory_in_use(self) -> int:
+        """The bytes that `save_guests` writes at most."""
+        return sum(map(whole_host.memory_in_use, self._hosts))
+
     def save_guests(self) -> None:
         """Put the whole state of the guests into files, after the agent has stopped."""
         for host in self._hosts:

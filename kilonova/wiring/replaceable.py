@@ -171,6 +171,7 @@ class ReplaceableCloud:
         self._require_ready()
         if hosts.is_migrating():
             raise StateElsewhere(reason="a guest is in a live migration: try again when that has ended")
+        self._files.require_room(hosts.memory_in_use())
         issued = tokens.export(self.current.embedded.databases["identity"])
         self._unfinished = _Replacement(None, issued, same_files=True)
         self._discard()

@@ -49,6 +49,11 @@ def is_migrating(host: Hypervisor) -> bool:
     return any(record.migration or not domain.isPersistent() for domain, record in domains.all_of(host))
 
 
+def memory_in_use(host: Hypervisor) -> int:
+    """The bytes that `save` writes at most."""
+    return sum(record.spec.memory_mb << 20 for domain, record in domains.all_of(host) if domain.isActive())
+
+
 def save(host: Hypervisor, note: Path) -> None:
     """Write the memory of running and paused guests to files, and stop them. note: gets their ids, for `resume`."""
     active = [domain for domain, _ in domains.all_of(host) if domain.isActive()]
