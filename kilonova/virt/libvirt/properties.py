@@ -151,7 +151,7 @@ OF_DOMAIN: Final = (
 )
 OF_DISK: Final = tuple(
     Property(f"quota:disk_{way}_{unit}_sec", number(), f"iotune/{way}_{unit}_sec", f"Limit of {way} {what} a second.")
-    for way in ("read", "write", "total") for unit, what in (("bytes", "bytes"), ("iops", "operations")))
+    for unit, what in (("bytes", "bytes"), ("iops", "operations")) for way in ("read", "write", "total"))
 OF_INTERFACE: Final = tuple(
     Property(f"quota:vif_{way}_{limit}", number(), f"bandwidth/{way}/@{limit}", f"The {limit} {way} traffic in {unit}.")
     for way in ("inbound", "outbound") for limit, unit in (("average", "KiB/s"), ("peak", "KiB/s"), ("burst", "KiB")))

@@ -10,11 +10,12 @@ hostname "$name"
 ip link set lo up
 echo 1 >/proc/sys/net/ipv4/ip_nonlocal_bind # tests run the drivers of both hosts in the network of one
 
-for directory in /run /etc/libvirt /var/lib/{libvirt,openvswitch,swtpm-localca} /var/log; do
+for directory in /run /etc/libvirt /etc/ssh /var/lib /var/log; do
     mkdir -p "$home$directory"
-    chown --reference="$directory" "$home$directory"
     mount --no-mtab --bind "$home$directory" "$directory"
 done
+mkdir /{run,var/lib}/openvswitch /var/{lib,log}/libvirt /run/sshd
+install -d -o tss /var/lib/swtpm-localca
 mount --bind "$cache" /var/cache/libvirt
 umount --lazy /sys # with it go the cgroups of the machine, which are not for a test to change
 mount -t sysfs sysfs /sys
@@ -25,7 +26,6 @@ done
 echo "127.0.0.1 localhost" >/run/hosts
 mount --bind /run/hosts /etc/hosts
 
-mkdir /run/openvswitch /var/log/libvirt
 ovsdb-tool create /var/lib/openvswitch/conf.db
 ovsdb-server /var/lib/openvswitch/conf.db --remote=punix:/run/openvswitch/db.sock --detach
 ovs-vsctl --no-wait init
@@ -41,6 +41,7 @@ log_outputs = "3:file:/var/log/libvirtd.log"
 END
 cat >/etc/libvirt/qemu.conf <<END
 user = "$qemu_user"
+cgroup_device_acl = ["/dev/null", "/dev/zero", "/dev/random", "/dev/urandom", "/dev/ptmx"] # without /dev/kvm
 security_driver = "none" # AppArmor's profiles belong to the whole machine; file permissions still apply
 END
 virtlogd --daemon

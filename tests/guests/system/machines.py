@@ -77,6 +77,18 @@ def two_machines(cache: Path, qemu_user: str = QEMU_USER) -> Iterator[tuple[Mach
         yield one, two
 
 
+def connect_by_ssh(machines: Sequence[Machine]) -> None:
+    """Let root of each machine log in to the others, with a new key that is their host key too."""
+    key = machines[0].root / "key"
+    run_here(["ssh-keygen", "-t", "ed25519", "-N", "", "-f", str(key)])
+    client = f"IdentityFile {key}\nIdentitiesOnly yes\nStrictHostKeyChecking no\nUserKnownHostsFile /run/known_hosts\n"
+    server = f"HostKey {key}\nAuthorizedKeysFile {key}.pub\nStrictModes no\nPasswordAuthentication no\n"
+    for machine in machines:
+        (machine.root / "etc/ssh/ssh_config").write_text(client)
+        (machine.root / "etc/ssh/sshd_config").write_text(server)
+        machine.run(["/usr/sbin/sshd"])
+
+
 @contextmanager
 def _machine(number: int, directory: Path, cache: Path, qemu_user: str) -> Iterator[Machine]:
     name, script = ("one", "two")[number - 1], Path(__file__).with_name("host.sh")

@@ -18,7 +18,7 @@ from tests.deploy.deployment import Deployment, deployment
 from tests.deploy.people import People
 from tests.deploy.processes import ROOT, Process, end
 from tests.guests.cloud import KILONOVA, PATIENCE, eventually, output
-from tests.guests.system.machines import Machine, two_machines
+from tests.guests.system.machines import QEMU_USER, Machine, connect_by_ssh, two_machines
 from tests.rabbitmq import broker
 from tests.scenario.stage import becomes, create, delete
 
@@ -26,6 +26,7 @@ pytestmark = [pytest.mark.root, pytest.mark.long]
 
 EXAMPLE = ROOT / "docs/operate/examples/libvirt-agent.conf"
 IMAGE, HOST = "/image/v2", "OS-EXT-SRV-ATTR:host"
+STATE = "/var/lib/kilonova-compute"
 WORDS = "written by the guest"
 USER_DATA = f"""#!/bin/sh
 ip address add 203.0.113.2/24 dev eth0
@@ -44,6 +45,7 @@ def device(tmp_path: Path) -> Iterator[Path]:
 @pytest.fixture
 def machines(qemu_cache: Path) -> Iterator[tuple[Machine, Machine]]:
     with two_machines(qemu_cache) as made:
+        connect_by_ssh(made)
         yield made
 
 
@@ -76,10 +78,11 @@ def _start_agent(made: Deployment, machine: Machine, stack: ExitStack) -> Proces
             listener = socket.create_server(("127.0.0.1", port))
         relay.start(listener)
         stack.callback(relay.stop)
+    machine.run(["install", "-d", "-m", "0710", "-g", QEMU_USER, STATE])
     own = machine.root / "agent.conf"
     own.write_text(
-        f"[DEFAULT]\nhost = {machine.name}\nmy_ip = {machine.address}\nstate_path = {machine.root}/state\n"
-        "[libvirt]\nvirt_type = qemu\nlive_migration_scheme = tcp\n"
+        f"[DEFAULT]\nhost = {machine.name}\nmy_ip = {machine.address}\nstate_path = {STATE}\n"
+        "[libvirt]\nvirt_type = qemu\n"
     )
     words = ["agent", *(f"--config-file={file}" for file in (EXAMPLE, made.config, own))]
     agent = Process(machine.name, words, made.directory, [*machine.enter, *KILONOVA])
@@ -105,7 +108,7 @@ def _answers_ssh(machine: Machine) -> bool:
 def test_a_first_guest_has_its_port_and_volume_on_both_hosts(
     people: People, machines: tuple[Machine, Machine], device: Path, tmp_path: Path
 ) -> None:
-    admin, demo = people.admin, people.demo
+    admin, demo = people.admin.at("2.60"), people.demo
     admin.ok("POST", "/flavors", {"flavor": {"id": "linux", "name": "linux", "vcpus": 1, "ram": 192, "disk": 1}})
     server = create(
         demo,
