@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from kilonova.tiny_image import kernel
+from kilonova.tiny_image import acpi, kernel
 from kilonova.tiny_image.packages import LIBRARIES, LOADER, Packages, run
 
 PROGRAMS: Final = {
@@ -51,6 +51,8 @@ def make_initrd(packages: Packages, root: Path, archive: Path) -> None:
     _copy(_HERE / "init", root / "init")
     _copy(packages.program("busybox"), root / "bin/busybox")
     kernel.install_modules(packages, kernel.DISK_MODULES, root)
+    (root / acpi.PATH).parent.mkdir(parents=True)
+    (root / acpi.PATH).write_bytes(acpi.table())
     names = "".join(f"{path.relative_to(root)}\n" for path in sorted(root.rglob("*")))
     run(packages.program("busybox"), "cpio", "-o", "-Hnewc", "-R0:0", "-F", archive, cwd=root, given=names)
 
