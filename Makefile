@@ -18,10 +18,10 @@ export UV_CUSTOM_COMPILE_COMMAND := make lock
 
 .DEFAULT_GOAL := help
 .PHONY: help up venv client peers test browser screenshots proofs attacks chaos growth simulate suites tempest interop schemas openapi lint find docs lock clean
-.PHONY: examples installs container dist release
+.PHONY: guests guests-long guests-root tempest-guests examples installs container dist release
 
 help:  ## Say what each target does
-	@awk -F ':.*## ' '/^[a-z]+:.*## / {printf "  make %-11s %s\n", $$1, $$2}' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' Makefile
 
 up: $(VENV)/.runtime  ## Start a whole cloud in this terminal (Ctrl-C stops it; options go in ARGS)
 	@exec $(VENV)/bin/kilonova up $(ARGS)
@@ -34,10 +34,19 @@ client: $(CLIENT)/.done  ## Make .venv-client with the openstack command
 peers: $(PEERS)/.done  ## Make .venv-peers with the Keystone and the Placement of OpenStack, which some tests run against
 
 test: $(VENV)/.dev  ## Run the tests (choose some with ARGS)
-	$(PYTEST) -n $(WORKERS) --durations=10 --ignore=tests/suites --ignore=tests/browser $(ARGS)
+	$(PYTEST) -n $(WORKERS) --durations=10 --ignore=tests/suites --ignore=tests/browser --ignore=tests/guests $(ARGS)
 
 browser: $(VENV)/.dev $(PEERS)/.done  ## Test the web page in Chromium
 	$(PYTEST) tests/browser $(ARGS)
+
+guests: $(VENV)/.dev $(SUITES)/.done  ## Test with real guests, as an ordinary user
+	tests/guests/run $(PYTEST) -rfEs --durations=10 -m "not long and not root" tests/guests $(ARGS)
+
+guests-long: $(VENV)/.dev $(CLIENT)/.done  ## Run the tests with real guests that take too long for every change
+	tests/guests/run $(PYTEST) -rfEs -m "long and not root" tests/guests $(ARGS)
+
+guests-root: $(VENV)/.dev  ## Test the libvirt driver as on an operator's hosts (needs root; all with ARGS="-m root")
+	$(PYTEST) -rfEs -m "root and not long" tests/guests $(ARGS)
 
 screenshots: $(VENV)/.dev  ## Write the pictures in docs/images anew from the tests of the web page
 	KILONOVA_TEST_NEED_BROWSER=1 KILONOVA_TEST_SCREENSHOTS=docs/images $(PYTEST) tests/browser $(ARGS)
@@ -47,6 +56,9 @@ suites: $(VENV)/.dev $(PEERS)/.done $(SUITES)/.done  ## Run OpenStack's tests of
 
 tempest: $(VENV)/.dev $(SUITES)/.done  ## Run OpenStack's tests of the Compute API (some with ARGS=--short or a part of their names)
 	$(VENV)/bin/python -m tests.suites.tempest $(ARGS)
+
+tempest-guests: $(VENV)/.dev $(SUITES)/.done  ## Run tempest with logins to real guests (ARGS=--resume, or a part of a module's name)
+	tests/guests/run $(VENV)/bin/python -m tests.guests.tempest $(ARGS)
 
 interop: $(VENV)/.dev $(CLIENT)/.done $(INTEROP)/.done  ## Use a cloud with some hundred openstack commands, Ansible, novaclient and libcloud
 	$(PYTEST) tests/suites/interop $(ARGS)

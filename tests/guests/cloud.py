@@ -10,7 +10,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
@@ -203,6 +203,15 @@ class Guest:
     def run(self, command: str) -> str:
         """What a shell command prints in the guest, where it must succeed."""
         return output(self.ssh(command))
+
+    def qemu(self) -> list[int]:
+        """The ids of the guest's QEMU processes."""
+        found = []
+        for file in Path("/proc").glob("[0-9]*/cmdline"):
+            with suppress(OSError):
+                if f"\0-uuid\0{self.id}\0".encode() in file.read_bytes():
+                    found.append(int(file.parent.name))
+        return found
 
     def boots(self) -> int:
         """How often the guest has booted from its disk, by its own count."""

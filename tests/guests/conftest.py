@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+import shutil
 from collections.abc import Generator, Iterator
 
 import pytest
 
+from kilonova.cmd import guest_checks
 from tests.guests.cloud import GuestCloud, running
 from tests.guests.yards import libvirtd, yard
 
@@ -22,8 +24,16 @@ def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.Tes
     return report
 
 
+@pytest.fixture(scope="session", autouse=True)
+def machine_can_run_guests() -> None:
+    if problems := guest_checks.problems():
+        pytest.skip("\n".join(problems))
+
+
 @pytest.fixture(scope="session")
 def shared_cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[GuestCloud]:
+    if not shutil.which("apt-get"):
+        pytest.skip("The image tiny needs the packages of Debian or Ubuntu.")
     with running(tmp_path_factory.mktemp("cloud") / "state", "--hosts=2") as made:
         yield made
 

@@ -11,7 +11,7 @@ PREFIX = "tempest.api.compute."
 def test_a_test_that_does_not_pass_has_to_be_in_the_document_and_no_other() -> None:
     results = {PREFIX + name: result for name, result in {"a.T.x": BAD, "a.T.y": GOOD, "b.T.x": BAD}.items()}
     assert compare(results, ["a.T.*"]) == [
-        "a.T.y passes: take a.T.* out of docs/tempest.md",
+        "a.T.y passes: take a.T.* out of the document",
         "b.T.x: fail: Details: no",
     ]
     assert compare(results, ["a.T.x", "b.*"]) == []

@@ -63,7 +63,12 @@ def main(words: Sequence[str] | None = None) -> int:
     with tempfile.TemporaryDirectory() as place, cloud(Path(place)) as folder:
         results = run(folder, regex, arguments.processes)
     _keep_tracebacks(results)
-    wrong = compare(results, exceptions(DOCUMENT.read_text(encoding="utf-8")))
+    return report(results, DOCUMENT)
+
+
+def report(results: Mapping[str, Result], document: Path) -> int:
+    """Print what differs from a document, and the totals; the exit code."""
+    wrong = compare(results, exceptions(document.read_text(encoding="utf-8")))
     for line in wrong:
         print(line)
     counted = Counter(result.status for result in results.values())
@@ -127,7 +132,7 @@ def compare(results: Mapping[str, Result], patterns: Sequence[str]) -> list[str]
         if result.status != "success" and listed is None:
             lines.append(f"{short}: {result}")
         elif result.status == "success" and listed is not None:
-            lines.append(f"{short} passes: take {listed} out of docs/tempest.md")
+            lines.append(f"{short} passes: take {listed} out of the document")
     return lines
 
 

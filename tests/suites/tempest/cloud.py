@@ -11,7 +11,7 @@ from kilonova.api.compute.versions import VERSIONS
 from kilonova.conf.load import load
 from kilonova.embedded.volumes import app as volumes
 from kilonova.http.versions import show
-from tests.http.compute.cloud import PASSWORD
+from tests.http.compute.cloud import PASSWORD, Client
 from tests.http.compute.test_port_resources import guarantee
 from tests.scenario.stage import NETWORK, Stage, image, network, serving, stage
 from tests.suites.test_placement_gabbi import free_port
@@ -23,15 +23,14 @@ _TEMPLATE = Path(__file__).with_name("tempest.conf")
 @contextmanager
 def cloud(directory: Path) -> Iterator[Path]:
     """Run a cloud in this process. The folder that it yields has tempest.conf."""
-    filters = ",".join([*load(warn=False).filter_scheduler.enabled_filters, "SameHostFilter", "DifferentHostFilter"])
-    config = f"[filter_scheduler]\nenabled_filters = {filters}\n"
+    config = scheduler_config()
     config += "[simulated]\nsnapshot_delay = 3\n"  # a test asks for a second image while the first is being saved
     with stage(directory / "cloud", hosts=HOSTS, port=free_port(), config=config) as made:
         _offer_bandwidth(made)
         server = serving(made.cloud)
         server.start()
         try:
-            yield _settings(directory / "tempest", made, filters)
+            yield write_settings(directory / "tempest", made.admin, made.cloud.base_url, PASSWORD, image(made.admin))
         finally:
             server.stop()
 
@@ -43,23 +42,32 @@ def _offer_bandwidth(made: Stage) -> None:
     guarantee(made.admin, 1)
 
 
-def _settings(folder: Path, made: Stage, filters: str) -> Path:
+def _filters() -> str:
+    return ",".join([*load(warn=False).filter_scheduler.enabled_filters, "SameHostFilter", "DifferentHostFilter"])
+
+
+def scheduler_config() -> str:
+    """The lines of kilonova.conf that enable the filters which tempest tries."""
+    return f"[filter_scheduler]\nenabled_filters = {_filters()}\n"
+
+
+def write_settings(folder: Path, admin: Client, url: str, password: str, image_id: str) -> Path:
+    """Write tempest.conf into a folder, and return the folder. The cloud needs a second image."""
     (folder / "locks").mkdir(parents=True)
     (folder / "image.raw").write_bytes(bytes(65536))
-    images = made.admin.get("/images", service="/image/v2")["images"]
-    extensions = made.admin.get("/extensions", service=NETWORK)["extensions"]
-    cirros = image(made.admin)
+    images = admin.get("/images", service="/image/v2")["images"]
+    extensions = admin.get("/extensions", service=NETWORK)["extensions"]
     text = _TEMPLATE.read_text().format(
         directory=folder,
-        password=PASSWORD,
-        url=made.cloud.base_url,
-        image=cirros,
-        other_image=next(found["id"] for found in images if found["id"] != cirros),
-        public=network(made.admin, "public"),
+        password=password,
+        url=url,
+        image=image_id,
+        other_image=next(found["id"] for found in images if found["id"] != image_id),
+        public=network(admin, "public"),
         newest=show(VERSIONS.maximum),
         oldest_volume=show(volumes.VERSIONS.minimum),
         newest_volume=show(volumes.VERSIONS.maximum),
-        filters=filters,
+        filters=_filters(),
         extensions=",".join(row["alias"] for row in extensions),
     )
     (folder / "tempest.conf").write_text(text)
