@@ -15,6 +15,8 @@ WORKERS ?= 3
 PYTEST := $(VENV)/bin/python -m pytest
 UV_COMPILE = uv pip compile -q --universal --python-version 3.11 --generate-hashes $(if $(UPGRADE),--upgrade)
 export UV_CUSTOM_COMPILE_COMMAND := make lock
+# Many container images set this. Tests start hundreds of processes, and each would compile all modules again.
+unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .PHONY: help up venv client peers test browser screenshots proofs attacks chaos growth simulate suites tempest interop schemas openapi lint find docs lock clean
