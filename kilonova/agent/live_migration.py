@@ -54,6 +54,7 @@ class LiveMigrations:
     def commands(self) -> tuple[Command, ...]:
         """The commands of `bus.live_migration`."""
         return (
+            Command(live.guest_describe, _describe),
             Command(live.guest_offer, _offer, moves_usage=True),
             Command(live.guest_check, _check),
             Command(live.guest_migrate, self._migrate),
@@ -139,10 +140,15 @@ class LiveMigrations:
             self._bus.cast(live.migration_progress, live.ProgressReport(migration, progress))
 
 
+def _describe(driver: Driver, _claims: Claims, asked: live.Describe) -> Result:
+    """What the destination's driver needs for its offer."""
+    return need(driver, LiveMigration).describe(asked.ticket.host, asked.ticket.server)
+
+
 def _offer(driver: Driver, claims: Claims, asked: live.Offer) -> Result:
     """`{offer}`, and `{numa_topology, pci_devices}`, which the guest gets for itself on this host."""
     with claims.made(asked.ticket.host, asked.guest, asked.limits, asked.devices_from) as guest:
-        offer = need(driver, LiveMigration).offer(asked.ticket.host, asked.migration, guest)
+        offer = need(driver, LiveMigration).offer(asked.ticket.host, asked.migration, guest, asked.description)
     return {"offer": offer, "numa_topology": guest.numa_topology, "pci_devices": list(guest.pci_devices)}
 
 

@@ -59,6 +59,12 @@ class Progress(msgspec.Struct, frozen=True, omit_defaults=True):
     handover: DriverData = {}
 
 
+class Describe(msgspec.Struct, frozen=True):
+    """Have the source tell what a destination must know of its guest."""
+
+    ticket: Ticket
+
+
 class Offer(msgspec.Struct, frozen=True):
     """Prepare the destination. guest: with its connections there. limits, devices_from: as in `Spawn`."""
 
@@ -67,6 +73,7 @@ class Offer(msgspec.Struct, frozen=True):
     guest: GuestSpec
     limits: dict[str, float] = {}
     devices_from: dict[str, list[str]] = {}
+    description: DriverData = {}
 
 
 class Check(msgspec.Struct, frozen=True):
@@ -120,6 +127,7 @@ class ProgressReport(msgspec.Struct, frozen=True):
     progress: Progress
 
 
+guest_describe: Call[Describe, None] = Call("guest_describe", "agent", Describe)
 guest_offer: Call[Offer, None] = Call("guest_offer", "agent", Offer)
 guest_check: Call[Check, None] = Call("guest_check", "agent", Check)
 guest_migrate: Call[Migrate, None] = Call("guest_migrate", "agent", Migrate)

@@ -22,8 +22,9 @@ class _Move:
         peer, self.to = bench.peer
         self.bench, self.spec, self.id, self.there = bench, spec, ids.new_uuid(), need(peer, Lifecycle)
         self.source, self.destination = need(bench.driver, LiveMigration), need(peer, LiveMigration)
-        self.destination.offer(self.to, self.id, spec)
-        offer = self.destination.offer(self.to, self.id, spec)
+        description = self.source.describe(bench.host, spec.uuid)
+        self.destination.offer(self.to, self.id, spec, description)
+        offer = self.destination.offer(self.to, self.id, spec, description)
         self.plan: Plan = self.source.check(bench.host, spec.uuid, self.id, offer, None)
 
     def sent(self) -> Progress:

@@ -27,16 +27,23 @@ class MigrationAborted(Conflict):
 
 @runtime_checkable
 class LiveMigration(Protocol):
-    """The order is `offer`, `check`, `migrate`, `land`, and `withdraw` on the host that does not have the guest.
+    """The order is `describe`, `offer`, `check`, `migrate`, `land`, and `withdraw` on the host without the guest.
 
     Every call may be repeated, also after a restart of the agent. Until `withdraw`, both hosts list the guest in
     `Lifecycle.guests`, and at most one as running. `Lifecycle.remove` on the other one leaves shared disks alone.
     """
 
-    def offer(self, host: str, migration: str, guest: GuestSpec) -> DriverData:
+    def describe(self, host: str, server: str) -> DriverData:
+        """Source: what a destination must know of the guest beyond its spec, such as its CPU and its disk files.
+
+        Changes nothing. CannotMigrate, GuestNotFound.
+        """
+        ...
+
+    def offer(self, host: str, migration: str, guest: GuestSpec, description: DriverData) -> DriverData:
         """Destination: connect the guest's volumes and interfaces, keep its CPUs and devices, and wait for it.
 
-        Returns what `check` needs, such as an address and the CPU model. CannotMigrate, GuestFailed.
+        Returns what `check` needs, such as its address. CannotMigrate, GuestFailed.
         """
         ...
 

@@ -400,7 +400,11 @@ class SimulatedDriver:
 
     # -- live migration
 
-    def offer(self, host: str, migration: str, guest: GuestSpec) -> DriverData:
+    def describe(self, host: str, server: str) -> DriverData:
+        self._guest(host, server)
+        return {}  # its spec says all about a simulated guest
+
+    def offer(self, host: str, migration: str, guest: GuestSpec, description: DriverData) -> DriverData:
         self._begin("offer", host, 0.0)
         return self._migrations.offer(host, migration, guest)
 

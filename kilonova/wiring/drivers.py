@@ -42,14 +42,15 @@ def _libvirt(conf: Any, _directory: Path, sources: Sources) -> Driver:
     if (reason := binding.missing()) is not None:
         raise ConfigError(reason)
     settings = LibvirtSettings.from_conf(conf)
-    uri, address = settings.connection_uri or "qemu:///system", settings.my_ip or conf.host
+    uri = settings.connection_uri or "qemu:///system"
+    address = settings.live_migration_inbound_addr or settings.my_ip or conf.host
     host = Hypervisor(
         name=conf.host,
         connection=Connection(uri),
         settings=settings,
         sources=sources,
         instances_path=Path(settings.instances_path),
-        peer_uri=f"qemu+tcp://{address}/system",
+        peer_uri=settings.peer_uri(address),
         address=address,
     )
     try:

@@ -50,9 +50,9 @@ class Hypervisors(TroubledDriver):
         super().detach(host, server, device, timeout)
         self.cloud.turns.pause(f"detach on {host}: done", EFFECT)
 
-    def offer(self, host: str, migration: str, guest: GuestSpec) -> DriverData:
+    def offer(self, host: str, migration: str, guest: GuestSpec, description: DriverData) -> DriverData:
         self._before("offer", host)
-        offered = super().offer(host, migration, guest)
+        offered = super().offer(host, migration, guest, description)
         self.cloud.turns.pause(f"offer on {host}: done", EFFECT)
         return offered
 

@@ -169,10 +169,10 @@ class TroubledDriver(SimulatedDriver):
         super().detach(host, server, device, timeout)
         self.cloud.faults.effect("detach disk")
 
-    def offer(self, host: str, migration: str, guest: GuestSpec) -> DriverData:
+    def offer(self, host: str, migration: str, guest: GuestSpec, description: DriverData) -> DriverData:
         if host in self.cloud.bad_hosts:
             raise GuestFailed(host=host, reason="no luck")
-        offered = super().offer(host, migration, guest)
+        offered = super().offer(host, migration, guest, description)
         self.cloud.faults.effect("offer")
         return offered
 

@@ -6,6 +6,7 @@ Domains without a record belong to somebody else: the driver does not list them.
 from __future__ import annotations
 
 from collections.abc import Callable
+from pathlib import Path
 from typing import Final
 from xml.etree import ElementTree as ET
 
@@ -69,6 +70,16 @@ def scope(domain: Domain) -> int:
 def xml(domain: Domain, *, inactive: bool = False) -> ET.Element:
     """The domain as it is now, or its definition for the next start."""
     return ET.fromstring(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE if inactive else 0))
+
+
+def disk_files(domain: ET.Element) -> dict[Path, str]:
+    """The targets, such as vda, of the disks in a domain's XML that are files."""
+    return {
+        Path(source.attrib["file"]): target.attrib["dev"]
+        for disk in domain.iterfind("devices/disk")
+        for source in disk.iterfind("source[@file]")
+        for target in disk.iterfind("target")
+    }
 
 
 def power_state(domain: Domain) -> int:

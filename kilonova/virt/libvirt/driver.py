@@ -22,9 +22,13 @@ from kilonova.virt.libvirt import (
     inventory,
     leftovers,
     lifecycle,
+    live_migration,
+    migration_job,
+    moving,
     power,
     rescue,
     shares,
+    snapshots,
     volume_changes,
     volume_snapshots,
     volumes,
@@ -150,6 +154,22 @@ class LibvirtDriver:
 
     unrescue = _changes(rescue.unrescue)
     rescue = _changes(rescue.rescue)
+
+    snapshot = _asks(snapshots.snapshot)
+
+    pack = _changes(moving.pack)
+    unpack = _changes(moving.unpack)
+    activate = _changes(moving.activate)
+    discard = _changes(moving.discard)
+
+    describe = _asks(live_migration.describe)
+    offer = _changes(live_migration.offer)
+    check = _asks(live_migration.check)
+    migrate = _changes(migration_job.migrate)
+    outgoing = _asks(migration_job.outgoing)
+    steer = _changes(migration_job.steer)
+    land = _changes(live_migration.land)
+    withdraw = _changes(live_migration.withdraw)
 
     set_password = _asks(guest_agent.set_password)
     quiesce = _asks(guest_agent.quiesce)

@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from kilonova.disk_images.files import created
 from kilonova.virt.driver import Keep
 
 IMAGE_CACHE: Final = "_base"
@@ -24,6 +25,9 @@ PARTIAL: Final = ".part"
 RESCUE_FILES: Final = "*.rescue"
 
 _OWNER: Final = "owner"
+_LENDER: Final = "lender"
+_VERSION: Final = "version"
+_DATA: Final = ("disk*", "kernel", "ramdisk", "console.log*", "nvram.fd", "tpm")
 _DELETED_TO_KEEP: Final[Mapping[Keep, tuple[str, ...]]] = {
     "all": (),
     "root": ("disk.eph*", "disk.swap"),
@@ -65,10 +69,25 @@ class GuestDirectory:
     @property
     def owner(self) -> str | None:
         """The name of the host that may delete the directory."""
-        try:
-            return (self.path / _OWNER).read_text().strip() or None
-        except FileNotFoundError:
-            return None
+        return self._read(_OWNER)
+
+    @property
+    def version(self) -> str | None:
+        """What `mark` has written: the latest resize, and which of its two versions this is."""
+        return self._read(_VERSION)
+
+    @property
+    def data(self) -> tuple[str, ...]:
+        """The names of the files that go with the guest when it moves."""
+        return tuple(sorted(path.name for name in _DATA for path in self.path.glob(name) if path.suffix != PARTIAL))
+
+    def migration_note(self, host: str) -> Path:
+        """What a host has noted about the latest live migration."""
+        return self.path / f"migration.{host}.json"
+
+    def mark(self, version: str) -> None:
+        """Set the `version`."""
+        self._write(_VERSION, version)
 
     def belongs_to(self, host: str) -> bool:
         """Whether no other host owns it."""
@@ -78,9 +97,29 @@ class GuestDirectory:
         """Create the directory if it is missing, and make the host its owner."""
         self.path.mkdir(parents=True, exist_ok=True)
         if self.owner != host:
-            partial = self.path / (_OWNER + PARTIAL)
-            partial.write_text(host + "\n")
-            partial.replace(self.path / _OWNER)
+            self._write(_OWNER, host)
+
+    def pass_on(self, host: str, to: str) -> None:
+        """Make another host the owner, if this one is."""
+        if self.owner == host:
+            self._write(_OWNER, to)
+
+    def borrow(self, host: str) -> None:
+        """Claim the directory. If it is another host's, as in an evacuation, `give_back` undoes that until `keep`."""
+        if (owner := self.owner) and owner != host and self._read(_LENDER) is None:
+            self._write(_LENDER, owner)
+        self.claim(host)
+
+    def keep(self, host: str) -> None:
+        """Have a directory that the host has borrowed stay with it."""
+        if self.owner == host:
+            delete(self.path / _LENDER)
+
+    def give_back(self, host: str) -> None:
+        """Return a directory that the host has borrowed."""
+        if self.owner == host and (lender := self._read(_LENDER)):
+            self._write(_OWNER, lender)
+            delete(self.path / _LENDER)
 
     def files(self) -> set[Path]:
         """What it contains, except for the name of its owner."""
@@ -99,6 +138,16 @@ class GuestDirectory:
         for pattern in patterns:
             for path in list(self.path.glob(pattern)):
                 delete(path)
+
+    def _read(self, name: str) -> str | None:
+        try:
+            return (self.path / name).read_text().strip() or None
+        except FileNotFoundError:
+            return None
+
+    def _write(self, name: str, text: str) -> None:
+        with created(self.path / name) as partial:
+            partial.write_text(text + "\n")
 
 
 def delete(path: Path) -> None:

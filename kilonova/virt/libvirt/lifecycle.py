@@ -51,7 +51,11 @@ def start(host: Hypervisor, guest: GuestSpec, *, paused: bool = False) -> GuestS
             return now
         domains.stop(known)
     with _undone_on_failure(host, guest, new=known is None):
-        return launch(host, define(host, guest), paused=paused)
+        host.directory(guest.uuid).borrow(host.name)
+        started = launch(host, define(host, guest), paused=paused)
+    if not paused:  # an evacuation starts its guest paused, and may still be undone until `power` is called
+        host.directory(guest.uuid).keep(host.name)
+    return started
 
 
 def remove(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep: Keep = "nothing") -> None:
@@ -60,6 +64,7 @@ def remove(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep: Keep =
     dismantle(host, server, disks, keep_tpm=keep in ("root", "all"))
     shares.unmount_all(host, server)
     if keep == "nothing":
+        directory.give_back(host.name)
         for version in host.other_versions(server):
             version.delete()
     if directory.belongs_to(host.name):

@@ -24,6 +24,7 @@ def power(host: Hypervisor, server: str, state: PowerTarget, timeout: int) -> Gu
     guest = domains.state(domain)
     if state in ("paused", "suspended") and guest.power_state in lifecycle.OFF:
         raise GuestNotRunning(server=server, state=state)
+    host.directory(server).keep(host.name)
     return replace(guest, power_state=_TARGETS[state](host, domain, timeout))
 
 

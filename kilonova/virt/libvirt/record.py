@@ -24,14 +24,10 @@ ET.register_namespace(PREFIX, NAMESPACE)
 
 
 class Record(msgspec.Struct, frozen=True, omit_defaults=True):
-    """spec: with the devices that the guest has now. rescue_image: the id of the image, while it is in rescue.
-
-    migration: what `live_migration` notes while the guest moves.
-    """
+    """spec: with the devices that the guest has now. rescue_image: the id of the image, while it is in rescue."""
 
     spec: GuestSpec
     rescue_image: str | None = None
-    migration: dict[str, Any] = {}
 
     @classmethod
     def of(cls, spec: GuestSpec, rescue_image: str | None = None) -> Record:

@@ -61,6 +61,21 @@ class LibvirtSettings:
     tb_cache_size: int = 64
     swtpm_enabled: bool = False
 
+    snapshot_image_format: str | None = None
+    snapshot_compression: bool = False
+    remote_filesystem_transport: str = "ssh"
+    migration_inbound_addr: str | None = None
+    live_migration_inbound_addr: str | None = None
+    live_migration_scheme: str | None = None
+    live_migration_uri: str | None = None
+    live_migration_with_native_tls: bool = False
+    live_migration_bandwidth: int = 0
+    live_migration_downtime: int = 500
+    live_migration_downtime_steps: int = 10
+    live_migration_downtime_delay: int = 75
+    live_migration_permit_auto_converge: bool = False
+    live_migration_permit_post_copy: bool = False
+
     vnc_enabled: bool = True
     vnc_listen: str = "127.0.0.1"
     vnc_address: str = "127.0.0.1"
@@ -86,6 +101,16 @@ class LibvirtSettings:
     def emulated(self) -> bool:
         """Whether QEMU emulates the CPUs of guests."""
         return self.virt_type == "qemu"
+
+    def peer_uri(self, address: str) -> str:
+        """The URI by which other hosts reach the libvirt of this one, which has this address."""
+        template = self.live_migration_uri or f"qemu+{self.live_migration_scheme or 'tcp'}://%s/system"
+        return template.replace("%s", bracketed(address))
+
+
+def bracketed(address: str) -> str:
+    """An address as URIs have it."""
+    return f"[{address}]" if ":" in address else address
 
 
 def lookup(pairs: tuple[str, ...], key: str) -> str | None:

@@ -30,6 +30,7 @@ def live_migration() -> Workflow[Move, MoveState]:
     steps = (
         SETTLE,
         replace(SCHEDULE, undo=compensated(release_other_host)),
+        Step("describe", live_guest.describe, NOTHING, why="A destination must know the CPU and the disk files."),
         on_each_host(*_preparations()),
         Step(
             "plug",

@@ -76,10 +76,18 @@ class _WithTicket:
 # -- before the guest is sent ----------------------------------------------------------------------------------------
 
 
+def _describe(_api: ApiContext, _run: MoveRun, ticket: Ticket) -> live.Describe:
+    return live.Describe(ticket)
+
+
+def _described(_api: ApiContext, _run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
+    return Done(MoveState(description=result))
+
+
 def _offer(api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Offer:
     guest = arrival.guest_at_destination(api, run)
     claimed = (selection_of(run).limits, arrival.device_providers(run, guest))
-    return live.Offer(ticket, run.params.migration, guest, *claimed)
+    return live.Offer(ticket, run.params.migration, guest, *claimed, run.state.description)
 
 
 def _offered(_api: ApiContext, _run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
@@ -94,6 +102,7 @@ def _checked(_api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[Mov
     return Done(MoveState(plan=msgspec.convert(result, Plan)), record(run, status="preparing"))
 
 
+describe: Final = guests.host_command(live.guest_describe, _describe, source_host, guests.fail, done=_described)
 offer: Final = guests.host_command(live.guest_offer, _offer, destination_host, guests.try_another_host, done=_offered)
 check: Final = guests.host_command(live.guest_check, _check, source_host, guests.fail, done=_checked)
 

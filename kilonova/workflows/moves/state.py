@@ -25,7 +25,7 @@ class MoveState(msgspec.Struct, frozen=True, omit_defaults=True):
     `claim`: destination.
     `connect`: vifs, devices and shares as the server will have them; mounts, the shares as its hypervisor needs them.
     `accelerators`: arqs. `pack`: packed, from the source's driver for that of the destination.
-    Of a live migration, `offer`: offer, and `check`: plan.
+    Of a live migration, `describe`: description, `offer`: offer, and `check`: plan.
     The step that creates the guest: numa_topology.
     """
 
@@ -43,6 +43,7 @@ class MoveState(msgspec.Struct, frozen=True, omit_defaults=True):
     arqs: tuple[dict[str, Any], ...] = ()
     packed: dict[str, Any] = {}
     numa_topology: str | None = None
+    description: DriverData = {}
     offer: DriverData = {}
     plan: Plan | None = None
 

@@ -43,7 +43,7 @@ class Hosts:
     def prepare(self, name: str, host: str = HERE, block: bool | None = None) -> Migrate:
         spec = GuestSpec(ids.new_uuid(), name, name, "p", "u", 1, 1024, 1)
         self.source.start(host, spec)
-        plan = self.source.check(host, spec.uuid, name, self.destination.offer(THERE, name, spec), block)
+        plan = self.source.check(host, spec.uuid, name, self.destination.offer(THERE, name, spec, {}), block)
         return Migrate(Ticket("cell", name, "migrate", 1, 1, spec.uuid, host), plan)
 
     def look(self, asked: Migrate, after: float = 0) -> Any:

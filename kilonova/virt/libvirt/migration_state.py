@@ -1,0 +1,133 @@
+"""What the two hosts of a live migration tell each other, and what each notes for itself.
+
+A note is a file in the guest's directory, because libvirt does not change the metadata of a domain while it migrates.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from kilonova.bus.live_migration import Phase
+from kilonova.disk_images import files
+from kilonova.virt.libvirt.binding import Domain, libvirt
+from kilonova.virt.libvirt.hypervisor import Hypervisor
+from kilonova.virt.libvirt.transfer import Origin
+from kilonova.virt.live_migration import Intervention
+
+_BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
+
+
+class LocalDisk(msgspec.Struct, frozen=True):
+    """A file in the guest's directory to which it writes. target: such as vda. size: in bytes. image: the one below."""
+
+    name: str
+    target: str
+    size: int
+    image: str | None
+
+
+class Description(msgspec.Struct, frozen=True):
+    """The guest as it runs on the source. cpu: the XML of its CPU, if that has a model."""
+
+    origin: Origin
+    disks: tuple[LocalDisk, ...]
+    virt_type: str
+    machine: str
+    cpu: str | None
+
+
+class Destination(msgspec.Struct, frozen=True):
+    """The offer. kernel: see `kernel_id`. shared: whether it sees the source's disks. copied: those that it lacks.
+
+    domain: the XML that it would give to a new guest, with its taps, volumes, consoles and CPUs.
+    """
+
+    host: str
+    uri: str
+    address: str
+    kernel: str
+    directory: str
+    shared: bool
+    copied: tuple[LocalDisk, ...]
+    domain: str
+
+
+class Incoming(msgspec.Struct, frozen=True, tag="incoming"):
+    """The destination's note."""
+
+    migration: str
+    landed: bool = False
+
+
+class Outgoing(msgspec.Struct, frozen=True, tag="outgoing"):
+    """The source's note. ran: the guest was not paused at the beginning.
+
+    shared_with: the destination, if it is to own the same directory.
+    trouble_since: when it became unclear which host has the guest, or when post-copy was interrupted.
+    """
+
+    migration: str
+    begun: datetime
+    ran: bool
+    shared_with: str | None
+    phase: Phase = "pre-copy"
+    intervention: Intervention | None = None
+    trouble_since: datetime | None = None
+
+
+Note = Incoming | Outgoing
+_decode = msgspec.json.Decoder(Note).decode
+
+
+def read_note(path: Path, migration: str | None = None) -> Note | None:
+    """The note in a file, unless it is about another migration."""
+    try:
+        note: Note = _decode(path.read_bytes())
+    except FileNotFoundError:
+        return None
+    return note if migration in (None, note.migration) else None
+
+
+def note_path(host: Hypervisor, server: str) -> Path:
+    """The file of a host's note."""
+    return host.directory(server).migration_note(host.name)
+
+
+def write_note(host: Hypervisor, server: str, note: Note) -> None:
+    """Replace the host's note."""
+    with files.created(note_path(host, server)) as partial:
+        partial.write_bytes(msgspec.json.encode(note))
+
+
+def kernel_id() -> str:
+    """The same text for all hosts on one machine. They share a page cache, so any file is safe for them to share."""
+    return _BOOT_ID.read_text().strip()
+
+
+def has_arrived(domain: Domain) -> bool:
+    """Whether the domain on the destination has taken over from that on the source."""
+    state, reason = domain.state()
+    waiting = (libvirt.VIR_DOMAIN_PAUSED_MIGRATION, libvirt.VIR_DOMAIN_PAUSED_STARTING_UP)
+    if state == libvirt.VIR_DOMAIN_SHUTOFF:
+        return bool(reason == libvirt.VIR_DOMAIN_SHUTOFF_SHUTDOWN)  # the guest has run there, and has shut down
+    return state != libvirt.VIR_DOMAIN_PAUSED or reason not in waiting
+
+
+def in_post_copy(domain: Domain) -> bool:
+    """Whether the guest runs on the destination, which still lacks a part of its memory. For the domain of either."""
+    return post_copy_interrupted(domain) or domain.state() in (
+        [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_POSTCOPY],
+        [libvirt.VIR_DOMAIN_RUNNING, libvirt.VIR_DOMAIN_RUNNING_POSTCOPY],
+    )
+
+
+def post_copy_interrupted(domain: Domain) -> bool:
+    """Whether the two hosts have lost their connection during post-copy."""
+    return domain.state() in (
+        [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_POSTCOPY_FAILED],
+        [libvirt.VIR_DOMAIN_RUNNING, getattr(libvirt, "VIR_DOMAIN_RUNNING_POSTCOPY_FAILED", None)],  # since 8.5
+    )

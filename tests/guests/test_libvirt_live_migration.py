@@ -1,0 +1,152 @@
+"""Live migrations of the libvirt driver, mostly on bad days. The guest always runs on exactly one host afterwards."""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Callable, Iterator
+
+import pytest
+from msgspec.structs import replace
+
+from kilonova.bus.guest import Disk
+from kilonova.core import states
+from kilonova.core.numa.topology import GuestCell, GuestTopology
+from kilonova.core.numa.wire import guest_text
+from kilonova.virt.driver import GuestFailed
+from kilonova.virt.libvirt import domains
+from kilonova.virt.live_migration import CannotMigrate, MigrationAborted
+from kilonova.yard.client import Yard
+from kilonova.yard.libvirtd import Libvirtd
+from tests.guests import boot_sector
+from tests.guests.benches import Hosts
+from tests.guests.cloud import eventually
+from tests.guests.pairs import SLOW_LINK, LiveMove, paired
+
+
+@pytest.fixture(scope="module")
+def hosts(yard: Yard, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
+    return Hosts(yard, libvirtd, "one", "two")
+
+
+@pytest.fixture(params=["copied", pytest.param("shared", marks=pytest.mark.long)])
+def endless(hosts: Hosts, request: pytest.FixtureRequest) -> Iterator[LiveMove]:
+    """The migration of a guest that is too busy."""
+    with paired(hosts.driver(), shared=request.param == "shared", **SLOW_LINK) as pair:
+        spec = pair.boot(hosts.guest(image=hosts.images.add(boot_sector.BUSY), vifs=(hosts.port(),)))
+        yield LiveMove(pair, spec).prepare().under_way()
+
+
+def pinned(cpu: int) -> str:
+    cell = GuestCell(0, cpuset=0, pcpuset=1, memory_mb=32, host_cell=0, pinning=((0, cpu),))
+    return guest_text(GuestTopology((cell,), "dedicated"))
+
+
+def kill(yard: Yard, victim: str, host: str) -> None:
+    if victim == "libvirtd":
+        before = yard.daemons()[f"libvirtd-{host}"]
+        os.kill(before, signal.SIGKILL)
+        eventually(lambda: yard.daemons().get(f"libvirtd-{host}", before) != before)
+    else:
+        (pid,) = yard.runtime_dir.glob(f"r{1 if host == 'one' else 2}/libvirt/qemu/run/kn-*.pid")
+        os.kill(int(pid.read_text()), signal.SIGKILL)
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_a_guest_arrives_with_its_disks_and_gets_the_devices_of_its_new_host(hosts: Hosts, shared: bool) -> None:
+    volume, swap, cpus = hosts.volume(), Disk("blank", "/dev/vdc", size=1, format="swap"), os.sched_getaffinity(0)
+    image = hosts.images.add(boot_sector.DISK, hw_qemu_guest_agent="yes")
+    spec = hosts.guest(
+        image=image, disks=(swap,), vifs=(hosts.port(),), config_drive=True, numa_topology=pinned(min(cpus))
+    )
+    elsewhere = hosts.volume(volume.volume_id)
+    with paired(hosts.driver(), shared=shared) as pair:
+        pair.write("one", pair.boot(spec), 1)
+        pair.write("one", spec, 2, "disk.swap")
+        pair.driver.start("one", spec)
+        pair.driver.attach("one", spec.uuid, volume)
+        config_drive = pair.file("one", spec, "disk.config").read_bytes()
+        move = LiveMove(pair, replace(spec, disks=(swap, elsewhere), numa_topology=pinned(max(cpus)))).prepare()
+        assert move.plan.disks == (() if shared else (1 << 30, 1 << 20))
+        assert move.finish() == states.RUNNING
+        assert (pair.read("two", spec), pair.read("two", spec, "disk.swap")) == (1, 2)
+        assert pair.file("two", spec).stat().st_size < 1 << 20, "the overlay has stayed thin"
+        assert pair.file("two", spec, "disk.config").read_bytes() == config_drive
+        assert boot_sector.READY in pair.driver.console_output("two", spec.uuid)
+        host, domain = pair.driver.hypervisor("two"), pair.domain("two", spec)
+        assert elsewhere.connection is not None
+        assert host.console_socket(spec.uuid, "vnc").exists()
+        for xml in (domains.xml(domain), domains.xml(domain, inactive=True)):
+            assert xml.findall(f"cputune/vcpupin[@cpuset='{max(cpus)}']")
+            assert xml.findall(f"devices/interface/target[@dev='{host.tap(spec.vifs[0].id)}']")
+            assert xml.findall(f"devices/disk/source[@file='{elsewhere.connection['data']['device_path']}']")
+        assert [held.numa_topology for held in pair.driver.held(["two"])["two"]] == [pinned(max(cpus))]
+        pair.driver.detach("two", spec.uuid, elsewhere, 60)
+
+
+def test_a_guest_stays_if_the_destination_cannot_take_it(hosts: Hosts) -> None:
+    newer_cpu = "<cpu mode='custom'><model>qemu64</model><feature policy='require' name='avx512f'/></cpu>"
+    with paired(hosts.driver()) as pair:
+        spec = pair.boot(hosts.guest(vifs=(hosts.port(),)))
+        refusals: dict[str, Callable[[LiveMove], object]] = {
+            "CPU": lambda move: move.prepare(cpu=newer_cpu),
+            "machine": lambda move: move.prepare(machine="pc-i440fx-99.0"),
+            "virt_type": lambda move: move.prepare(virt_type="kvm"),
+            "need block migration": lambda move: move.prepare(block=False),
+        }
+        for reason, prepare in refusals.items():
+            with pytest.raises(CannotMigrate, match=reason):
+                prepare(move := LiveMove(pair, spec))
+            move.roll_back()
+        move = LiveMove(pair, spec).prepare()
+        pair.file("two", spec).write_text("QEMU cannot open this")
+        with pytest.raises(GuestFailed):
+            move.finish()
+        move.roll_back()
+
+
+@pytest.mark.parametrize(("victim", "host"), [("qemu", "two"), ("libvirtd", "two"), ("libvirtd", "one")])
+def test_a_guest_runs_on_after_a_break_in_the_middle(endless: LiveMove, yard: Yard, victim: str, host: str) -> None:
+    kill(yard, victim, host)
+    with pytest.raises(GuestFailed):
+        endless.finish()
+    endless.roll_back()
+
+
+def test_a_guest_that_dies_in_the_middle_keeps_its_disk_on_the_source(endless: LiveMove, yard: Yard) -> None:
+    kill(yard, "qemu", "one")
+    with pytest.raises(GuestFailed):
+        endless.finish()
+    assert endless.pair.driver.withdraw("two", endless.spec.uuid, endless.id, ())
+    assert endless.pair.driver.power("one", endless.spec.uuid, "running", 0).power_state == states.RUNNING
+
+
+def test_a_new_agent_aborts_a_migration_that_it_has_paused(endless: LiveMove) -> None:
+    endless.pair.restart_agent()
+    assert endless.pair.driver.outgoing("one") == {endless.id: "pre-copy"}
+    assert not endless.pair.driver.withdraw("one", endless.spec.uuid, endless.id, ())
+    endless.steer("pause")
+    endless.steer("abort")
+    with pytest.raises(MigrationAborted):
+        endless.finish()
+    endless.roll_back()
+
+
+def test_a_guest_that_is_too_busy_arrives_when_forced_though_nobody_sees_it(endless: LiveMove, yard: Yard) -> None:
+    domain = endless.pair.domain("one", endless.spec)
+    eventually(lambda: endless.look() and domain.jobStats()["memory_iteration"] > 3)
+    assert (endless.look().phase, domain.migrateGetMaxDowntime()) == ("pre-copy", 10)
+    endless.steer("pause")
+    eventually(lambda: not domain.isActive())
+    endless.pair.restart_agent()
+    kill(yard, "libvirtd", "one")
+    assert endless.finish() == states.RUNNING
+
+
+@pytest.mark.long
+def test_auto_converge_slows_a_busy_guest_down(hosts: Hosts) -> None:
+    with paired(hosts.driver(), live_migration_permit_auto_converge=True, **SLOW_LINK) as pair:
+        move = LiveMove(pair, pair.boot(hosts.guest(image=hosts.images.add(boot_sector.BUSY)))).prepare()
+        eventually(lambda: move.look() and pair.domain("one", move.spec).jobStats().get("auto_converge_throttle"))
+        move.steer("pause")
+        assert move.finish() == states.RUNNING
