@@ -30,7 +30,7 @@ LONGEST_COMMAND = 0.6  # seconds
 
 def attach_volume(guest: Guest) -> None:
     body = {"volumeAttachment": {"volumeId": stage.volume(guest.cloud.demo), "delete_on_termination": True}}
-    guest.cloud.demo.ask("POST", f"/servers/{guest.id}/os-volume_attachments", body)
+    guest.cloud.demo.at("2.79").ask("POST", f"/servers/{guest.id}/os-volume_attachments", body)
 
 
 def attach_port(guest: Guest) -> None:
@@ -53,7 +53,7 @@ def revert(guest: Guest) -> None:
 
 
 def migrate(guest: Guest) -> None:
-    stage.act(guest.cloud.admin, guest.id, "os-migrateLive", {"host": None, "block_migration": "auto"})
+    stage.act(guest.cloud.admin.at("latest"), guest.id, "os-migrateLive", {"host": None, "block_migration": "auto"})
 
 
 def delete(guest: Guest) -> None:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import os
 import signal
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 from queue import Queue
 
 import pytest
@@ -19,6 +20,7 @@ from kilonova.virt.libvirt import consoles, domains, interfaces, processes
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.yard.client import Yard
 from kilonova.yard.libvirtd import Libvirtd
+from tests.guests import boot_sector
 from tests.guests.benches import Hosts
 from tests.guests.cloud import PATIENCE, eventually
 
@@ -145,3 +147,28 @@ def test_calls_end_and_the_host_is_silent_while_libvirt_hangs(hosts: Hosts) -> N
             hosts.yard.signal(DAEMON, signal.SIGCONT)
         eventually(lambda: not driver.silent_hosts())
         assert driver.guests(HOST) == []
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("delay", [0, 0.002, 0.005, 0.02, 0.05, 0.1, 0.2, 0.4])
+def test_a_start_succeeds_with_one_qemu_when_libvirt_dies_in_it(
+    hosts: Hosts, driver: LibvirtDriver, delay: float
+) -> None:
+    spec, host, daemon = hosts.guest(vifs=(hosts.port(),)), driver.hypervisor(HOST), hosts.yard.daemons()[DAEMON]
+
+    def started() -> bool:
+        with suppress(HypervisorSilent):
+            return bool(driver.start(HOST, spec) and driver.guests(HOST))
+        return False
+
+    with ThreadPoolExecutor() as pool:
+        starting = pool.submit(started)
+        while not starting.done() and not any(hosts.yard.runtime_dir.glob(f"r*/libvirt/qemu/run/*{spec.uuid}.pid")):
+            time.sleep(0.001)
+        time.sleep(delay)
+        os.kill(daemon, signal.SIGKILL)
+    eventually(started)
+    eventually(lambda: boot_sector.READY in driver.console_output(HOST, spec.uuid), lambda: driver.guests(HOST))
+    assert len(list(processes.of_guest(host, spec.uuid))) == 1
+    driver.remove(HOST, spec.uuid, ())
+    assert not any(processes.of_guest(host, spec.uuid))
