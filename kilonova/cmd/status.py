@@ -12,6 +12,7 @@ from typing import Any
 
 from kilonova.cmd import real_guests, state_dir
 from kilonova.cmd.cloud_process import CloudProcess, read_state
+from kilonova.core.errors import KilonovaError
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -46,7 +47,19 @@ def _forwards(path: Path) -> list[dict[str, Any]]:
     from kilonova.embedded.network.wires import forward_list
 
     with real_guests.yard_of(path) as yard:
-        return [forward._asdict() for forward in forward_list.read(yard.directory)]
+        forwards = [forward._asdict() for forward in forward_list.read(yard.directory)]
+    names = _server_names(path) if forwards else {}
+    return [forward | {"name": names.get(forward["server"])} for forward in forwards]
+
+
+def _server_names(path: Path) -> dict[str, str]:
+    from kilonova.cmd import scheduler_api
+
+    try:
+        compute = scheduler_api.compute(argparse.Namespace(state_dir=path, os_cloud=None, region=None))
+        return {server["id"]: server["name"] for server in compute.call("GET", "/servers?all_tenants=1")["servers"]}
+    except KilonovaError:  # the ids will do
+        return {}
 
 
 def _forward(address: str, port: int, server: str, name: str | None, host_port: int | None) -> str:
