@@ -1,0 +1,46 @@
+"""Shares and NFS volumes with the system's libvirtd. A tmpfs stands for each export, so no NFS client is needed."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from kilonova.bus.guest import Disk, Share
+from kilonova.virt import conformance
+from kilonova.virt.driver import ShareFailed, Shares
+from kilonova.virt.libvirt import shared_connections, shares, volumes
+from kilonova.virt.libvirt.hypervisor import run_here
+from tests.guests.conformance_bench import bench_for
+from tests.guests.system.benches import system_hosts
+
+pytestmark = [pytest.mark.root, pytest.mark.long]
+SHARE = Share("share", "tag", "NFS", "filer:/export")
+
+
+def with_tmpfs(argv: Sequence[str]) -> str:
+    return run_here([{"nfs": "tmpfs", "ceph": "unknown"}.get(word, word) for word in argv])
+
+
+def test_an_export_is_mounted_while_any_guest_needs_it(qemu_cache: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(shared_connections, "run_here", with_tmpfs)
+    with system_hosts(qemu_cache, shared=False) as hosts, closing(hosts.driver()) as driver:
+        (rule,) = (rule for rule in conformance.RULES if rule.protocol == Shares)
+        rule.check(replace(bench_for(rule, hosts, driver), share=SHARE))
+
+        host, spec = driver.hypervisor("one"), hosts.guest(shares=(SHARE,))
+        point = shares.mount_point(host, SHARE)
+        disk = Disk(volume_id="v", connection={"driver_volume_type": "nfs", "export": SHARE.export, "name": "volume-v"})
+        assert volumes.connect(host, "other", disk).source == str(point / "volume-v")
+        driver.mount("one", spec.uuid, SHARE)
+        driver.start("one", spec)
+        assert str(point) in hosts.machines[0].run(["ps", "-ww", "-C", "virtiofsd", "-o", "args="])
+        driver.remove("one", spec.uuid, ())
+        assert point.is_mount()
+        volumes.disconnect(host, "other", disk)
+        with pytest.raises(ShareFailed):
+            driver.mount("one", spec.uuid, Share("second", "tag", "CEPHFS", "monitor:/", "user", "key"))
+        assert [*point.parent.iterdir(), *host.instances_path.glob("_connections/one/*")] == []

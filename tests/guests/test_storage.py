@@ -1,0 +1,163 @@
+"""The disks of the libvirt driver, with guests of 512 bytes: image cache, local disks, and chains of snapshots."""
+
+from __future__ import annotations
+
+import os
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from kilonova.bus.guest import Disk
+from kilonova.disk_images import files, programs, qemu_img
+from kilonova.disk_images.checks import ImageRefused
+from kilonova.disk_images.files import GIB, MIB
+from kilonova.virt.driver import GuestAborted, GuestUnharmed, ImageData
+from kilonova.virt.libvirt import disks, domains, image_cache, lifecycle
+from kilonova.virt.libvirt.attached_volume import changing
+from kilonova.virt.libvirt.driver import LibvirtDriver
+from kilonova.yard.client import Yard
+from kilonova.yard.libvirtd import Libvirtd
+from tests.guests.benches import Hosts
+
+HOST = "one"
+
+
+@pytest.fixture(scope="module")
+def hosts(yard: Yard, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
+    return Hosts(yard, libvirtd, HOST)
+
+
+@pytest.fixture
+def driver(hosts: Hosts) -> Iterator[LibvirtDriver]:
+    made = hosts.driver()
+    yield made
+    hosts.clear(made)
+    made.close()
+
+
+def path_of(volume: Disk) -> Path:
+    return Path(volume.connection_data["device_path"])
+
+
+def test_an_image_is_loaded_once_and_kept_while_a_disk_needs_it(
+    hosts: Hosts, driver: LibvirtDriver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    host, load, loaded = driver.hypervisor(HOST), hosts.images.image, list[str]()
+    used, old, recent = (hosts.images.add(bytes(MIB)) for _ in range(3))
+
+    def counted(image: str) -> ImageData:
+        loaded.append(image)
+        return load(image)
+
+    monkeypatch.setattr(hosts.images, "image", counted)
+    with ThreadPoolExecutor(9) as pool:
+        list(pool.map(lambda image: driver.cache_image(HOST, image.id), [used, old, recent] * 3))
+    driver.start(HOST, hosts.guest(image=used), paused=True)
+    assert len(loaded) == 3
+    for image in (used, old):
+        os.utime(image_cache.path_of(host, image.id), (0, 0))
+    image_cache.remove_unused(host)
+    assert set(driver.cached_images(HOST)) & set(loaded) == {used.id, recent.id}
+
+    for name in ("killed.part", "killed.lock"):
+        (host.instances_path / "_base" / name).touch()
+    image_cache.keep_clean(replace(host, settings=replace(host.settings, image_cache_interval=-1)), threading.Event())
+    assert not list(host.instances_path.glob("_base/*.*"))
+
+
+def test_local_disks_are_formatted_and_follow_the_flavor(hosts: Hosts, driver: LibvirtDriver, tmp_path: Path) -> None:
+    host, server = driver.hypervisor(HOST), hosts.guest().uuid
+    host.directory(server).claim(HOST)
+    for size in (1, 2):
+        blank = Disk("blank", "/dev/vdb", size=size), Disk("blank", "/dev/vdc", size=size, format="swap")
+        spec = hosts.guest(uuid=server, root_gb=size, disks=blank, config_drive=True)
+        drives = disks.prepare(host, spec, host.directory(server))
+        sizes = [qemu_img.info(Path(drive.source), drive.format).virtual_size for drive in drives[:3]]
+        assert sizes == [size * GIB, size * GIB, size * MIB]
+    for drive, words in zip(drives[1:], (b"ephemeral0 ext4", b"swap swap", b"config-2 iso9660"), strict=True):
+        qemu_img.convert(Path(drive.source), drive.format, tmp_path / "raw", "raw")
+        assert programs.run("blkid", "-p", "-ovalue", "-sLABEL", "-sTYPE", tmp_path / "raw").split() == words.split()
+    driver.start(HOST, spec, paused=True)
+
+
+def test_an_iso_image_is_a_cdrom(hosts: Hosts, driver: LibvirtDriver) -> None:
+    image = hosts.images.add(bytes(MIB), "iso")
+    image.properties["disk_format"] = "iso"
+    server = driver.start(HOST, hosts.guest(image=image), paused=True).server
+    assert domains.xml(domains.get(driver.hypervisor(HOST), server)).find(".//disk[@device='cdrom']/boot") is not None
+
+
+def test_what_a_user_must_not_ask_for_leaves_nothing(hosts: Hosts, driver: LibvirtDriver, tmp_path: Path) -> None:
+    qemu_img.create(tmp_path / "large", "qcow2", 2 * GIB)
+    with pytest.raises(ImageRefused, match="the disk has only"):
+        driver.start(HOST, hosts.guest(image=hosts.images.add((tmp_path / "large").read_bytes(), "qcow2")))
+    with pytest.raises(ImageRefused, match="not the id of an image"):
+        driver.start(HOST, hosts.guest(image=hosts.images.add(bytes(512), kernel_id="/etc/passwd")))
+    with pytest.raises(GuestAborted, match="format of a blank disk"):
+        driver.start(HOST, hosts.guest(disks=(Disk("blank", size=1, format="../sh"),)))
+    assert hosts.clear(driver) == []
+
+
+@pytest.mark.parametrize("running", [True, False])
+def test_a_swap_copies_the_data_or_leaves_the_guest_its_volume(
+    hosts: Hosts, driver: LibvirtDriver, running: bool
+) -> None:
+    old = hosts.volume()
+    lost, new, data = hosts.volume(old.volume_id), hosts.volume(old.volume_id), os.urandom(MIB)
+    path_of(old).write_bytes(data)
+    path_of(lost).unlink()
+    server = driver.start(HOST, hosts.guest(disks=(old,))).server
+    driver.power(HOST, server, "running" if running else "shutdown", 0)
+    with pytest.raises(GuestUnharmed):
+        driver.swap(HOST, server, old, lost)
+    driver.swap(HOST, server, old, new)
+    assert path_of(new).read_bytes() == data
+    path_of(old).unlink()
+    driver.power(HOST, server, "shutdown", 0)
+    driver.power(HOST, server, "running", 0)
+
+
+@pytest.mark.parametrize("running", [True, False])
+def test_merged_snapshots_lose_no_data(hosts: Hosts, driver: LibvirtDriver, tmp_path: Path, running: bool) -> None:
+    disk = hosts.volume()
+    volume, folder = str(disk.volume_id), path_of(disk).parent
+    server = driver.start(HOST, hosts.guest(disks=(disk,))).server
+    driver.power(HOST, server, "running" if running else "shutdown", 0)
+    for number, (below, name) in enumerate(zip(["volume", *"abcd"], "abcde", strict=True)):
+        qemu_img.create(folder / name, "qcow2", MIB)
+        programs.run("qemu-io", "-c", f"write -P {ord(name)} {number * 64}k 64k", folder / name)
+        qemu_img.run("rebase", "-u", "-b", below, "-F", "qcow2" if number else "raw", folder / name)
+        driver.take_snapshot(HOST, server, volume, name)
+    with pytest.raises(GuestUnharmed, match="beside the volume"):
+        driver.take_snapshot(HOST, server, volume, "../other")
+    for file, into, gone in (
+        ("e", "d", "e"),
+        ("a", "volume", "a"),
+        ("b", None, "c"),
+        (None, "volume", "b"),
+        (None, None, "volume"),
+    ):
+        driver.merge_snapshot(HOST, server, volume, file, into)
+        (folder / gone).unlink()
+    for state in ("shutdown", "running", "shutdown"):
+        driver.power(HOST, server, state, 0)
+    with changing(driver.hypervisor(HOST), server, volume) as attached:
+        qemu_img.convert(Path(attached.source), attached.format, tmp_path / "raw", "raw")
+    assert next(files.pieces(tmp_path / "raw"))[:: 64 << 10].rstrip(b"\0") == b"abcde"
+
+
+def test_libvirt_accepts_a_ceph_volume(hosts: Hosts, driver: LibvirtDriver) -> None:
+    data = {
+        "name": "pool/v",
+        "hosts": ["192.0.2.1"],
+        "ports": [6789],
+        "auth_username": "u",
+        "secret_uuid": hosts.image.id,
+    }
+    disk = Disk(volume_id="v", connection={"driver_volume_type": "rbd", **data})
+    defined = domains.xml(lifecycle.define(driver.hypervisor(HOST), hosts.guest(disks=(disk,))))
+    assert defined.find(".//disk/source[@name='pool/v']/host[@port='6789']/../auth[@username='u']") is not None
