@@ -136,5 +136,6 @@ def test_a_guest_boots_from_a_volume_which_is_copied_and_reimaged(cloud: GuestCl
         copy = cloud.boot("copy", imageRef=image)
         assert copy.run("cat /root/note") == "mine"
         copy.delete()
-    guest.act("rebuild", {"imageRef": cloud.image}).booted()
+    stage.act(cloud.demo.at("2.93"), guest.id, "rebuild", {"imageRef": cloud.image})
+    guest.booted()
     assert "note" not in guest.run("ls /root")
