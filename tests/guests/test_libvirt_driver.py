@@ -66,7 +66,7 @@ def test_a_guest_that_died_with_libvirt_is_told_of_and_commands_are_not(hosts: H
     driver.start(HOST, spec)
     for state in ("paused", "running", "reboot-soft"):
         driver.power(HOST, spec.uuid, state, 0)
-    for pid in (hosts.yard.daemons()[DAEMON], *processes.of_guest(driver.hypervisor(HOST), spec.uuid)):
+    for pid in (hosts.yard.daemons()[DAEMON], *processes.of_guest(spec.uuid)):
         os.kill(pid, signal.SIGKILL)
     assert told.get(timeout=PATIENCE)[0] == states.SHUTDOWN
     assert driver.guest(HOST, spec.uuid).power_state == states.SHUTDOWN
@@ -154,7 +154,7 @@ def test_calls_end_and_the_host_is_silent_while_libvirt_hangs(hosts: Hosts) -> N
 def test_a_start_succeeds_with_one_qemu_when_libvirt_dies_in_it(
     hosts: Hosts, driver: LibvirtDriver, delay: float
 ) -> None:
-    spec, host, daemon = hosts.guest(vifs=(hosts.port(),)), driver.hypervisor(HOST), hosts.yard.daemons()[DAEMON]
+    spec, daemon = hosts.guest(vifs=(hosts.port(),)), hosts.yard.daemons()[DAEMON]
 
     def started() -> bool:
         with suppress(HypervisorSilent):
@@ -169,6 +169,20 @@ def test_a_start_succeeds_with_one_qemu_when_libvirt_dies_in_it(
         os.kill(daemon, signal.SIGKILL)
     eventually(started)
     eventually(lambda: boot_sector.READY in driver.console_output(HOST, spec.uuid), lambda: driver.guests(HOST))
-    assert len(list(processes.of_guest(host, spec.uuid))) == 1
+    assert len(list(processes.of_guest(spec.uuid))) == 1
     driver.remove(HOST, spec.uuid, ())
-    assert not any(processes.of_guest(host, spec.uuid))
+    assert not any(processes.of_guest(spec.uuid))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("device", "bus"), [(None, None), ("disk", "usb"), ("disk", "scsi")])
+def test_a_rescue_boots_from_its_image(
+    hosts: Hosts, driver: LibvirtDriver, device: str | None, bus: str | None
+) -> None:
+    image = hosts.images.add(BLANK, os_shutdown_timeout="0", hw_vif_multiqueue_enabled="true")
+    spec = hosts.guest(image=image, vcpus=2, vifs=(hosts.port(),), config_drive=True)
+    driver.start(HOST, spec)
+    driver.rescue(HOST, spec, hosts.image, device, bus)
+    eventually(lambda: boot_sector.READY in driver.console_output(HOST, spec.uuid))
+    driver.unrescue(HOST, spec)
+    assert not any(driver.hypervisor(HOST).instances_path.rglob("*.rescue"))

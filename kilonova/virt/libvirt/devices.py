@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from kilonova.bus.guest import Disk
 from kilonova.core import clock, states
-from kilonova.virt.driver import Device, GuestFailed, GuestUnharmed
+from kilonova.virt.driver import Device, GuestAborted, GuestFailed, GuestUnharmed
 from kilonova.virt.libvirt import domain_xml, domains, errors, interfaces, volumes
 from kilonova.virt.libvirt.binding import Domain, libvirt
 from kilonova.virt.libvirt.hypervisor import Hypervisor
@@ -29,7 +29,7 @@ def attach(host: Hypervisor, server: str, device: Device) -> None:
         with errors.translated(server, GuestUnharmed):
             _note(domain, device, present=True)
             _add(domain, device, _connect(host, domain, device))
-    except (GuestUnharmed, GuestFailed):
+    except (GuestUnharmed, GuestFailed, GuestAborted):
         if _find(domain, device) is None:
             _forget(host, domain, device)
         raise

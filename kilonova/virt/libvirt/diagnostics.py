@@ -39,7 +39,7 @@ def diagnostics(host: Hypervisor, server: str) -> Diagnostics:
         driver="libvirt",
         hypervisor=xml.get("type"),
         hypervisor_os="linux",
-        uptime=processes.uptime(host, server),
+        uptime=processes.uptime(server),
         config_drive=spec.config_drive,
         cpus=tuple(Cpu(number, stats.get(f"vcpu.{number}.time")) for number in range(spec.vcpus)),
         nics=tuple(Nic(vif.mac, **_counters(stats, "net", host.tap(vif.id), _NIC)) for vif in spec.vifs),

@@ -9,21 +9,20 @@ from pathlib import Path
 from typing import Final
 
 from kilonova.virt.libvirt import domains
-from kilonova.virt.libvirt.hypervisor import Hypervisor
 
 _START_TIME: Final = 19  # the field of /proc/PID/stat, counted from the one after the program's name
 
 
-def uptime(host: Hypervisor, server: str) -> int | None:
+def uptime(server: str) -> int | None:
     """Seconds since the guest's QEMU has started on this host; None if it is not to be seen."""
-    for pid in of_guest(host, server):
+    for pid in of_guest(server):
         with suppress(OSError):
             ticks = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[_START_TIME])
             return int(float(Path("/proc/uptime").read_text().split()[0]) - ticks / os.sysconf("SC_CLK_TCK"))
     return None
 
 
-def of_guest(host: Hypervisor, server: str) -> Iterator[int]:
+def of_guest(server: str) -> Iterator[int]:
     """The ids of a guest's QEMU processes."""
     name = f"\0-name\0guest={domains.name(server)},".encode()
     for process in Path("/proc").glob("[0-9]*"):
