@@ -29,7 +29,7 @@ env
 ip -4 address flush dev eth0
 ip address add $ip/$mask dev eth0
 set -- $staticroutes
-while [ $# -gt 0 ]; do ip route replace $1 via $2 dev eth0; shift 2; done
+while [ $# -gt 0 ]; do ip route replace $1 via $2 dev eth0 2>&-; shift 2; done
 """
 
 
@@ -114,7 +114,7 @@ class Site:
         topology.bootstrap(database, admin_project="p", demo_project="p", public_cidr="127.102.0.0/16")
         self.app = make_app(database, notifier=self.events, wired=True)
         self.api = Client(self.app, "p", ("admin", "service"))
-        self.api.put("quota", "p", security_group=-1, router=-1)
+        self.api.put("quota", "p", security_group=-1, security_group_rule=-1, router=-1)
         self.public, self.private = (self.api.get(f"/networks?name={n}")["networks"][0] for n in ("public", "private"))
         self.open = self.group({}, {"ethertype": "IPv6"})
         self.app.start()

@@ -280,7 +280,7 @@ def test_damage_is_mended(site: Site, peer: StandIn) -> None:
     namespace, bridge = names.namespace_of(site.private["id"]), peer.port["binding:vif_details"]["bridge_name"]
     router = names.router_namespace(site.api.get("/routers?name=router1")["routers"][0]["id"])
     address = site.floating(peer)["floating_ip_address"]
-    site.outer.sh(f"""nft flush table bridge {bridge}; umount /run/netns/{namespace}; ip link del {bridge}
+    site.outer.sh(f"""nft flush ruleset bridge; umount /run/netns/{namespace}; ip link del {bridge}
         ip netns exec {router} nft flush ruleset; ip -n {router} -4 address flush scope global""")
     until(lambda: not site.wires.mend(thorough=True))
     assert peer.dhcp()["ip"] == peer.ip
@@ -290,7 +290,7 @@ def test_damage_is_mended(site: Site, peer: StandIn) -> None:
 
 def test_what_is_gone_is_removed_and_a_broken_router_stops_nothing_else(site: Site, peer: StandIn) -> None:
     def everything() -> set[str]:
-        listed = site.outer.sh("ip -brief link | cut -d ' ' -f 1; ls /run/netns; nft list tables")
+        listed = site.outer.sh("ip -brief link | cut -d ' ' -f 1; ls /run/netns; nft list tables | cut -d . -f 1")
         return {*listed.splitlines(), *site.yard.daemons()}
 
     before = everything()
@@ -307,3 +307,39 @@ def test_what_is_gone_is_removed_and_a_broken_router_stops_nothing_else(site: Si
         for path in (f"/routers/{router['id']}", f"/ports/{port['id']}", f"/networks/{subnet['network_id']}"):
             assert site.api.ask("DELETE", path)[0] == 204
     assert everything() == before
+
+
+def test_no_values_that_the_api_accepts_break_a_network(site: Site) -> None:
+    network = site.api.make("network", mtu=9216)
+    routes = [{"destination": f"200.200.200.{200 + n}/32", "nexthop": "100.100.100.100"} for n in range(19)]
+    routes.append({"destination": "::/0", "nexthop": "10.5.0.1"})
+    subnet = site.subnet("10.5.0.0/24", network, host_routes=routes, dns_nameservers=["::1", "0.0.0.0"])
+    ranges = ["0.0.0.0/8", "10.6.0.0/31", "10.6.1.1/32", "127.0.0.0/8", "224.0.0.0/3", "::/96", "::ffff:0:0/96"]
+    ranges += ["fd01::/48", "fd02::/127", "fd03::/100", "fe80::/64", "ff00::/8"]
+    with site.stopped():
+        for cidr in ranges:
+            site.subnet(cidr, network, dns_nameservers=["::ffff:1.2.3.4", "255.255.255.255"])
+        group = site.group(
+            *({"protocol": number, "ethertype": "IPv6", "remote_ip_prefix": "::/0"} for number in range(256)),
+            *({"remote_ip_prefix": cidr, "ethertype": "IPv6" if ":" in cidr else "IPv4"} for cidr in ranges),
+            *({"protocol": "icmp", "ethertype": f"IPv{v}", "port_range_min": 255, "port_range_max": 255} for v in "46"),
+        )
+    pairs = [{"ip_address": cidr, "mac_address": "00:00:00:00:00:01"} for cidr in ("0.0.0.0/0", "::/0", *ranges[4:])]
+    texts = {"66": "1.2.3.4", "67": "/" * 200, "119": "_a-.b", "15": "a-._", "150": "0.0.0.0", "26": "9999", "3": '"'}
+    options = [{"opt_name": name, "opt_value": value} for name, value in texts.items()]
+    odd = {"allowed_address_pairs": pairs, "extra_dhcp_opts": options, "fixed_ips": [{"subnet_id": subnet["id"]}]}
+    guest = site.guest(subnet, group, **odd)
+    assert guest.metadata() == guest.port["device_id"]
+    site.delete("port", guest.port)
+
+
+@pytest.mark.long
+def test_a_network_takes_a_hundred_guests(site: Site, peer: StandIn) -> None:
+    with site.stopped():
+        group = site.group()
+        for number in range(1, 40):
+            site.rule(group, tcp=number, remote_group_id=group["id"])
+        guests = [site.plug(site.port(group=group)) for _ in range(100)]
+    site.settle()
+    assert guests[-1].dhcp()["ip"] == guests[-1].ip
+    assert guests[-1].seen_by(peer)

@@ -224,7 +224,7 @@ def _derive_rule(c: Connection, rows: list[Row]) -> None:
 
 def _is_protocol(text: str) -> bool:
     name = text.lower()
-    return name in PROTOCOLS or name in _EVERY or (name.isdecimal() and int(name[:4]) <= 255)
+    return name in PROTOCOLS or name in _EVERY or (name.isdecimal() and len(name) <= 4 and int(name) <= 255)
 
 
 _EVERY = ("any", "")

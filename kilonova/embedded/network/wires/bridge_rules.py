@@ -32,7 +32,7 @@ _FLOOD_LIMITS: Final = (
 )
 _SERVICE_LIMIT: Final = "tcp flags & (syn | ack) == syn limit rate over 50/second burst 300 packets drop"
 
-GUARD: Final = nft.table(
+GUARD: Final = (
     nft.hook("prerouting", "meta mark set 0", priority=-400),
     nft.hook("forward", "meta mark 0 drop", priority=-400),
     nft.hook("input", "drop"),
@@ -40,7 +40,7 @@ GUARD: Final = nft.table(
 )
 
 
-def table(network: Network, taps: Mapping[str, Sequence[str]]) -> str:
+def table(network: Network, taps: Mapping[str, Sequence[str]]) -> nft.Table:
     """The network's table. taps: by the id of their port, which has two during a live migration."""
     ports = [port for port in network.ports if port.id in taps]
     members = {tap: port.id for port in ports for tap in taps[port.id]}
@@ -57,7 +57,7 @@ def table(network: Network, taps: Mapping[str, Sequence[str]]) -> str:
         ]
     entering = nft.lookup("iifname vmap", {link: f"goto from_{chain}" for link, chain in links.items()})
     leaving = nft.lookup(f"{ours} oifname vmap", {link: f"goto to_{chain}" for link, chain in links.items()})
-    return nft.table(
+    return (
         *chains,
         nft.hook("prerouting", entering, priority=-300),
         nft.hook("forward", leaving, f"{ours} drop", priority=-300),
@@ -68,7 +68,7 @@ def _mark(mark: int) -> str:
     return f"meta mark set {mark} accept"
 
 
-def _classify(network: Network) -> str:
+def _classify(network: Network) -> nft.Chain:
     """Marks a frame. It returns for frames that cannot be routed, to which the sender's groups have yet to agree."""
     secured = [mac for port in network.ports if port.secured for mac in port.macs]
     known = nft.one_of([*network.macs, names.SERVICE_MAC])
@@ -86,7 +86,7 @@ def _classify(network: Network) -> str:
     )
 
 
-def _service() -> list[str]:
+def _service() -> list[nft.Chain]:
     return [
         nft.chain("from_service", _mark(_CHECKED)),
         nft.chain(
@@ -103,15 +103,13 @@ def _for_service(network: Network, verdict: str) -> list[str]:
     return [f"{nft.IP[own.version]} daddr {own.ip} {verdict}" for own in own_addresses(network)]
 
 
-def _from_port(network: Network, port: Port) -> list[str]:
+def _from_port(network: Network, port: Port) -> list[nft.Chain]:
     """Only a port's own addresses reach the metadata service, also without port security: they name the server."""
-    others = [mac for mac in (*network.macs, names.SERVICE_MAC) if mac not in port.macs]
     own = [f"{nft.IP[one.version]} saddr {one} {_mark(_ROUTED)}" for one in (*port.addresses, port.link_local)]
     entering = nft.chain(
         f"from_{port.id}",
         *_FLOOD_LIMITS,
-        nft.when("ether saddr", others, "drop"),
-        f"jump genuine_{port.id}" if port.secured else "",
+        f"jump genuine_{port.id}" if port.secured else f"ether saddr {_other_macs(network, port)} drop",
         *_for_service(network, f"goto asks_{port.id}"),
         "jump classify",
         *(group_rules.check([port], ingress=False) if port.secured else ()),
@@ -120,7 +118,7 @@ def _from_port(network: Network, port: Port) -> list[str]:
     return [*([_genuine(port)] if port.secured else []), asking, entering]
 
 
-def _genuine(port: Port) -> str:
+def _genuine(port: Port) -> nft.Chain:
     """Drops frames with forged addresses, and those that only a DHCP server or a router may send."""
     macs = nft.one_of(port.macs)
     other_client = " ".join(f"{_DHCP_CLIENT_MAC} != 0x{mac.replace(':', '')}" for mac in port.macs)
@@ -148,16 +146,19 @@ def _outside(prefix: Prefix) -> str:
     return f"{_ADVERTISED_TARGET} & {int(prefix.netmask):#x} != {int(prefix.network_address):#x}"
 
 
-def _to_port(network: Network, port: Port) -> str:
+def _to_port(network: Network, port: Port) -> nft.Chain:
     """A port without security also gets the frames for unknown MAC addresses, which may be behind it."""
     if not port.secured:
-        others = [mac for mac in (*network.macs, names.SERVICE_MAC) if mac not in port.macs]
-        rules = [f"meta mark {_ROUTED} drop", nft.when("ether daddr", others, "drop")]
+        rules = [f"meta mark {_ROUTED} drop", f"ether daddr {_other_macs(network, port)} drop"]
     else:
         checked = f"meta mark {_CHECKED} accept"
         rules = [*_only_for(port.macs), _ONLY_IP, checked, *group_rules.check([port], ingress=True)]
     echo = f"ether saddr {port.mac} drop"  # from the port's other tap
     return nft.chain(f"to_{port.id}", echo, *rules)
+
+
+def _other_macs(network: Network, port: Port) -> str:
+    return nft.one_of(sorted({*network.macs, names.SERVICE_MAC} - set(port.macs)))
 
 
 def _only_for(macs: Sequence[str]) -> list[str]:

@@ -46,11 +46,11 @@ def links_of(network: Network) -> list[Link]:
     ]
 
 
-def table(networks: Iterable[Network], host: Iterable[IPv4Network]) -> str:
+def table(networks: Iterable[Network], host: Iterable[IPv4Network]) -> nft.Table:
     """The rules of the outer namespace. No guest may connect to it: QEMU and `kilonova inside` listen there."""
     edges, out = nft.quoted(names.EDGE_PREFIX + "*"), nft.quoted(uplink.DEVICE)
     public = [one.network for net in networks if net.edge for one in net.edge.addresses if one.version == 4]
-    return nft.table(
+    return (
         nft.hook(
             "input",
             'iifname "lo" accept',

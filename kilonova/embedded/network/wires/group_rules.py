@@ -7,16 +7,18 @@ connection ends in both directions as soon as its rule is deleted.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Final
 
 from kilonova.embedded.network.groups import ICMP
 from kilonova.embedded.network.wires import nft
 from kilonova.embedded.network.wires.model import Group, Port, Rule
 
+_MOST_RANGES: Final = 200
 _ICMP_OF: Final = {4: ("icmp", 1), 6: ("icmpv6", 58)}
 
 
-def chains(ports: Iterable[Port], *, tracked: bool) -> list[str]:
+def chains(ports: Iterable[Port], *, tracked: bool) -> list[nft.Chain]:
     """The chains of the ports' groups. tracked: the table has connection tracking, so that replies are known."""
     groups = {group.id: group for port in ports for group in port.groups}
     return [
@@ -36,13 +38,22 @@ def _name(group: Group, ingress: bool) -> str:
 
 
 def _rules(group: Group, ingress: bool, stateful: bool) -> list[str]:
-    rules = [rule for rule in group.rules if rule.remote != ()]
+    rules = [part for rule in group.rules for part in _parts(rule)]
     allowed = [_accept(rule, ingress) for rule in rules if rule.ingress == ingress]
     if not stateful:
         return allowed
     replies = [f"ct direction reply {_accept(rule, ingress)}" for rule in rules if rule.ingress != ingress]
     # A packet of another protocol that looks like a reply may as well begin an exchange of its own.
     return ["ct state related accept", *replies, "ct direction reply meta l4proto tcp return", *allowed]
+
+
+def _parts(rule: Rule) -> list[Rule]:
+    """The rule in parts that fit into a transaction; none if its remote group is empty."""
+    if rule.remote is None:
+        return [rule]
+    return [
+        replace(rule, remote=rule.remote[at : at + _MOST_RANGES]) for at in range(0, len(rule.remote), _MOST_RANGES)
+    ]
 
 
 def _accept(rule: Rule, ingress: bool) -> str:

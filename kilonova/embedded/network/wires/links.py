@@ -8,6 +8,7 @@ from ipaddress import ip_address, ip_interface, ip_network
 from typing import Any, Final
 
 from kilonova.embedded.network.wires.model import Interface, Route
+from kilonova.embedded.network.wires.nft import Table
 
 Seen = dict[str, Any]
 """A link or a route as `ip -json` shows it."""
@@ -53,7 +54,7 @@ class Namespace:
     cables: tuple[Link, ...]
     links: tuple[Link, ...]
     sysctls: Mapping[str, int]
-    tables: Mapping[str, str]
+    tables: Mapping[str, Table]
     routes: tuple[Route, ...] = ()
     marks: Mapping[int, Mapping[str, int]] = field(default_factory=dict)
 

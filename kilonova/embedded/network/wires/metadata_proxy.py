@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import io
 import socket
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
 import httptools
@@ -22,7 +22,7 @@ from kilonova.embedded.network.wires.reconciler import Result
 from kilonova.http.environ import of_scope
 from kilonova.yard.client import Yard
 
-_MOST_CONNECTIONS: Final = 8  # of one server
+_MOST_CONNECTIONS: Final = 8  # of one port
 _MOST_BYTES: Final = 16 * 1024  # of a request
 _SECONDS: Final = 15.0  # for sending a request, and for taking its answer
 _BAD_REQUEST: Final = b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
@@ -57,17 +57,17 @@ class MetadataProxy:
 
     def __init__(self, yard: Yard, app: Callable[..., Iterable[bytes]], sign: Callable[[str], str]) -> None:
         self._yard, self._app, self._sign = yard, app, sign
-        self._ports: Mapping[tuple[str, str], Port] = {}
-        self.listeners = Listeners("metadata-proxy", self._serve, self._server_at, _MOST_CONNECTIONS)
+        self._ports: dict[tuple[str, str], Port] = {}
+        self.listeners = Listeners("metadata-proxy", self._serve, self._port_at, _MOST_CONNECTIONS)
+
+    def forget_former_owners(self, networks: Sequence[Network]) -> None:
+        """Call this before the bridges change, so that an address never names the port that had it before."""
+        now = _owners(networks)
+        self._ports = {key: port for key, port in self._ports.items() if key in now and now[key].id == port.id}
 
     def update(self, networks: Sequence[Network], result: Result) -> None:
         """Listen in the namespaces of these networks and in no others. Failures are added to the result."""
-        self._ports = {
-            (network.id, str(address)): port
-            for network in networks
-            for port in network.ports
-            for address in (*port.addresses, port.link_local)
-        }
+        self._ports |= _owners(network for network in networks if network.id not in result.failures)
         wanted = {
             _Listener(network.id, result.cables[network.id], "::" if own.version == 6 else str(own.ip))
             for network in networks
@@ -81,9 +81,9 @@ class MetadataProxy:
             with result.attempt(at.network):
                 self.listeners.add(at, self._yard.listen((at.address, 80), netns=names.namespace_of(at.network)))
 
-    def _server_at(self, at: _Listener, peer: str) -> str | None:
+    def _port_at(self, at: _Listener, peer: str) -> str | None:
         port = self._ports.get((at.network, peer))
-        return port.server if port else None
+        return port.id if port else None
 
     def _serve(self, at: _Listener, connection: socket.socket, peer: str) -> None:
         port = self._ports.get((at.network, peer))  # before the wait, in which the address may go to another port
@@ -117,6 +117,15 @@ class MetadataProxy:
         with turns.turn():
             body = b"".join(self._app(environ, start_response))
         return "\r\n".join((*head, "", "")).encode("latin-1") + body
+
+
+def _owners(networks: Iterable[Network]) -> dict[tuple[str, str], Port]:
+    return {
+        (network.id, str(address)): port
+        for network in networks
+        for port in network.ports
+        for address in (*port.addresses, port.link_local)
+    }
 
 
 def _read(connection: socket.socket) -> _Request | None:

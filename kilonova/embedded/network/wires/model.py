@@ -61,7 +61,7 @@ class Subnet:
 
 @dataclass(frozen=True, slots=True)
 class Port:
-    """A port of a server.
+    """A port of a server that is bound to a host.
 
     project: goes to the metadata service only. addresses: its fixed IPs. sources: each MAC address that it may use,
     with a range that it may send from. secured: port security is on. dhcp_options: name and value as the tenant wrote

@@ -39,7 +39,7 @@ def describe(network: Network) -> Namespace:
         links=(Link(SERVICE_DEVICE, mtu=mtu, mac=SERVICE_MAC, addresses=addresses),),
         sysctls=_SYSCTLS,
         tables={
-            "netdev arrival": _arrival(network, marks),
+            "netdev arrival": (_arrival(network, marks),),
             "inet groups": _groups(network, marks),
             "inet services": _services(network, marks),
         },
@@ -47,11 +47,10 @@ def describe(network: Network) -> Namespace:
     )
 
 
-def _arrival(network: Network, marks: dict[str, int]) -> str:
+def _arrival(network: Network, marks: dict[str, int]) -> nft.Chain:
     """Router advertisements come from this namespace, so it passes packets that are sent to it on to the gateway."""
-    return nft.chain(
-        "arrival",
-        f"type filter hook ingress device {SERVICE_DEVICE} priority 0;",
+    return nft.hook(
+        "ingress",
         nft.lookup("meta mark set ether daddr map", marks),
         *(
             f"ether daddr {SERVICE_MAC} ip6 saddr {subnet.prefix} meta mark set {marks[subnet.gateway_mac]}"
@@ -59,17 +58,18 @@ def _arrival(network: Network, marks: dict[str, int]) -> str:
             if subnet.prefix.version == 6 and subnet.gateway_mac
         ),
         "meta pkttype other meta pkttype set host",
+        device=SERVICE_DEVICE,
     )
 
 
-def _services(network: Network, marks: dict[str, int]) -> str:
+def _services(network: Network, marks: dict[str, int]) -> nft.Table:
     """Metadata and `kilonova ssh` go to the port that owns an address, whoever answers ARP for it."""
     to_owners = (
-        f"meta l4proto tcp {nft.IP[address.version]} daddr {address} meta mark set {marks[port.mac]} accept"
+        f"{nft.IP[address.version]} daddr {address} meta mark set {marks[port.mac]} accept"
         for port in network.ports
         for address in (*port.addresses, port.link_local)
     )
-    return nft.table(
+    return (
         nft.hook(
             "input",
             "ct state established accept",
@@ -79,11 +79,18 @@ def _services(network: Network, marks: dict[str, int]) -> str:
             "meta l4proto { 1, 58 } accept",
             "drop",
         ),
-        nft.hook("output", "icmp type redirect drop", "icmpv6 type nd-redirect drop", *to_owners, kind="route"),
+        nft.hook(
+            "output",
+            "icmp type redirect drop",
+            "icmpv6 type nd-redirect drop",
+            "meta l4proto tcp goto owners",
+            kind="route",
+        ),
+        nft.chain("owners", *to_owners),
     )
 
 
-def _groups(network: Network, marks: dict[str, int]) -> str:
+def _groups(network: Network, marks: dict[str, int]) -> nft.Table:
     """A packet passes the groups of its sender, and then those of its receiver."""
     chains = group_rules.chains(network.ports, tracked=True)
     for mac, mark in marks.items():
@@ -94,6 +101,4 @@ def _groups(network: Network, marks: dict[str, int]) -> str:
     senders = nft.lookup("ether saddr vmap", {mac: f"goto from_{mark}" for mac, mark in marks.items()})
     receivers = nft.lookup("meta mark vmap", {mark: f"goto to_{mark}" for mark in marks.values()})
     astray = (f"rt {nft.IP[version]} nexthop != {hops} drop" for version, hops in mark_routes.NEIGHBOURS.items())
-    return nft.table(
-        *chains, nft.hook("forward", *astray, senders, "drop"), nft.hook("forward", receivers, "drop", priority=1)
-    )
+    return (*chains, nft.hook("forward", *astray, senders, "drop"), nft.hook("forward", receivers, "drop", priority=1))

@@ -4,20 +4,34 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from ipaddress import collapse_addresses
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 IP: Final = {4: "ip", 6: "ip6"}
 """The name of the header of each IP version."""
 
 
-def chain(name: str, *rules: str) -> str:
-    """A chain. Empty rules are left out."""
-    return "\n".join((f"chain {name} {{", *(f"  {rule}" for rule in rules if rule), "}"))
+class Chain(NamedTuple):
+    """A chain. hook: the declaration of a base chain; empty for one that other chains call."""
+
+    name: str
+    rules: tuple[str, ...]
+    hook: str = ""
 
 
-def hook(name: str, *rules: str, priority: int = 0, kind: str = "filter") -> str:
+Table = tuple[Chain, ...]
+
+
+def chain(name: str, *rules: str) -> Chain:
+    """A chain that others call. Empty rules are left out."""
+    return Chain(name, tuple(filter(None, rules)))
+
+
+def hook(name: str, *rules: str, priority: int = 0, kind: str = "filter", device: str = "") -> Chain:
     """A chain at the hook of this name. It accepts what its rules do not drop."""
-    return chain(f"{kind}_{name}_{abs(priority)}", f"type {kind} hook {name} priority {priority};", *rules)
+    place = f"{name} device {device}" if device else name
+    return chain(f"{kind}_{name}_{abs(priority)}", *rules)._replace(
+        hook=f"type {kind} hook {place} priority {priority};"
+    )
 
 
 def one_of(values: Iterable[object]) -> str:
@@ -44,8 +58,3 @@ def lookup(statement: str, entries: Mapping[Any, object]) -> str:
 def quoted(link: str) -> str:
     """The name of a link."""
     return f'"{link}"'
-
-
-def table(*chains: str) -> str:
-    """The body of a table."""
-    return "\n".join(chains)

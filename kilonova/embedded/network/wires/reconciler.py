@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
@@ -22,11 +21,11 @@ from kilonova.embedded.network.wires import (
 )
 from kilonova.embedded.network.wires.links import Link, Namespace, Seen
 from kilonova.embedded.network.wires.model import Network, Topology
+from kilonova.embedded.network.wires.ruleset import Ruleset
 from kilonova.yard.client import Yard
 
 LOG = logging.getLogger(__name__)
 
-_TABLE: Final = re.compile(r"^table (\S+ \S+) \{$(.*?)^\}$", re.MULTILINE | re.DOTALL)
 _SET_SYSCTLS: Final = (
     "cd /proc/sys/net; while read keys to; do for f in $keys; do [ ! -e $f ] || echo $to >$f; done; done"
 )
@@ -53,45 +52,13 @@ class Result:
             self.failures[what] = str(error)
 
 
-class _Ruleset:
-    """The tables of nftables in one namespace. Each change is one transaction."""
-
-    def __init__(self, yard: Yard, netns: str | None) -> None:
-        self._yard, self._netns = yard, netns
-        self._written: dict[str, str] = {}
-        self._listed: dict[str, str] = {}  # nft lists a table in other words than it was written in
-
-    def look(self, but: Mapping[str, str] | None = None) -> None:
-        """Read the tables, and forget those that somebody else has changed."""
-        now = dict(_TABLE.findall(self._yard.run(["nft", "--stateless", "list", "ruleset"], netns=self._netns)))
-        intact = {name: body for name, body in self._written.items() if now.get(name) == self._listed.get(name)}
-        self._written, self._listed = intact | dict(but or {}), now
-
-    def write(self, tables: Mapping[str, str]) -> None:
-        """Replace those of the tables that differ."""
-        if changed := {name: body for name, body in tables.items() if self._written.get(name) != body}:
-            self._run(
-                [f"table {name}\ndelete table {name}\ntable {name} {{\n{body}\n}}" for name, body in changed.items()]
-            )
-            self.look(but=changed)
-
-    def keep_only(self, kept: Sequence[str], family: str = "") -> None:
-        """Delete all other tables, or those of one family."""
-        if stale := [name for name in self._listed if name.startswith(family) and name not in kept]:
-            self._run([f"delete table {name}" for name in stale])
-            self.look()
-
-    def _run(self, commands: list[str]) -> None:
-        self._yard.run(["nft", "-f", "-"], netns=self._netns, input="\n".join(commands) + "\n")
-
-
 class Reconciler:
     """Mends one yard. It remembers what it has built only to skip work, and finds all else by its name."""
 
     def __init__(self, yard: Yard) -> None:
         self._yard = yard
-        self._outer = _Ruleset(yard, None)
-        self._rulesets: dict[str, _Ruleset] = {}
+        self._outer = Ruleset(yard, None)
+        self._rulesets: dict[str, Ruleset] = {}
         self._built: dict[str, Namespace] = {}
 
     def mend(self, topology: Topology, *, thorough: bool) -> Result:
@@ -167,7 +134,7 @@ class Reconciler:
     def _namespace(self, space: Namespace) -> None:
         if self._built.get(space.name) == space:
             return
-        rules = self._rulesets.setdefault(space.name, _Ruleset(self._yard, space.name))
+        rules = self._rulesets.setdefault(space.name, Ruleset(self._yard, space.name))
         before = self._built.pop(space.name, None)
         if before is None:
             rules.look()

@@ -41,11 +41,11 @@ def describe(router: Router) -> Namespace:
     )
 
 
-def _translation(router: Router, gateway: Leg) -> str:
+def _translation(router: Router, gateway: Leg) -> nft.Table:
     outside = nft.quoted(gateway.link)
     own = next((address.ip for address in gateway.addresses if address.version == 4), None)
     associated = [f"{one.address} . {one.fixed}" for one in router.floating]
-    return nft.table(
+    return (
         nft.chain(
             "public_source",
             nft.lookup("snat to ip saddr map", {one.fixed: one.address for one in router.floating}),

@@ -79,6 +79,7 @@ class Wires:
             self._metadata.update((), Result())
         rows = wanted.read(self._api.database)
         topology = wanted.topology(rows)
+        self._metadata.forget_former_owners(topology.networks)
         result = self._reconciler.mend(topology, thorough=thorough)
         if thorough:
             self._next_thorough = clock.monotonic() + _THOROUGH_EACH

@@ -113,7 +113,9 @@ def _network(
     reserved = {names.SERVICE_MAC, names.EDGE_MAC}
     used = [port for port in ports if port["device_id"] and _mac(port["mac_address"]) not in reserved]
     taken = reserved | {_mac(port["mac_address"]) for port in used}
-    of_servers = tuple(_port(port, row, groups, taken) for port in used if serves_server(port))
+    of_servers = tuple(
+        _port(port, row, groups, taken) for port in used if serves_server(port) and port["binding_host_id"]
+    )
     legs = [
         _leg(names.router_link(port["device_id"], port["id"]), _mac(port["mac_address"]), _fixed(port), row, subnets)
         for port in used

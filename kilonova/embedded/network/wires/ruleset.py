@@ -1,0 +1,75 @@
+"""Keeps the tables of nftables in one namespace, and replaces each of them atomically.
+
+Without root, a transaction must fit into a socket buffer of about 200 kB, which a dozen ports fill. So a table has two
+names. Its new version is built under the other name, in as many transactions as it needs. It has no effect until the
+last of them adds its hooks and deletes the old version.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import Final
+
+from kilonova.embedded.network.wires.nft import Chain, Table
+from kilonova.yard.client import Yard
+
+_TABLE: Final = re.compile(r"^table (\S+ \S+) \{$(.*?)^\}$", re.MULTILINE | re.DOTALL)
+_OTHER: Final = ".b"
+_TRANSACTION: Final = 20_000  # characters; the kernel gets up to eight times as many bytes
+
+
+class Ruleset:
+    """Tables are named with their family, such as `inet groups`. All methods raise YardError."""
+
+    def __init__(self, yard: Yard, netns: str | None) -> None:
+        self._yard, self._netns = yard, netns
+        self._written: dict[str, Table] = {}
+        self._listed: dict[str, str] = {}  # nft lists a table in other words than it was written in
+
+    def look(self) -> None:
+        """Read the tables, and forget what was written to those that have changed."""
+        now = dict(_TABLE.findall(self._yard.run(["nft", "--stateless", "list", "ruleset"], netns=self._netns)))
+        for name, _ in now.items() ^ self._listed.items():
+            self._written.pop(name.removesuffix(_OTHER), None)
+        self._listed = now
+
+    def write(self, tables: Mapping[str, Table]) -> None:
+        """Replace those of the tables that differ."""
+        changed = {name: table for name, table in tables.items() if self._written.get(name) != table}
+        self._run(step for name, table in changed.items() for step in self._replacement(name, table))
+        self._written |= changed
+
+    def keep_only(self, kept: Collection[str], family: str = "") -> None:
+        """Delete all other tables, or those of one family."""
+        ours = [name for name in self._listed if name.startswith(family)]
+        self._run(_deletion(name) for name in ours if name.removesuffix(_OTHER) not in kept)
+
+    def _replacement(self, name: str, table: Table) -> Iterator[str]:
+        old, new = (name, name + _OTHER) if " hook " in self._listed.get(name, "") else (name + _OTHER, name)
+        called, hooks = [chain for chain in table if not chain.hook], [chain for chain in table if chain.hook]
+        yield (_deletion(new) if new in self._listed else "") + f"add table {new}\n"
+        yield from _additions(new, called)
+        yield "".join(_additions(new, hooks)) + (_deletion(old) if old in self._listed else "")
+
+    def _run(self, steps: Iterable[str]) -> None:
+        """Run the steps in few transactions, each step within one."""
+        scripts: list[str] = []
+        for step in steps:
+            fits = scripts and len(scripts[-1]) + len(step) <= _TRANSACTION
+            scripts.append(scripts.pop() + step if fits else step)
+        try:
+            for script in scripts:
+                self._yard.run(["nft", "-f", "-"], netns=self._netns, input=script)
+        finally:
+            if scripts:
+                self.look()
+
+
+def _additions(table: str, chains: list[Chain]) -> Iterator[str]:
+    yield from (f"add chain {table} {chain.name} {{ {chain.hook} }}\n" for chain in chains)
+    yield from (f"add rule {table} {chain.name} {rule}\n" for chain in chains for rule in chain.rules)
+
+
+def _deletion(table: str) -> str:
+    return f"add table {table}\ndelete table {table}\n"  # which succeeds also if it is gone
