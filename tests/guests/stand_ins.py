@@ -29,7 +29,7 @@ env
 ip -4 address flush dev eth0
 ip address add $ip/$mask dev eth0
 set -- $staticroutes
-while [ $# -gt 0 ]; do ip route replace $1 via $2 dev eth0 2>&-; shift 2; done
+while [ $# -gt 0 ]; do ip route replace $1 via $2 dev eth0; shift 2; done
 """
 
 
@@ -92,12 +92,12 @@ class StandIn:
             connection.close()
             return str(peer[0])
 
-    def receives(self, match: str, send: Callable[[], object]) -> bool:
-        """Whether a frame that matches this expression of nftables arrives during the call."""
+    def receives(self, match: str, send: Callable[[], object]) -> int:
+        """How many frames that match this expression of nftables arrive during the call."""
         hook = "type filter hook ingress device eth0 priority 0"
         self.sh(f"nft 'flush ruleset; table netdev t {{ chain c {{ {hook}; {match} counter; }}; }}'")
         send()
-        return "packets 0 " not in self.sh("nft list ruleset")
+        return int(self.sh("nft list ruleset").partition("packets")[2].split()[0])
 
     def metadata(self, request: str = "GET / HTTP/1.0\r\n\r\n", at: str = METADATA) -> str:
         with self.yard.connect((at, 80), netns=self.netns) as connection, connection.makefile() as answer:

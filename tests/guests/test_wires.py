@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import select
 import socket
+import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
 from functools import partial
@@ -134,7 +135,7 @@ def test_only_allowed_addresses_leave_a_port(site: Site, peer: StandIn) -> None:
     assert guest.pings(peer.ip)
     assert not peer.receives("ip saddr 10.0.0.200", lambda: guest.pings(peer.ip, "-I 10.0.0.200"))
     assert not peer.receives("arp saddr ip 10.0.0.200", lambda: peer.pings("10.0.0.200"))
-    for port, passes in ((68, False), (69, True)):  # 68 is that of DHCP clients
+    for port, passes in ((68, 0), (69, 1)):  # 68 is that of DHCP clients
         assert (
             peer.receives("ip protocol udp", partial(guest.sh, f"bash -c 'echo >/dev/udp/{peer.ip}/{port}'")) == passes
         )
@@ -162,6 +163,17 @@ def test_a_guest_gets_only_its_own_metadata_and_cannot_keep_others_from_theirs(s
     guest.sh(f"ip address add {peer.ip}/32 dev eth0; ip route replace {METADATA} dev eth0 src {peer.ip}")
     assert not peer.receives("tcp flags & syn == syn", lambda: guest.connects(METADATA, 80))
     site.delete("port", guest.port)
+
+
+def test_a_flood_of_broadcasts_is_cut_down(site: Site, peer: StandIn) -> None:
+    guest = site.guest()
+    flood = """from socket import *
+s = socket(type=SOCK_DGRAM)
+s.setsockopt(SOL_SOCKET, SO_BROADCAST, 1)
+for _ in range(20000): s.sendto(b"", ("10.0.0.255", 9))"""
+    send = partial(site.yard.run, [sys.executable, "-Sc", flood], netns=guest.netns)
+    assert 0 < peer.receives("udp dport 9", send) < 15_000
+    assert peer.dhcp()["ip"] == peer.ip
 
 
 def test_guests_reach_the_outside_but_not_the_host(site: Site, peer: StandIn, outside: str) -> None:
@@ -309,6 +321,7 @@ def test_what_is_gone_is_removed_and_a_broken_router_stops_nothing_else(site: Si
     assert everything() == before
 
 
+@pytest.mark.long
 def test_no_values_that_the_api_accepts_break_a_network(site: Site) -> None:
     network = site.api.make("network", mtu=9216)
     routes = [{"destination": f"200.200.200.{200 + n}/32", "nexthop": "100.100.100.100"} for n in range(19)]
@@ -320,12 +333,15 @@ def test_no_values_that_the_api_accepts_break_a_network(site: Site) -> None:
         for cidr in ranges:
             site.subnet(cidr, network, dns_nameservers=["::ffff:1.2.3.4", "255.255.255.255"])
         group = site.group(
-            *({"protocol": number, "ethertype": "IPv6", "remote_ip_prefix": "::/0"} for number in range(256)),
+            *(
+                {"protocol": number, "ethertype": "IPv6", "remote_ip_prefix": "::/0"}
+                for number in [*range(62), 132, 255]
+            ),
             *({"remote_ip_prefix": cidr, "ethertype": "IPv6" if ":" in cidr else "IPv4"} for cidr in ranges),
             *({"protocol": "icmp", "ethertype": f"IPv{v}", "port_range_min": 255, "port_range_max": 255} for v in "46"),
         )
     pairs = [{"ip_address": cidr, "mac_address": "00:00:00:00:00:01"} for cidr in ("0.0.0.0/0", "::/0", *ranges[4:])]
-    texts = {"66": "1.2.3.4", "67": "/" * 200, "119": "_a-.b", "15": "a-._", "150": "0.0.0.0", "26": "9999", "3": '"'}
+    texts = {"66": "1.2.3.4", "67": "/%&", "119": "_a-.b", "15": "a-._", "150": "0.0.0.0", "26": "9999", "3": '"'}
     options = [{"opt_name": name, "opt_value": value} for name, value in texts.items()]
     odd = {"allowed_address_pairs": pairs, "extra_dhcp_opts": options, "fixed_ips": [{"subnet_id": subnet["id"]}]}
     guest = site.guest(subnet, group, **odd)

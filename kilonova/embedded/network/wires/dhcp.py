@@ -36,14 +36,14 @@ _ALWAYS: Final = (
 )
 _LEASE: Final = "24h"
 _ON_LINK: Final = "0.0.0.0"
-_MOST_ROUTES: Final = 27  # an option has 255 bytes
+_MOST_ROUTES: Final = 22  # more may not fit into an answer of 576 bytes
 _IPV6_MODES: Final = {"slaac": "ra-only", "dhcpv6-stateless": "ra-stateless"}
 
 _OCTET: Final = r"(25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)"
 _ADDRESS: Final = rf"{_OCTET}(\.{_OCTET}){{3}}"
 _ADDRESSES: Final = rf"{_ADDRESS}(,{_ADDRESS}){{0,9}}"
 _DOMAIN: Final = r"[A-Za-z][\w-]{0,40}(\.\w[\w-]{0,40}){0,4}"
-_TEXT: Final = r"[\w./:@=+?&%-]{1,200}"
+_TEXT: Final = r"[\w./:@=+?&%-]{1,127}"
 _EXTRA_OPTIONS: Final = (
     (3, "router", _ADDRESSES),
     (6, "dns-server", _ADDRESSES),
