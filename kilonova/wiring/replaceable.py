@@ -169,13 +169,13 @@ class ReplaceableCloud:
         """The next start resumes the guests: after this save, after a crash in it, and after a restore."""
         self._files.check_name(name, replace=replace)
         self._require_ready()
-        if hosts.is_migrating():
-            raise StateElsewhere(reason="a guest is in a live migration: try again when that has ended")
+        _refuse_migration(hosts)
         self._files.require_room(hosts.memory_in_use())
         issued = tokens.export(self.current.embedded.databases["identity"])
         self._unfinished = _Replacement(None, issued, same_files=True)
         self._discard()
         try:
+            _refuse_migration(hosts)  # one may have begun while the agent stopped
             hosts.save_guests()
             return self._files.save(name, replace=replace)
         finally:
@@ -252,6 +252,11 @@ class ReplaceableCloud:
         self.current = made
         self._shared.cloud_assembled()
         self._app: WsgiApp = Repeatable(made.app, self._seed, made.api) if self._seed else made.app
+
+
+def _refuse_migration(hosts: RealHosts) -> None:
+    if hosts.is_migrating():
+        raise StateElsewhere(reason="a guest is in a live migration: try again when that has ended")
 
 
 def not_running(error: Exception) -> CloudNotRunning:

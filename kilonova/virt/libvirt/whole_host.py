@@ -45,8 +45,12 @@ def _press_buttons(connection: Connection) -> bool:
 
 
 def is_migrating(host: Hypervisor) -> bool:
-    """Whether a guest is leaving or arriving. Its memory cannot be saved then."""
-    return any(record.migration or not domain.isPersistent() for domain, record in domains.all_of(host))
+    """Whether a guest is leaving the host. Its memory cannot be saved then."""
+    for domain, _ in domains.all_of(host):
+        with suppress(libvirt.libvirtError):  # it is off, or it arrives and its source has the job
+            if domain.jobStats().get("operation") == libvirt.VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT:
+                return True
+    return False
 
 
 def memory_in_use(host: Hypervisor) -> int:
