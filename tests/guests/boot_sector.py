@@ -16,7 +16,7 @@ READY = "#"
 _BUSY_CODE = (
     "baf803 b023 ee"  # write # to the serial port
     "fb f4 b80010"  # loop: sleep until the next tick of the timer, and begin at segment 0x1000
-    "8ed8 c606000001 050001 3d0090 72f1 ebea"  # write to each page up to segment 0x9000
+    "8ed8 ff060000 050001 3d0090 72f2 ebeb"  # count in the first word of each page up to segment 0x9000
 )
 BUSY = bytes.fromhex(_BUSY_CODE).ljust(510, b"\0") + DISK[510:]
 """A guest that changes 512 KiB of its memory 18 times a second, with hardly any use of a processor."""

@@ -15,6 +15,7 @@ from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.core.numa.wire import guest_text
 from kilonova.virt.driver import GuestFailed
 from kilonova.virt.libvirt import domains
+from kilonova.virt.libvirt.binding import libvirt
 from kilonova.virt.live_migration import CannotMigrate, MigrationAborted
 from kilonova.yard.client import Yard
 from kilonova.yard.libvirtd import Libvirtd
@@ -40,6 +41,15 @@ def endless(hosts: Hosts, request: pytest.FixtureRequest) -> Iterator[LiveMove]:
 def pinned(cpu: int) -> str:
     cell = GuestCell(0, cpuset=0, pcpuset=1, memory_mb=32, host_cell=0, pinning=((0, cpu),))
     return guest_text(GuestTopology((cell,), "dedicated"))
+
+
+def memory_is_whole(move: LiveMove) -> bool:
+    """Whether the pages in which the busy guest counts are all of the same moment."""
+    domain = move.pair.domain(move.to, move.spec)
+    domain.suspend()
+    memory = domain.memoryPeek(0x10000, 0x80000, libvirt.VIR_MEMORY_PHYSICAL)
+    counts = [int.from_bytes(memory[page : page + 2], "little") for page in range(0, len(memory), 4096)]
+    return min(counts) >= max(counts) - 1
 
 
 def kill(yard: Yard, victim: str, host: str) -> None:
@@ -141,6 +151,15 @@ def test_a_guest_that_is_too_busy_arrives_when_forced_though_nobody_sees_it(endl
     endless.pair.restart_agent()
     kill(yard, "libvirtd", "one")
     assert endless.finish() == states.RUNNING
+    assert memory_is_whole(endless)
+
+
+def test_a_guest_with_numa_cells_loses_no_writes_to_its_memory(hosts: Hosts) -> None:
+    spec = hosts.guest(image=hosts.images.add(boot_sector.BUSY), numa_topology=pinned(min(os.sched_getaffinity(0))))
+    with paired(hosts.driver(), live_migration_bandwidth=2, live_migration_downtime=10_000) as pair:
+        move = LiveMove(pair, pair.boot(spec)).prepare()
+        assert move.finish() == states.RUNNING
+        assert memory_is_whole(move)
 
 
 @pytest.mark.long

@@ -18,6 +18,7 @@ from kilonova.core.errors import TryAgain
 from kilonova.virt.driver import GuestState, Keep
 from kilonova.virt.libvirt import (
     consoles,
+    dirty_tracking,
     disks,
     domain_xml,
     domains,
@@ -96,7 +97,8 @@ def describe(host: Hypervisor, record: Record, drives: Sequence[Drive]) -> str:
     """The XML of a guest's domain on this host."""
     mounts = {share.tag: shares.mount_point(host, share) for share in record.spec.shares}
     port, cells = consoles.free_serial_port(host), host_facts.cells(host)
-    return domain_xml.domain_xml(host, record, drives, serial_port=port, cells=cells, mounts=mounts)
+    xml = domain_xml.domain_xml(host, record, drives, serial_port=port, cells=cells, mounts=mounts)
+    return dirty_tracking.made_reliable(host, xml, record.spec.memory_mb)
 
 
 def connect(host: Hypervisor, spec: GuestSpec) -> list[Drive]:

@@ -106,6 +106,8 @@ def land(host: Hypervisor, server: str, migration: str, handover: DriverData) ->
             raise HypervisorSilent
         if not (ended and has_arrived(domain)):
             domains.stop(domain)
+        elif handover.get("ran") and domain.state() == [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_USER]:
+            domain.resume()
         _log_figures(host, domain)
         with suppress(OSError):  # a full disk must not fail a guest that runs
             write_note(host, server, Incoming(migration, landed=True))

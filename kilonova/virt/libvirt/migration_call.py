@@ -10,7 +10,7 @@ from concurrent.futures import Future
 from typing import Any
 
 from kilonova.core import threads
-from kilonova.virt.libvirt import migration_xml
+from kilonova.virt.libvirt import dirty_tracking, domains, migration_xml
 from kilonova.virt.libvirt.binding import Domain, libvirt
 from kilonova.virt.libvirt.hypervisor import Hypervisor
 from kilonova.virt.libvirt.migration_state import Destination, kernel_id
@@ -33,13 +33,15 @@ def parameters(host: Hypervisor, domain: Domain, to: Destination) -> dict[str, A
     return {name: value for name, value in given.items() if value}
 
 
-def begin(host: Hypervisor, domain: Domain, to: Destination, more_flags: int = 0) -> Future[None]:
-    """Make the call. The result has libvirt's error if it fails."""
+def begin(host: Hypervisor, domain: Domain, to: Destination, resume: int = 0) -> Future[None]:
+    """Make the call. The result has libvirt's error if it fails. resume: the flag that continues a post-copy."""
     ended: Future[None] = Future()
 
     def send() -> None:
         try:
-            domain.migrateToURI3(to.uri, parameters(host, domain, to), _flags(host.settings, to) | more_flags)
+            if not resume and not dirty_tracking.is_reliable(host, domains.xml(domain)):
+                domain.suspend()
+            domain.migrateToURI3(to.uri, parameters(host, domain, to), _flags(host.settings, to) | resume)
         except Exception as error:
             LOG.warning("Sending guest %s to %s has failed: %s", domain.UUIDString(), to.host, error)
             ended.set_exception(error)

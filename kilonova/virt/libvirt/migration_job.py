@@ -174,7 +174,7 @@ class _Look:
             self._remember(phase="left")
         _calls.pop((self.host, self.plan.migration), None)
         memory, disks = self.plan.memory, sum(self.plan.disks)
-        return Progress("left", Amounts(memory, memory, 0, disks, disks, 0), self._seconds, {"source": "off"})
+        return Progress("left", Amounts(memory, memory, 0, disks, disks, 0), self._seconds, {"ran": self.note.ran})
 
     def _ask_destination(self) -> Literal["arrived", "absent", "unknown"]:
         with closing(Connection(self.to.uri)) as peer, suppress(HypervisorSilent, libvirt.libvirtError):

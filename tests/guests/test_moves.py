@@ -1,0 +1,98 @@
+"""One guest is migrated, resized, shelved and copied. Its count of boots and its files tell what has happened to it."""
+
+from __future__ import annotations
+
+import subprocess
+
+import pytest
+
+from tests.guests.cloud import PATIENCE, Guest, GuestCloud, eventually
+
+LARGER = {"flavorRef": "84"}  # m1.micro
+LIVE = {"host": None, "block_migration": "auto"}
+
+
+@pytest.fixture(scope="module")
+def guest(cloud: GuestCloud) -> Guest:
+    return cloud.boot("traveller", config_drive=True)
+
+
+def write(guest: Guest, words: str) -> None:
+    guest.run(f"echo {words} >/root/diary")  # without sync: a shutdown or the guest agent has to see to that
+
+
+def story(guest: Guest) -> tuple[int, str]:
+    boots, words = guest.run("cat /var/lib/boots /root/diary").splitlines()
+    return int(boots), words
+
+
+def memory(guest: Guest) -> int:
+    return int(guest.run("head -1 /proc/meminfo").split()[1]) // 1024
+
+
+def migrate_live(guest: Guest) -> None:
+    source = guest.host
+    guest.cloud.admin.at("2.60").ok("POST", f"/servers/{guest.id}/action", {"os-migrateLive": LIVE})
+    assert guest.becomes("ACTIVE").host != source
+    assert not list(guest.cloud.directory.glob(f"hosts/{source}/**/*{guest.id}"))
+
+
+def test_an_ssh_session_goes_on_over_a_live_migration_there_and_back(guest: Guest) -> None:
+    shell = ["timeout", str(PATIENCE), *guest.ssh("sh")]
+    with subprocess.Popen(shell, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as session:
+
+        def ask(command: str) -> str:
+            assert session.stdout is not None
+            print(command, file=session.stdin, flush=True)
+            return str(session.stdout.readline().strip())
+
+        boots = ask("cat /var/lib/boots")
+        ask("(until [ -e /tmp/stop ]; do echo $((++n)) >>/root/count; sync; sleep 0.2; done) & echo")
+        for _ in range(2):
+            migrate_live(guest)
+            assert ask("cat /var/lib/boots") == boots
+            assert guest.id in ask("curl -s http://169.254.169.254/openstack/latest/meta_data.json; echo")
+        on_disk = ask("touch /tmp/stop; wait; echo 3 >/proc/sys/vm/drop_caches; echo $(cat /root/count)").split()
+    assert on_disk == [str(number) for number in range(1, max(2, len(on_disk)) + 1)]
+
+
+def test_a_revert_forgets_what_happened_after_the_resize(guest: Guest) -> None:
+    write(guest, "small")
+    boots, host = guest.boots(), guest.host
+    guest.act("resize", LARGER, then="VERIFY_RESIZE").booted("VERIFY_RESIZE")
+    assert story(guest) == (boots + 1, "small")
+    large = memory(guest)
+    write(guest, "large")
+    guest.act("revertResize").booted()
+    assert (story(guest), guest.host) == ((boots + 1, "small"), host)
+    assert memory(guest) < large - 50
+
+
+def test_a_confirmation_keeps_the_larger_guest_running(guest: Guest) -> None:
+    boots, small = guest.boots(), memory(guest)
+    guest.act("resize", LARGER, then="VERIFY_RESIZE").booted("VERIFY_RESIZE")
+    write(guest, "large")
+    guest.act("confirmResize")
+    assert story(guest) == (boots + 1, "large")
+    assert memory(guest) > small + 50
+    assert len(list(guest.cloud.directory.glob(f"hosts/*/instances/{guest.id}*"))) == 1
+
+
+def test_a_server_from_a_snapshot_has_the_files_of_that_moment(cloud: GuestCloud, guest: Guest) -> None:
+    write(guest, "before")
+    boots, action = guest.boots(), {"createImage": {"name": "moment"}}
+    image = cloud.demo.at("2.45").ok("POST", f"/servers/{guest.id}/action", action)["image_id"]
+    eventually(lambda: cloud.demo.get(f"/images/{image}", service="/image/v2")["status"] == "active")
+    write(guest.becomes("ACTIVE"), "after")
+    twin = cloud.boot("twin", imageRef=image)
+    assert (story(guest), story(twin)) == ((boots, "after"), (boots + 1, "before"))
+    twin.delete()
+
+
+def test_a_shelved_guest_comes_back_with_its_files_and_moves_on_without_its_image(guest: Guest) -> None:
+    write(guest, "asleep")
+    boots = guest.boots()
+    guest.act("shelve", then="SHELVED_OFFLOADED")
+    assert not list(guest.cloud.directory.glob(f"hosts/*/instances/{guest.id}*"))
+    migrate_live(guest.act("unshelve").booted())
+    assert story(guest) == (boots + 1, "asleep")
