@@ -1,0 +1,80 @@
+"""The network between two hosts fails, or a QEMU dies, before and after the switch to post-copy."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from kilonova.core import states
+from kilonova.virt.driver import GuestFailed
+from kilonova.virt.libvirt.binding import libvirt
+from kilonova.virt.libvirt.migration_state import post_copy_interrupted
+from tests.guests import boot_sector
+from tests.guests.cloud import eventually
+from tests.guests.pairs import SLOW_LINK, LiveMove, paired
+from tests.guests.system.benches import SystemHosts, system_hosts
+
+pytestmark = [pytest.mark.root, pytest.mark.long]
+
+RESET = """table inet cut { chain input {
+    type filter hook input priority 0
+    tcp dport 49152-49215 reject with tcp reset
+}
+}"""
+
+
+@pytest.fixture(scope="module")
+def hosts(qemu_cache: Path) -> Iterator[SystemHosts]:
+    with system_hosts(qemu_cache, shared=False, qemu_user="root") as made:
+        yield made
+
+
+@pytest.fixture
+def move(hosts: SystemHosts) -> Iterator[LiveMove]:
+    with paired(hosts.driver(), live_migration_permit_post_copy=True, **SLOW_LINK) as pair:
+        spec = pair.boot(hosts.guest(image=hosts.images.add(boot_sector.BUSY), memory_mb=3072))  # 7 MB to send
+        yield LiveMove(pair, spec).prepare().under_way()
+
+
+@contextmanager
+def network_cut(hosts: SystemHosts) -> Iterator[None]:
+    hosts.machines[1].run(["nft", RESET])
+    try:
+        yield
+    finally:
+        hosts.machines[1].run(["nft", "delete table inet cut"])
+
+
+def switch_to_post_copy(move: LiveMove) -> None:
+    move.pair.domain("one", move.spec).migrateSetMaxSpeed(1, libvirt.VIR_DOMAIN_MIGRATE_MAX_SPEED_POSTCOPY)
+    move.steer("post-copy")
+    eventually(lambda: move.look().phase == "post-copy")
+    eventually(lambda: move.pair.driver.guest("two", move.spec.uuid).power_state == states.RUNNING)
+
+
+def test_the_guest_stays_if_the_network_fails_before_post_copy(hosts: SystemHosts, move: LiveMove) -> None:
+    with network_cut(hosts), pytest.raises(GuestFailed):
+        move.finish()
+    move.roll_back()
+
+
+def test_post_copy_goes_on_when_the_network_is_back(hosts: SystemHosts, move: LiveMove) -> None:
+    switch_to_post_copy(move)
+    with network_cut(hosts):
+        eventually(lambda: post_copy_interrupted(move.pair.domain("one", move.spec)))
+        move.steer("abort")
+        assert move.look().phase == "post-copy"
+    assert move.finish() == states.RUNNING
+
+
+@pytest.mark.parametrize("victim", [0, 1], ids=["source", "destination"])
+def test_a_guest_that_is_lost_in_post_copy_starts_again_on_the_destination(
+    hosts: SystemHosts, move: LiveMove, victim: int
+) -> None:
+    switch_to_post_copy(move)
+    hosts.machines[victim].run(["sh", "-c", f"kill -9 $(cat /run/libvirt/qemu/kn-{move.spec.uuid}.pid)"])
+    assert move.finish() in (states.SHUTDOWN, states.CRASHED)
+    assert move.pair.driver.start("two", move.spec).power_state == states.RUNNING
