@@ -14,7 +14,7 @@ from kilonova.core import ids, states
 from kilonova.db import cell_schema
 from kilonova.db.queries import migrations, servers
 from kilonova.db.queries.hosts import COMPUTE
-from kilonova.embedded.network.ports import VIF
+from kilonova.embedded.network.ports import _SIMULATED
 from kilonova.virt.simulated_faults import FaultPlan, parse
 from kilonova.virt.simulated_settings import MigrationLink
 from tests.workflows.census import assert_stable, living, ports
@@ -143,7 +143,7 @@ def test_the_destination_decides_if_the_source_cannot_say_how_it_ended(
 def test_a_hybrid_port_that_fails_on_the_destination_keeps_the_guest_on_its_source(
     cloud: Cloud, server: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setitem(VIF, "vif_details", {"ovs_hybrid_plug": True})
+    monkeypatch.setitem(_SIMULATED, "vif_details", {"ovs_hybrid_plug": True})
     migrate_live(cloud, server, OTHER)
     cloud.work()
     assert status(cloud, server) == "preparing"
