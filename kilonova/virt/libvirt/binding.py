@@ -1,4 +1,4 @@
-"""The Python binding of libvirt: the one that `kilonova[libvirt]` installs, or else the distribution's.
+"""The Python binding of libvirt: the one that the extra `libvirt` installs, or else the distribution's.
 
 It is loaded at its first use, so every module of the driver can be imported on a machine without libvirt.
 """
@@ -33,7 +33,7 @@ def missing() -> str | None:
     except ImportError as error:
         return (
             f"The Python binding of libvirt cannot be loaded ({error}). Install the package python3-libvirt, or, for "
-            "another Python than the distribution's, run: pip install 'kilonova[libvirt]'"
+            "another Python than the distribution's, run: pip install libvirt-python"
         )
     return None
 
