@@ -20,7 +20,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .PHONY: help up venv client peers test browser screenshots proofs attacks chaos growth simulate suites tempest interop schemas openapi lint find docs lock clean
-.PHONY: guests guests-long guests-root tempest-guests examples installs container dist release
+.PHONY: guests guests-long guests-system tempest-guests examples installs container dist release
 
 help:  ## Say what each target does
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' Makefile
@@ -47,7 +47,7 @@ guests: $(VENV)/.dev $(SUITES)/.done  ## Test with real guests, as an ordinary u
 guests-long: $(VENV)/.dev $(CLIENT)/.done  ## Run the tests with real guests that take too long for every change
 	tests/guests/run $(PYTEST) -rfEs -m "long and not root" tests/guests $(ARGS)
 
-guests-root: $(VENV)/.dev  ## Test the libvirt driver as on an operator's hosts (needs root; all with ARGS="-m root")
+guests-system: $(VENV)/.dev  ## Test the libvirt driver as on an operator's hosts (needs root; all with ARGS="-m root")
 	$(PYTEST) -rfEs -m "root and not long" tests/guests $(ARGS)
 
 screenshots: $(VENV)/.dev  ## Write the pictures in docs/images anew from the tests of the web page
