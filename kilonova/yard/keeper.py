@@ -82,6 +82,7 @@ def _prepare(layout: Layout) -> None:
     _run(["mount", "-n", "--bind", f"/proc/{os.getpid()}/ns/net", str(OUTER_NETWORK)])
     for switch in _IPV4_SWITCHES:
         Path("/proc/sys/net/ipv4", switch).write_text("1")
+    Path("/proc/sys/net/ipv4/ping_group_range").write_text("0 0")  # for ping under `kilonova inside`
     _run(["ip", "-batch", "-"], input=_LOOPBACK + uplink.IP_COMMANDS)
     MOUNTS.write_text(os.readlink("/proc/self/ns/mnt"))
     READY.write_text(str(processes.find(os.getpid())))
