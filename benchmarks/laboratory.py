@@ -13,14 +13,9 @@ from functools import partial
 from pathlib import Path
 
 import kilonova
-from benchmarks.process import running
+from benchmarks.process import cpu_seconds, running
 from kilonova.testing.lab import Lab
 from kilonova.testing.process import main_cloud
-
-
-def _cpu(pid: int) -> float:
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def _held(pid: int) -> tuple[float, int, int]:
@@ -36,13 +31,13 @@ def _growth(label: str, pid: int, before: tuple[float, int, int], count: int = 1
 
 
 def _timed(label: str, pid: int, work: Callable[[], object], times: int, pause: float = 0.0) -> None:
-    seconds, cpu = [], _cpu(pid)
+    seconds, cpu = [], cpu_seconds(pid)
     for _ in range(times):
         began = time.perf_counter()
         work()
         seconds.append(time.perf_counter() - began)
         time.sleep(pause)
-    middle, each = statistics.median(seconds) * 1000, (_cpu(pid) - cpu) / times * 1000
+    middle, each = statistics.median(seconds) * 1000, (cpu_seconds(pid) - cpu) / times * 1000
     print(f"{label:<36}median {middle:.0f} ms, CPU {each:.0f} ms; {times} in {sum(seconds):.1f} s")
 
 
@@ -100,7 +95,7 @@ def main() -> None:
             ("next start", partial(turnover, count=32)),
         ):
             with running(directory, hosts=4) as process:
-                print(f"{label:<36}ready after {process.ready_s} s, CPU {_cpu(process.pid):.2f} s")
+                print(f"{label:<36}ready after {process.ready_s} s, CPU {cpu_seconds(process.pid):.2f} s")
                 lab = main_cloud(directory)
                 with lab.new_cloud() as first:
                     _create_servers(first, 1)  # imports and compiles what all later clouds share

@@ -63,7 +63,9 @@ class GuestCloud:
 
     def start(self) -> None:
         """Start the control plane, also after it was stopped or killed."""
+        began = time.monotonic()
         self.greeting = self.kilonova("up", "--detach", "--guests=qemu", "--port=0", *self._options)
+        self.start_seconds = time.monotonic() - began
         process = json.loads((self.directory / "process.json").read_bytes())
         self.pid: int = process["pid"]
         self.url = self._transport.url = process["url"]
