@@ -1,4 +1,4 @@
-r"""An ACPI table that saves a quarter of an emulated boot. The kernel loads it from the initial file system.
+r"""An ACPI table that saves more than a second of an emulated boot. The kernel loads it from the initial file system.
 
 In QEMU 7, the machine type pc computes its interrupt routes in a slow loop, which Linux runs for each PCI device.
 The table replaces the method with its result, except on q35, which has `PICF`. In ACPI's source language:

@@ -35,7 +35,7 @@ def _partition(flags: int, kind: int, place: range) -> bytes:
 
 
 def _write_boot(packages: Packages, initrd: Path, disk: Path) -> None:
-    options = " ".join(kernel.OPTIONS)
+    options = kernel.options(packages)
     syslinux = f"CONSOLE 0\nDEFAULT tiny\nLABEL tiny\nLINUX /vmlinuz\nINITRD /initrd\nAPPEND {options}\n"
     contents = {
         "vmlinuz": kernel.file(packages).read_bytes(),

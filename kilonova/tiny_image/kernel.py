@@ -10,19 +10,20 @@ from typing import Final
 
 from kilonova.tiny_image.packages import Packages, run
 
-_SKIPPED: Final = (  # tracing, BPF's type information and statistics take an emulator a third of the kernel's start
+_SKIPPED: Final = (  # tracing, BPF's type information and statistics are slow to start in an emulator
     "tracer_init_tracefs", "trace_eval_init", "ftrace_check_for_weak_functions", "init_kprobe_trace", "init_kprobes",
     "btf_module_init", "cubictcp_register", "kfunc_init", "bpf_rstat_kfunc_init", "bpf_key_sig_kfuncs_init",
     "bpf_tcp_ca_kfunc_init", "bpf_prog_test_run_init", "slab_sysfs_init", "crypto_kdf108_init", "init_ima", "init_evm",
 )  # fmt: skip
-OPTIONS: Final = (
+_SKIPPING: Final = re.compile(r"vmlinuz-6\.(1|12)\..*-cloud-")
+"""The kernels that are known to start without those parts. Ubuntu's does not."""
+_OPTIONS: Final = (
     "console=tty1 console=ttyS0,115200 quiet panic=5",
     "no_timer_check tsc=reliable nowatchdog",  # a busy host makes sound timers look broken
     "norandmaps nokaslr",  # QEMU translates code anew at each new address
     "mitigations=off init_on_alloc=0 audit=0 lsm=capability",  # root is the only user
-    "cryptomgr.notests rodata=off",
+    "cryptomgr.notests",
     "scsi_mod.scan=sync",
-    f"initcall_blacklist={','.join(_SKIPPED)}",
 )
 DISK_MODULES: Final = ("virtio_pci", "virtio_blk", "virtio_scsi", "ata_piix", "ahci", "sd_mod")
 """What may be needed to mount the root file system."""
@@ -36,6 +37,12 @@ MODULES: Final = (
 def file(packages: Packages) -> Path:
     """The kernel itself."""
     return max(packages.files.glob("boot/vmlinuz-*"))
+
+
+def options(packages: Packages) -> str:
+    """The kernel's command line."""
+    skipped = [f"initcall_blacklist={','.join(_SKIPPED)}"] if _SKIPPING.match(file(packages).name) else []
+    return " ".join([*_OPTIONS, *skipped])
 
 
 def install_modules(packages: Packages, names: Iterable[str], root: Path) -> None:
