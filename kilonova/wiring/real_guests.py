@@ -84,6 +84,7 @@ class RealHosts:
             sources=sources,
             instances_path=home / "instances",
             socket_dir=daemon.socket_dir,
+            log_path=home / "cache/libvirt/qemu/log",
             tpm_path=home / "libvirt/qemu/swtpm",
             peer_uri=daemon.uri,
             address=libvirtd.MIGRATION_ADDRESS,

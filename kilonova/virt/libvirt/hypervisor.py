@@ -35,6 +35,8 @@ class Hypervisor:
     instances_path: Path
     socket_dir: Path | None = None
     """A short private path for the unix sockets of consoles. None: consoles listen on TCP ports."""
+    log_path: Path | None = None
+    """Where libvirt keeps the logs of domains, if they are to be deleted with their guests. None: logrotate does it."""
     tpm_path: Path = Path("/var/lib/libvirt/swtpm")
     """Where this libvirt keeps the state of emulated TPMs."""
     peer_uri: str = ""

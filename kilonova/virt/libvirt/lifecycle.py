@@ -68,6 +68,8 @@ def remove(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep: Keep =
         directory.give_back(host.name)
         for version in host.other_versions(server):
             version.delete()
+        for log in host.log_path.glob(f"{domains.name(server)}*") if host.log_path else ():
+            layout.delete(log)
     if directory.belongs_to(host.name):
         directory.delete(keep)
 
