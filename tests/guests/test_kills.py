@@ -25,7 +25,7 @@ from tests.scenario import stage
 pytestmark = pytest.mark.long
 
 HOSTS, NAME, LAB = 2, "victim", "/lab"
-LONGEST_COMMAND = 0.6  # seconds
+LONGEST_COMMAND = 0.4  # seconds, on an idle machine
 
 
 def attach_volume(guest: Guest) -> None:
@@ -156,7 +156,8 @@ def test_a_kill_leaves_nothing_half_done(
     guest = hold(cloud, operation, call)
     if moment == "during":
         cloud.admin.ok("DELETE", "/faults", service=LAB)
-        time.sleep(LONGEST_COMMAND * random.random() ** 2)
+        slowness = max(1, os.getloadavg()[0] / len(os.sched_getaffinity(0)))
+        time.sleep(slowness * LONGEST_COMMAND * random.random() ** 2)
     kill(cloud, VICTIMS if victim == "all" else (victim,))
     cloud.admin.ok("DELETE", "/faults", service=LAB)
     if operation == "delete":
