@@ -50,7 +50,7 @@ def _of_server(server: dict[str, Any], ports: list[dict[str, Any]]) -> tuple[set
     devices = [volume["id"] for volume in server["os-extended-volumes:volumes_attached"]]
     devices += [port["mac_address"] for port in ports]
     always = {("domain", host, uuid), ("directory", host, uuid), *(("device", host, uuid, one) for one in devices)}
-    running: set[Any] = {("qemu", uuid), ("runs", host, uuid), ("sockets", host, uuid)}
+    running: set[Any] = {("qemu", uuid), ("runs", host, uuid), ("files", host, uuid[:8])}
     for port in ports:
         running |= {("tap", f"t{host:03}{port['id'][:11]}"), ("rules", port["mac_address"])}
         running.add(("dhcp", port["network_id"][:11]))
@@ -79,4 +79,6 @@ def _on_host(cloud: GuestCloud, host: int) -> Iterator[tuple[object, ...]]:
             yield "device", host, uuid, device
     yield from (("directory", host, path.name) for path in instances.glob("[!_]*"))
     yield from (("file", path) for path in instances.rglob("*.part"))
-    yield from {("sockets", host, path.stem) for path in daemon.socket_dir.iterdir()}
+    yield from {("files", host, path.name[:8]) for path in daemon.socket_dir.iterdir()} | {
+        ("files", host, path.name.partition("kn-")[2][:8]) for path in instances.parent.rglob("*kn-*")
+    }

@@ -170,3 +170,27 @@ def test_a_kill_leaves_nothing_half_done(
     elif guest.show()["status"] == "SHUTOFF":
         guest.act("os-start")
         comes_to_rest(cloud)
+
+
+def test_a_host_gets_no_servers_while_its_libvirt_hangs(cloud: GuestCloud) -> None:
+    def disabled() -> list[str]:
+        return [one["host"] for one in cloud.admin.get("/os-services")["services"] if one["status"] == "disabled"]
+
+    cloud.yard.signal("libvirtd-qemu-1", signal.SIGSTOP)
+    try:
+        assert eventually(disabled) == ["qemu-1"]
+        assert [create(cloud).becomes("ACTIVE").host for _ in range(2)] == ["qemu-2", "qemu-2"]
+    finally:
+        cloud.yard.signal("libvirtd-qemu-1", signal.SIGCONT)
+    eventually(lambda: not disabled())
+
+
+def test_after_a_reboot_of_the_machine_servers_are_off_or_still_suspended(cloud: GuestCloud) -> None:
+    running, suspended = create(cloud).becomes("ACTIVE"), create(cloud).becomes("ACTIVE")
+    suspended.act("suspend", then="SUSPENDED")
+    os.kill(cloud.pid, signal.SIGKILL)
+    cloud.yard.destroy()
+    cloud.start()
+    running.becomes("SHUTOFF").act("os-start")
+    suspended.act("resume")
+    comes_to_rest(cloud)
