@@ -86,7 +86,6 @@ class RealHosts:
             socket_dir=daemon.socket_dir,
             log_path=home / "cache/libvirt/qemu/log",
             tpm_path=home / "libvirt/qemu/swtpm",
-            log_path=home / "cache/libvirt/qemu/log",
             peer_uri=daemon.uri,
             address=libvirtd.MIGRATION_ADDRESS,
             run=self._run,

@@ -39,8 +39,6 @@ class Hypervisor:
     """Where libvirt keeps the logs of domains, if they are to be deleted with their guests. None: logrotate does it."""
     tpm_path: Path = Path("/var/lib/libvirt/swtpm")
     """Where this libvirt keeps the state of emulated TPMs."""
-    log_path: Path | None = None
-    """Where this libvirt writes a log for each domain, if no logrotate looks after these."""
     peer_uri: str = ""
     """The URI by which the libvirt of another host reaches this one."""
     address: str = "127.0.0.1"

@@ -139,9 +139,6 @@ def dismantle(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep_tpm:
         consoles.delete_sockets(host, server)
         if keep_tpm:
             tpm.stow(host, server)
-        elif host.log_path is not None:  # this guest will not start again
-            for log in list(host.log_path.glob(f"{domains.name(server)}*")):
-                layout.delete(log)
         layout.delete(host.tpm_path / server)
         if domain is not None:
             domains.undefine(domain)
