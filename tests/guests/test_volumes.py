@@ -126,7 +126,7 @@ def test_a_guest_boots_from_a_volume_which_is_copied_and_reimaged(cloud: GuestCl
     volume = Volume(cloud, imageRef=cloud.image)
     root = {"boot_index": 0, "uuid": volume.id, "source_type": "volume", "destination_type": "volume"}
     guest = cloud.boot("on-volume", block_device_mapping_v2=[root])
-    guest.run("echo mine >/root/note && sync")
+    guest.run("echo mine >note && sync")
     action = "os-volume_upload_image"
     uploaded = volume.act(action, image_name="uploaded", disk_format="qcow2", force=True)[action]["image_id"]
     volume.has(status="in-use")
@@ -134,8 +134,8 @@ def test_a_guest_boots_from_a_volume_which_is_copied_and_reimaged(cloud: GuestCl
     stage.act(cloud.demo, guest.id, "createImage", {"name": "of snapshots"})
     for image in (stage.image(cloud.demo, "of snapshots"), uploaded):
         copy = cloud.boot("copy", imageRef=image)
-        assert copy.run("cat /root/note") == "mine"
+        assert copy.run("cat note") == "mine"
         copy.delete()
     stage.act(cloud.demo.at("2.93"), guest.id, "rebuild", {"imageRef": cloud.image})
     guest.booted()
-    assert "note" not in guest.run("ls /root")
+    assert "note" not in guest.run("ls")

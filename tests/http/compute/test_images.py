@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.http.compute.cloud import Client
-from tests.scenario.stage import IMAGE, stage
+from tests.scenario.stage import IMAGE, boot, delete, stage
 
 BASE = "http://127.0.0.1:8774"
 CIRROS = "cirros-0.6.3-x86_64-disk"
@@ -81,3 +81,22 @@ def test_links_to_images_begin_as_configured(tmp_path: Path) -> None:
     mine, _, alternate = (link["href"] for link in image["links"])
     assert mine == f"https://compute.test/compute/v2.1/images/{image['id']}"
     assert alternate == f"https://images.test/region/image/images/{image['id']}"
+
+
+def test_nobody_boots_with_a_kernel_or_ramdisk_that_they_cannot_see(demo: Client, admin: Client) -> None:
+    def image(owner: Client, **properties: str) -> str:
+        record = {"disk_format": "raw", "container_format": "bare", **properties}
+        made: str = owner.ok("POST", "/images", record, service=IMAGE)["id"]
+        owner.ok("PUT", f"/images/{made}/file", "data", service=IMAGE, Content_Type="application/octet-stream")
+        return made
+
+    kernel = image(demo)
+    prying = image(demo, kernel_id=kernel, ramdisk_id=image(admin))
+    server = boot(demo, imageRef=image(demo, kernel_id=kernel))["id"]
+    for path, body in (
+        ("/servers", {"server": {"name": "s", "flavorRef": "42", "imageRef": prying}}),
+        (f"/servers/{server}/action", {"rebuild": {"imageRef": prying}}),
+        (f"/servers/{server}/action", {"rescue": {"rescue_image_ref": prying}}),
+    ):
+        assert "names the ramdisk" in demo.refused(400, "POST", path, body)
+    delete(demo, server)
