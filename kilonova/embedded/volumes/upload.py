@@ -20,12 +20,12 @@ _DEFAULTS = {"disk_format": "raw", "container_format": "bare", "visibility": "pr
 
 def _upload(req: Request) -> Row:
     """Copy a volume into a new image. Only volumes of real guests have data."""
+    with req.api.database.read() as c:
+        volume = _volume(c, req)
     if req.api.image_service is None:
         raise NotServed(path=_ACTION, why="the simulated backend holds no bytes")
     images, name = req.api.image_service.as_user(req.ctx), req.body["image_name"]
     chosen = {key: req.body.get(key) or default for key, default in _DEFAULTS.items()}
-    with req.api.database.read() as c:
-        volume = _volume(c, req)
     image = images.create(properties_of(volume["image_metadata"] or {}) | chosen | {"name": name})["id"]
 
     def begin(c: Connection) -> None:

@@ -52,7 +52,15 @@ PATHS = {
 } | {
     f"{_ACTION}{name}": f"{_OWN}/volumes/<{kind} volume>/action"
     for kind, names in {
-        "lone": ("os-extend", "os-reimage", "os-reserve", "os-attach", "os-force_delete", "os-migrate_volume"),
+        "lone": (
+            "os-extend",
+            "os-reimage",
+            "os-volume_upload_image",
+            "os-reserve",
+            "os-attach",
+            "os-force_delete",
+            "os-migrate_volume",
+        ),
         "attaching": ("os-detach", "os-force_detach", "os-unreserve"),
     }.items()
     for name in names

@@ -13,6 +13,7 @@ down_revision = "0006"
 
 def upgrade() -> None:
     op.add_column("volumes", sa.Column("name_id", types.Uuid, nullable=True))
+    op.create_index("volumes_name_id", "volumes", ["name_id", "created_at", "id"])
     op.create_table(
         "volume_jobs",
         sa.Column("id", sa.Integer(), autoincrement=True, nullable=False),
