@@ -122,6 +122,7 @@ lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also ta
 	$(UV_COMPILE) --group build pyproject.toml -o requirements.lock
 	$(UV_COMPILE) --group build --group dev --extra postgresql --extra mysql --extra pytest --extra rabbitmq -c requirements.lock pyproject.toml -o requirements-dev.lock
 	$(UV_COMPILE) --extra libvirt -c requirements.lock pyproject.toml -o requirements-libvirt.lock
+	$(UV_COMPILE) --extra volumes -c requirements-dev.lock pyproject.toml -o requirements-volumes.lock
 	$(UV_COMPILE) --group client -o requirements-client.lock
 	$(UV_COMPILE) --group peers -o requirements-peers.lock
 	$(UV_COMPILE) --group suites -o requirements-suites.lock

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 import msgspec
 
 from kilonova.agent import hardware
+from kilonova.agent.memory_claims import MemoryClaims
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus.guest import GuestSpec
 from kilonova.core.errors import KilonovaError
@@ -60,6 +61,7 @@ class Claims:
     def __init__(self, driver: Driver, settings: AgentSettings) -> None:
         self._driver, self._settings = driver, settings
         self._inventory = need(driver, Inventory)
+        self.memory = MemoryClaims(driver, settings)
         self._lock = threading.Lock()
         self._under_way: dict[str, dict[str, Held]] = {}
         self._known: dict[tuple[object, ...], _Hardware] = {}

@@ -79,7 +79,10 @@ def spawn(driver: Driver, claims: Claims, asked: guest_commands.Spawn) -> Result
     host = asked.ticket.host
     if asked.replace and _exists(driver, host, asked.guest.uuid):
         need(driver, Lifecycle).remove(host, asked.guest.uuid, ())
-    with claims.made(host, asked.guest, asked.limits, asked.devices_from) as guest:
+    with (
+        claims.memory.made(host, asked.guest),
+        claims.made(host, asked.guest, asked.limits, asked.devices_from) as guest,
+    ):
         _mount_shares(driver, host, guest)
         made = need(driver, Lifecycle).start(host, guest, paused=asked.paused)
     return _made(made, guest)

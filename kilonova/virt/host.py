@@ -50,7 +50,7 @@ class HostState:
     that the driver knows to tell, and whether the host has them; other traits are left to operators. cells: its NUMA
     nodes, none where the driver does not know them. devices: every PCI device, offered or not. full: it has no
     room for another guest, whatever its guests have claimed. overhead_mb: memory that the hypervisor itself takes for
-    the present guests and one more; it is reserved in Placement.
+    the present guests and one more; it is reserved in Placement. guest_overhead_mb: the same for one guest.
     """
 
     vcpus: int
@@ -62,6 +62,7 @@ class HostState:
     devices: tuple[PciDevice, ...] = ()
     full: bool = False
     overhead_mb: int = 0
+    guest_overhead_mb: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,7 +21,7 @@ from kilonova.http.transport import SocketTransport
 from tests.deploy import peers as peers_
 from tests.deploy.balancer import Balancer
 from tests.deploy.processes import Process, command, end
-from tests.deploy.servers import databases
+from tests.deploy.servers import SERVERS, databases
 from tests.http.compute.cloud import PASSWORD, Client, login
 from tests.rabbitmq import virtual_host
 
@@ -251,7 +251,8 @@ def deployment(
     more: further lines of the configuration. services: adds other processes than two of each.
     """
     with ExitStack() as stack:
-        stack.enter_context(alone())
+        if kind in SERVERS:
+            stack.enter_context(alone())
         given = bool(transport_url)
         transport_url = transport_url or stack.enter_context(virtual_host())
         transports = {cell: stack.enter_context(virtual_host()) for cell in cells}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
@@ -20,6 +21,10 @@ def databases(kind: str, names: tuple[str, ...]) -> Iterator[Callable[[str], str
 
     Skips the test, and says why, where there is no server.
     """
+    if kind == "sqlite":
+        with tempfile.TemporaryDirectory() as directory:
+            yield lambda name: f"sqlite:///{directory}/kilonova_{name}.db"
+        return
     url = os.environ.get(SERVERS[kind])
     if not url:
         pytest.skip(f"{SERVERS[kind]} names no server")

@@ -32,6 +32,7 @@ HOST = "one"
 ROWS = (*properties.COMBINED, *properties.OF_DOMAIN, *properties.OF_DISK, *properties.OF_INTERFACE)
 NEED_MORE = {"hw:maxphysaddr_mode": {"hw:maxphysaddr_bits": "40"}, "hw:tpm_model": {"hw:tpm_version": "2.0"}}
 CHOICES = [(row.names.split()[0], value) for row in ROWS for value in row.values.choices if value != "passthrough"]
+NEEDS_ROOT = ("hw:locked_memory", "true")
 CPU = max(os.sched_getaffinity(0))
 
 
@@ -84,7 +85,7 @@ def test_what_needs_other_hardware_or_root_is_valid_by_libvirts_schema(hosts: Ho
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("name", "value"), CHOICES)
+@pytest.mark.parametrize(("name", "value"), [choice for choice in CHOICES if choice != NEEDS_ROOT])
 def test_qemu_starts_with_each_choice(hosts: Hosts, driver: LibvirtDriver, name: str, value: str) -> None:
     spec = guest(hosts, {name: value} | NEED_MORE.get(name, {}), config_drive=True)
     assert driver.start(HOST, spec, paused=True).power_state == states.POWER_PAUSED

@@ -75,6 +75,7 @@ def state(host: Hypervisor) -> HostState:
         cells=machine.cells,
         devices=host_hardware.pci_devices(),
         overhead_mb=overhead_mb(host) * (_guests(host) + 1) if host.settings.emulated else 0,
+        guest_overhead_mb=overhead_mb(host),
     )
 
 

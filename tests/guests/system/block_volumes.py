@@ -8,9 +8,9 @@ from __future__ import annotations
 import sys
 
 from kilonova.cmd.main import main
-from kilonova.embedded.volumes import attachments
+from kilonova.embedded.volumes.backend import SimulatedBackend
 
 if __name__ == "__main__":
     connection = {"driver_volume_type": "LOCAL", "data": {"device_path": sys.argv.pop(1)}}
-    attachments._connection = lambda row, req: {} if row["connector"] is None else connection
+    SimulatedBackend.connection = lambda self, volume: connection
     sys.exit(main())

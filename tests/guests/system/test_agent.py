@@ -62,7 +62,7 @@ def people(device: Path, machines: tuple[Machine, Machine], tmp_path: Path) -> I
         made.add("scheduler", "scheduler")
         made.add("conductor", "conductor")
 
-    with deployment("postgresql", tmp_path, services=services) as made, ExitStack() as stack:
+    with deployment("sqlite", tmp_path, services=services) as made, ExitStack() as stack:
         for agent in [_start_agent(made, machine, stack) for machine in machines]:
             agent.says("ready: ")
         found = People(made)

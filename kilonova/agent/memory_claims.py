@@ -1,0 +1,52 @@
+"""Refuses new guests for which a host has no memory once the hypervisor's own overhead is counted.
+
+Placement reserves that overhead for the present guests and one more. So it lets too many through when they come at
+the same time.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from kilonova.agent.settings import AgentSettings
+from kilonova.bus.guest import GuestSpec
+from kilonova.core import states
+from kilonova.virt.driver import Driver, GuestFailed, Inventory, Lifecycle, need
+from kilonova.virt.host import HostState, Usage
+
+
+class MemoryClaims:
+    """Safe from any thread."""
+
+    def __init__(self, driver: Driver, settings: AgentSettings) -> None:
+        self._driver, self._inventory, self._settings = driver, need(driver, Inventory), settings
+        self._lock = threading.Lock()
+        self._coming: dict[str, dict[str, int]] = {}  # MiB by host and server
+
+    @contextmanager
+    def made(self, host: str, guest: GuestSpec) -> Iterator[None]:
+        """Keep the guest's memory for it until the block has made it. Raises GuestFailed, so another host is tried."""
+        state = self._inventory.state(host)
+        if not state.guest_overhead_mb:
+            yield
+            return
+        with self._lock:
+            self._claim(host, state, guest.uuid, guest.memory_mb + state.guest_overhead_mb)
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._coming[host].pop(guest.uuid, None)
+
+    def _claim(self, host: str, state: HostState, server: str, needed: int) -> None:
+        settings, coming = self._settings, self._coming.setdefault(host, {})
+        there = {one.server for one in need(self._driver, Lifecycle).guests(host) if one.power_state != states.NOSTATE}
+        used = self._inventory.usage([host]).get(host, Usage()).memory_mb
+        used += sum(coming[other] for other in coming.keys() - there - {server})
+        ratio = settings.ram_allocation_ratio or settings.initial_ram_allocation_ratio
+        free = int((state.memory_mb - settings.reserved_host_memory_mb) * ratio) - used
+        if server not in there and needed > free:
+            raise GuestFailed(reason=f"the guest and its emulator need {needed} MiB of memory, and {free} are free")
+        coming[server] = needed

@@ -1,0 +1,46 @@
+"""The memory that a hypervisor takes for each guest counts in Placement, and for guests that come at once."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from kilonova.agent import inventory
+from kilonova.agent.memory_claims import MemoryClaims
+from kilonova.agent.settings import AgentSettings
+from kilonova.bus.guest import GuestSpec
+from kilonova.conf.load import load
+from kilonova.virt.driver import GuestFailed
+from kilonova.virt.host import HostState
+from kilonova.virt.simulated import SimulatedDriver
+
+STATE = HostState(vcpus=1, memory_mb=1024, local_gb=10, overhead_mb=128, guest_overhead_mb=128)
+SETTINGS = AgentSettings.from_conf(load([]))  # which reserve 512 MiB
+
+
+class Emulator(SimulatedDriver):
+    def state(self, host: str) -> HostState:
+        return STATE
+
+
+@pytest.fixture
+def driver(tmp_path: Path) -> Iterator[Emulator]:
+    with closing(Emulator(str(tmp_path / "guests.db"))) as made:
+        yield made
+
+
+def test_the_overhead_is_reserved_in_placement(driver: Emulator) -> None:
+    provider = inventory.provider(driver.identity(driver.hosts()[0]), STATE, SETTINGS, frozenset(), disabled=False)
+    assert provider.inventory["MEMORY_MB"]["reserved"] == 512 + 128
+
+
+def test_of_guests_that_come_at_once_only_those_that_fit_are_made(driver: Emulator) -> None:
+    claims, host = MemoryClaims(driver, SETTINGS), driver.hosts()[0]
+    first, second = (GuestSpec(name, name, name, "project", "user", 1, 192, 1) for name in "ab")
+    with claims.made(host, first), pytest.raises(GuestFailed, match=r"320 MiB .* 192 are"), claims.made(host, second):
+        pass
+    with claims.made(host, second):
+        driver.start(host, second)
