@@ -24,7 +24,7 @@ def test_a_busy_guest_runs_on_the_destination_before_its_memory_is_there(qemu_ca
         paired(hosts.driver(), live_migration_permit_post_copy=True, **SLOW_LINK) as pair,
     ):
         events: list[tuple[int, int]] = []
-        pair.driver.hypervisor(pair.two).connection.get().domainEventRegisterAny(
+        pair.driver.hypervisor(pair.one).connection.get().domainEventRegisterAny(
             None, libvirt.VIR_DOMAIN_EVENT_ID_LIFECYCLE, lambda *event: events.append(event[2:4]), None
         )
         spec = pair.boot(hosts.guest(image=hosts.images.add(boot_sector.BUSY), vifs=(hosts.port(),)))
@@ -32,4 +32,4 @@ def test_a_busy_guest_runs_on_the_destination_before_its_memory_is_there(qemu_ca
         assert bool(move.plan.disks) != shared
         move.steer("post-copy")
         assert move.finish() == states.RUNNING
-        assert (libvirt.VIR_DOMAIN_EVENT_RESUMED, libvirt.VIR_DOMAIN_EVENT_RESUMED_POSTCOPY) in events
+        assert (libvirt.VIR_DOMAIN_EVENT_SUSPENDED, libvirt.VIR_DOMAIN_EVENT_SUSPENDED_POSTCOPY) in events
