@@ -100,9 +100,9 @@ def _linux(people: People, file: Path) -> str:
     return image
 
 
-def _answers_ssh(machine: Machine) -> bool:
-    with machine.network(), socket.create_connection(("203.0.113.2", 22), PATIENCE) as connection:
-        return connection.recv(4) == b"SSH-"
+def _ping(machine: Machine) -> None:
+    """Not TCP: the userspace datapath leaves the checksums unfinished that a guest offloads."""
+    machine.run(["ping", "-c1", "-w60", "203.0.113.2"])
 
 
 def test_a_first_guest_has_its_port_and_volume_on_both_hosts(
@@ -127,11 +127,11 @@ def test_a_first_guest_has_its_port_and_volume_on_both_hosts(
     assert device.read_bytes().startswith(WORDS.encode())
     machines[0].run(["ip", "address", "add", "203.0.113.1/24", "dev", "br-int"])
     machines[0].run(["ip", "link", "set", "br-int", "up"])
-    assert _answers_ssh(machines[0])
+    _ping(machines[0])
 
     admin.ok("POST", action, {"os-migrateLive": {"host": None, "block_migration": "auto"}})
     assert becomes(admin, server, "ACTIVE", PATIENCE)[HOST] != first
-    assert _answers_ssh(machines[0])
+    _ping(machines[0])
     admin.ok("POST", action, {"migrate": None})
     assert becomes(admin, server, "VERIFY_RESIZE", PATIENCE)[HOST] == first
 
