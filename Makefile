@@ -47,7 +47,7 @@ guests: $(VENV)/.dev $(SUITES)/.done  ## Test with real guests, as an ordinary u
 guests-long: $(VENV)/.dev $(CLIENT)/.done  ## Run the tests with real guests that take too long for every change
 	tests/guests/run $(PYTEST) -rfEs -m "long and not root" tests/guests $(ARGS)
 
-guests-system: $(VENV)/.dev  ## Test the libvirt driver as on an operator's hosts (needs root; all with ARGS="-m root")
+guests-system: $(VENV)/.volumes  ## Test the libvirt driver as on an operator's hosts (needs root; all with ARGS="-m root")
 	$(PYTEST) -rfEs -m "root and not long" tests/guests $(ARGS)
 
 screenshots: $(VENV)/.dev  ## Write the pictures in docs/images anew from the tests of the web page
@@ -138,6 +138,10 @@ $(VENV)/.runtime: requirements.lock pyproject.toml tools/venv.sh
 
 $(VENV)/.dev: $(VENV)/.runtime requirements-dev.lock
 	@sh tools/venv.sh $(VENV) requirements-dev.lock
+	@touch $@
+
+$(VENV)/.volumes: $(VENV)/.dev requirements-volumes.lock
+	@sh tools/venv.sh $(VENV) requirements-volumes.lock
 	@touch $@
 
 $(CLIENT)/.done: requirements-client.lock tools/venv.sh

@@ -11,7 +11,7 @@ import pytest
 from kilonova.bus.guest import Image
 from kilonova.virt import conformance
 from kilonova.virt.conformance import Rule
-from kilonova.virt.driver import Devices, Moving, RemoteConsoles, Shares
+from kilonova.virt.driver import Devices, Inventory, RemoteConsoles, Shares
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.live_migration import LiveMigration
 from tests.guests.conformance_bench import bench_for
@@ -20,7 +20,7 @@ from tests.guests.system.machines import QEMU_USER
 
 pytestmark = pytest.mark.root
 
-IN_CI = (Devices, RemoteConsoles, Moving, LiveMigration)
+IN_CI = (Inventory, Devices, RemoteConsoles, LiveMigration)
 RULES = [
     pytest.param(rule, id=rule.name, marks=() if rule.protocol in IN_CI else pytest.mark.long)
     for rule in conformance.RULES
