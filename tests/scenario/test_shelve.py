@@ -5,6 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+import pytest
+
+from kilonova.virt.simulated import SimulatedDriver
 from tests.databases import Places
 from tests.http.compute.cloud import until
 from tests.scenario.moving import done, equipped, host_of, last_events, refusal
@@ -100,3 +103,22 @@ def test_a_shelved_server_stays_on_its_host_until_it_is_offloaded(tmp_path: Path
         done(here.admin, server, "os-resetState", {"state": "error"}, OFFLOADED)
         delete(here.demo, server)
         assert here.left() == NOTHING
+
+
+def test_a_server_takes_events_while_it_is_unshelved(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with stage(tmp_path / "state") as here:
+        server, codes, spawn = boot(here.demo)["id"], [], SimulatedDriver.start
+
+        def tell() -> None:
+            body = {"events": [{"name": "network-vif-plugged", "server_uuid": server}]}
+            codes.append(here.admin.ok("POST", "/os-server-external-events", body)["events"][0]["code"])
+
+        def plug_and_spawn(*arguments: Any, **options: Any) -> Any:
+            tell()
+            return spawn(*arguments, **options)
+
+        done(here.demo, server, "shelve", None, OFFLOADED)
+        tell()
+        monkeypatch.setattr(SimulatedDriver, "start", plug_and_spawn)
+        done(here.demo, server, "unshelve", None, "ACTIVE")
+        assert codes == [422, 200]

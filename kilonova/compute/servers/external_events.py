@@ -14,6 +14,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import query_cell
 from kilonova.compute.servers import event_work
 from kilonova.core.context import Context
+from kilonova.core.states import SHELVED_OFFLOADED
 from kilonova.db.queries import requests, servers
 
 TAG_REQUIRED = frozenset(("volume-extended", "power-update", "accelerator-request-bound"))
@@ -48,7 +49,7 @@ def tell(api: ApiContext, ctx: Context, told: Sequence[tuple[str, str, str, str 
         code = 200
         if server not in hosts:
             code = 404
-        elif hosts[server] is None:
+        elif hosts[server] is None and not _is_unshelving(api, known[server].cell_uuid or "", server):
             code = 422
         elif name in TAG_REQUIRED and not tag:
             code = 400
@@ -61,6 +62,14 @@ def tell(api: ApiContext, ctx: Context, told: Sequence[tuple[str, str, str, str 
     for event in passed:
         event_work.start(api, ctx, event.database, event.server, event.name, event.key)
     return answers
+
+
+def _is_unshelving(api: ApiContext, cell: str, uuid: str) -> bool:
+    """Such a server gets its host only after the events for which it waits."""
+    server = query_cell(api.cells.cell(cell), partial(servers.get, uuid=uuid))
+    return (
+        server is not None and server.vm_state == SHELVED_OFFLOADED and server.task_state in ("unshelving", "spawning")
+    )
 
 
 def _hosts(api: ApiContext, cells: dict[str, str]) -> dict[str, str | None]:
