@@ -68,8 +68,6 @@ def remove(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep: Keep =
         directory.give_back(host.name)
         for version in host.other_versions(server):
             version.delete()
-        for log in host.log_path.glob(f"{domains.name(server)}*") if host.log_path else ():
-            layout.delete(log)
     if directory.belongs_to(host.name):
         directory.delete(keep)
 
@@ -139,6 +137,9 @@ def dismantle(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep_tpm:
         consoles.delete_sockets(host, server)
         if keep_tpm:
             tpm.stow(host, server)
+        elif host.log_path is not None:  # this guest will not start again
+            for log in host.log_path.glob(f"{domains.name(server)}*"):
+                layout.delete(log)
         layout.delete(host.tpm_path / server)
         if domain is not None:
             domains.undefine(domain)
