@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
+import pytest
 
 from kilonova.bus.guest import GuestSpec
 from kilonova.bus.live_migration import Progress
@@ -24,6 +25,11 @@ from tests.guests.cloud import PATIENCE, eventually, output
 
 SLOW_LINK = {"live_migration_bandwidth": 1, "live_migration_downtime": 100}
 """Options with which the migration of `boot_sector.BUSY` never ends by itself."""
+
+
+def long(*values: object) -> Any:
+    """Parameters of a test that only `make guests-long` runs."""
+    return pytest.param(*values, marks=pytest.mark.long)
 
 
 def answered(call: Callable[[], Any]) -> Any:

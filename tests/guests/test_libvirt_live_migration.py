@@ -22,7 +22,7 @@ from kilonova.yard.libvirtd import Libvirtd
 from tests.guests import boot_sector
 from tests.guests.benches import Hosts
 from tests.guests.cloud import eventually
-from tests.guests.pairs import SLOW_LINK, LiveMove, paired
+from tests.guests.pairs import SLOW_LINK, LiveMove, long, paired
 
 
 @pytest.fixture(scope="module")
@@ -30,7 +30,7 @@ def hosts(yard: Yard, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
     return Hosts(yard, libvirtd, "one", "two")
 
 
-@pytest.fixture(params=["copied", pytest.param("shared", marks=pytest.mark.long)])
+@pytest.fixture(params=["copied", long("shared")])
 def endless(hosts: Hosts, request: pytest.FixtureRequest) -> Iterator[LiveMove]:
     """The migration of a guest that is too busy."""
     with paired(hosts.driver(), shared=request.param == "shared", **SLOW_LINK) as pair:
@@ -59,10 +59,10 @@ def kill(yard: Yard, victim: str, host: str) -> None:
         eventually(lambda: yard.daemons().get(f"libvirtd-{host}", before) != before)
     else:
         (pid,) = yard.runtime_dir.glob(f"r{1 if host == 'one' else 2}/libvirt/qemu/run/kn-*.pid")
-        os.kill(int(pid.read_text()), signal.SIGKILL)
+        os.kill(int(pid.read_text()), signal.SIGTERM if victim == "qemu, gently" else signal.SIGKILL)
 
 
-@pytest.mark.parametrize("shared", [False, True])
+@pytest.mark.parametrize("shared", [False, long(True)])
 def test_a_guest_arrives_with_its_disks_and_gets_the_devices_of_its_new_host(hosts: Hosts, shared: bool) -> None:
     volume, swap, cpus = hosts.volume(), Disk("blank", "/dev/vdc", size=1, format="swap"), os.sched_getaffinity(0)
     image = hosts.images.add(boot_sector.DISK, hw_qemu_guest_agent="yes")
@@ -115,7 +115,9 @@ def test_a_guest_stays_if_the_destination_cannot_take_it(hosts: Hosts) -> None:
         move.roll_back()
 
 
-@pytest.mark.parametrize(("victim", "host"), [("qemu", "two"), ("libvirtd", "two"), ("libvirtd", "one")])
+@pytest.mark.parametrize(
+    ("victim", "host"), [("qemu, gently", "two"), ("libvirtd", "one"), long("qemu", "two"), long("libvirtd", "two")]
+)
 def test_a_guest_runs_on_after_a_break_in_the_middle(endless: LiveMove, yard: Yard, victim: str, host: str) -> None:
     kill(yard, victim, host)
     with pytest.raises(GuestFailed):
@@ -123,6 +125,7 @@ def test_a_guest_runs_on_after_a_break_in_the_middle(endless: LiveMove, yard: Ya
     endless.roll_back()
 
 
+@pytest.mark.long
 def test_a_guest_that_dies_in_the_middle_keeps_its_disk_on_the_source(endless: LiveMove, yard: Yard) -> None:
     kill(yard, "qemu", "one")
     with pytest.raises(GuestFailed):
@@ -154,6 +157,7 @@ def test_a_guest_that_is_too_busy_arrives_when_forced_though_nobody_sees_it(endl
     assert memory_is_whole(endless)
 
 
+@pytest.mark.long
 def test_a_guest_with_numa_cells_loses_no_writes_to_its_memory(hosts: Hosts) -> None:
     spec = hosts.guest(image=hosts.images.add(boot_sector.BUSY), numa_topology=pinned(min(os.sched_getaffinity(0))))
     with paired(hosts.driver(), live_migration_bandwidth=2, live_migration_downtime=10_000) as pair:

@@ -23,7 +23,7 @@ from kilonova.yard.client import Yard
 from kilonova.yard.libvirtd import Libvirtd
 from tests.guests import boot_sector
 from tests.guests.benches import Hosts
-from tests.guests.pairs import LiveMove, Pair, paired
+from tests.guests.pairs import LiveMove, Pair, long, paired
 
 SECRET = b"only in this TPM"
 
@@ -60,7 +60,7 @@ def test_a_live_snapshot_has_the_whole_disk_also_after_a_kill(hosts: Hosts, monk
         assert pair.read("one", pair.boot(hosts.guest(image=Image(image)))) == 7
 
 
-@pytest.mark.parametrize(("to", "shared"), [("one", False), ("two", False), ("two", True)])
+@pytest.mark.parametrize(("to", "shared"), [long("one", False), long("two", False), ("two", True)])
 def test_a_revert_brings_back_the_disk_and_a_confirmation_keeps_the_new_one(
     hosts: Hosts, to: str, shared: bool
 ) -> None:
@@ -79,7 +79,7 @@ def test_a_revert_brings_back_the_disk_and_a_confirmation_keeps_the_new_one(
         assert (pair.read(to, spec), qemu_img.info(pair.file(to, spec), "qcow2").virtual_size) == (1, 3 << 30)
 
 
-@pytest.mark.parametrize("to", ["one", "two"])
+@pytest.mark.parametrize("to", ["one", long("two")])
 def test_a_kill_at_any_rename_of_a_resize_loses_nothing(hosts: Hosts, to: str, monkeypatch: pytest.MonkeyPatch) -> None:
     def surviving(call: Callable[..., Any], *arguments: Any) -> None:
         try:
@@ -111,7 +111,7 @@ def test_a_kill_at_any_rename_of_a_resize_loses_nothing(hosts: Hosts, to: str, m
         assert fatal == 8
 
 
-@pytest.mark.parametrize("transport", ["ssh", "rsync"])
+@pytest.mark.parametrize("transport", ["ssh", long("rsync")])
 def test_disks_and_a_deleted_image_come_over_ssh(
     hosts: Hosts, transport: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -165,7 +165,7 @@ def store_in_tpm(state: Path) -> None:
     assert answer[6:10] == bytes(4)
 
 
-@pytest.mark.parametrize("shared", [False, pytest.param(True, marks=pytest.mark.long)])
+@pytest.mark.parametrize("shared", [False, long(True)])
 def test_uefi_variables_secure_boot_and_the_tpm_survive_every_move(hosts: Hosts, shared: bool) -> None:
     """The guest stays paused, since its firmware takes seconds to boot."""
     firmware = {"hw_firmware_type": "uefi", "hw_machine_type": "q35", "os_secure_boot": "required"}

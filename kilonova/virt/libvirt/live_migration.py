@@ -104,7 +104,7 @@ def land(host: Hypervisor, server: str, migration: str, handover: DriverData) ->
         ended = domains.wait_until(lambda: not in_post_copy(domain), _POST_COPY_SECONDS)
         if not (ended or handover or post_copy_interrupted(domain)):  # the source is silent, and its QEMU still sends
             raise HypervisorSilent
-        if not (ended and has_arrived(domain)):
+        if not ended:
             domains.stop(domain)
         elif handover.get("ran") and domain.state() == [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_USER]:
             domain.resume()

@@ -171,6 +171,9 @@ class _Look:
     def _left(self) -> Progress:
         if self.note.phase != "left":
             domains.stop(self.domain)
+            if self.to.shared:
+                with suppress(OSError):  # `withdraw` does it again
+                    self.host.directory(self.domain.UUIDString()).pass_on(self.host.name, self.to.host)
             self._remember(phase="left")
         _calls.pop((self.host, self.plan.migration), None)
         memory, disks = self.plan.memory, sum(self.plan.disks)

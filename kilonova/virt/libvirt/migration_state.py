@@ -19,6 +19,7 @@ from kilonova.virt.libvirt.transfer import Origin
 from kilonova.virt.live_migration import Intervention
 
 _BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
+_PAUSED_AFTER_ARRIVAL: Final = ("USER", "IOERROR", "WATCHDOG", "POSTCOPY_FAILED")
 
 
 class LocalDisk(msgspec.Struct, frozen=True):
@@ -109,12 +110,11 @@ def kernel_id() -> str:
 
 
 def has_arrived(domain: Domain) -> bool:
-    """Whether the domain on the destination has taken over from that on the source."""
+    """Whether the domain on the destination has certainly taken over, so that the one on the source may be deleted."""
     state, reason = domain.state()
-    waiting = (libvirt.VIR_DOMAIN_PAUSED_MIGRATION, libvirt.VIR_DOMAIN_PAUSED_STARTING_UP)
-    if state == libvirt.VIR_DOMAIN_SHUTOFF:
-        return bool(reason == libvirt.VIR_DOMAIN_SHUTOFF_SHUTDOWN)  # the guest has run there, and has shut down
-    return state != libvirt.VIR_DOMAIN_PAUSED or reason not in waiting
+    if state == libvirt.VIR_DOMAIN_PAUSED:
+        return reason in {getattr(libvirt, f"VIR_DOMAIN_PAUSED_{name}") for name in _PAUSED_AFTER_ARRIVAL}
+    return bool(state == libvirt.VIR_DOMAIN_RUNNING)
 
 
 def in_post_copy(domain: Domain) -> bool:

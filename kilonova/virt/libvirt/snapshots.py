@@ -14,7 +14,7 @@ from xml.etree import ElementTree as ET
 
 from kilonova.disk_images import files, qemu_img
 from kilonova.virt.driver import GuestUnharmed, ImageData
-from kilonova.virt.libvirt import domains, errors, guest_agent
+from kilonova.virt.libvirt import domains, errors, guest_agent, image_cache
 from kilonova.virt.libvirt.binding import Domain, libvirt
 from kilonova.virt.libvirt.elements import add, as_text
 from kilonova.virt.libvirt.hypervisor import Hypervisor
@@ -32,13 +32,17 @@ def snapshot(host: Hypervisor, server: str, image: str) -> None:
     compress = host.settings.snapshot_compression and format == _FORMAT
     with errors.translated(server, GuestUnharmed), files.temporary(disk, ".image") as result:
         with files.temporary(disk, ".backup") as backup:
-            live = bool(domain.isActive())
-            size = sum(extent.length for extent in qemu_img.extents(disk, _FORMAT) if not extent.zero)
+            live, size = domain.isActive(), _bytes_of_data(host, disk)
             files.require_space(result, 2 * size if live else size)  # a full disk would stop all guests of the host
             if live:
                 _back_up(domain, disk, backup)
             qemu_img.convert(backup if live else disk, _FORMAT, result, format, compress=compress)
         host.sources.upload(image, ImageData(format, "bare", result.stat().st_size, None, files.pieces(result)))
+
+
+def _bytes_of_data(host: Hypervisor, disk: Path) -> int:
+    image = image_cache.image_below(disk)
+    return sum(path.stat().st_blocks * 512 for path in ([disk, image_cache.path_of(host, image)] if image else [disk]))
 
 
 def _back_up(domain: Domain, disk: Path, backup: Path) -> None:
