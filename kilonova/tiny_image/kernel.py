@@ -30,7 +30,7 @@ DISK_MODULES: Final = ("virtio_pci", "virtio_blk", "virtio_scsi", "ata_piix", "a
 MODULES: Final = (
     *DISK_MODULES,
     *("virtio_net", "virtio_balloon", "virtio_console", "virtio_rng", "e1000", "button", "evdev", "sr_mod"),
-    *("isofs", "vfat", "virtiofs", "nls_cp437", "nls_ascii", "nls_utf8", "nls_iso8859_1"),
+    *("isofs", "vfat", "virtiofs", "efivarfs", "nls_cp437", "nls_ascii", "nls_utf8", "nls_iso8859_1"),
 )
 
 

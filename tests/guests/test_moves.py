@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import subprocess
+from pathlib import Path
 
 import pytest
 
-from tests.guests.cloud import PATIENCE, Guest, GuestCloud, eventually
+from tests.guests.cloud import PATIENCE, Guest, GuestCloud, eventually, running
 
 LARGER = {"flavorRef": "84"}  # m1.micro
 LIVE = {"host": None, "block_migration": "auto"}
@@ -96,3 +97,27 @@ def test_a_shelved_guest_comes_back_with_its_files_and_moves_on_without_its_imag
     assert not list(guest.cloud.directory.glob(f"hosts/*/instances/{guest.id}*"))
     migrate_live(guest.act("unshelve").booted())
     assert story(guest) == (boots + 1, "asleep")
+
+
+@pytest.mark.long
+def test_a_guest_finds_what_it_has_stored_in_its_firmware_and_its_tpm(tmp_path: Path) -> None:
+    define_index = (
+        "8002 0000002d 0000012a 40000001 00000009 40000009 0000 00 0000 0000 000e 01500001 000b 00040004 0000 0008"
+    )
+    escaped = "".join(f"\\{byte:03o}" for byte in bytes.fromhex(define_index))
+    ask_tpm = f"printf '{escaped}' >/tmp/order; (dd </tmp/order >&3; dd count=1 <&3) 3<>/dev/tpm0 | od -An -tx1 -j8 -N2"
+    done, exists_already = "00 00", "01 4c"
+    mount = "modprobe efivarfs; cd /sys/firmware/efi; mount -t efivarfs none efivars"
+    variable = "efivars/Diary-12345678-1234-1234-1234-123456789012"
+    (tmp_path / "tpm.conf").write_text("[libvirt]\nswtpm_enabled = true\n")
+    with running(tmp_path / "state", "--hosts=2", f"--config-file={tmp_path}/tpm.conf") as cloud:
+        properties = {"hw_firmware_type": "uefi", "hw_machine_type": "q35", "hw_tpm_version": "2.0"}
+        cloud.admin.at("2.1").ok("POST", f"/images/{cloud.image}/metadata", {"metadata": properties})
+        guest = cloud.boot("trusted", **LARGER)
+        guest.run(f"{mount}; printf '\\7\\0\\0\\0mine' >{variable}")
+        assert guest.run(ask_tpm) == done
+        migrate_live(guest)
+        assert guest.run(ask_tpm) == exists_already
+        guest.act("migrate", then="VERIFY_RESIZE").act("confirmResize").booted()
+        assert (guest.run(f"{mount}; cat {variable}")[4:], guest.run(ask_tpm)) == ("mine", exists_already)
+        cloud.demo.refused(400, "POST", f"/servers/{guest.id}/action", {"shelve": None})

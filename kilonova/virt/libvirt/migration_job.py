@@ -131,7 +131,9 @@ class _Look:
 
     def _go_on(self, job: Mapping[str, Any]) -> Progress:
         self._remember(trouble_since=None)
-        if job and self.note.phase == "pre-copy":
+        if not job:  # the call is beginning or ending
+            return Progress(self.note.phase, seconds=self._seconds)
+        if self.note.phase == "pre-copy":
             with suppress(libvirt.libvirtError):  # the job has just ended
                 self.domain.migrateSetMaxDowntime(allowed_downtime(self.host.settings, self.plan, self._seconds))
             _intervene(self.domain, self.note.intervention)

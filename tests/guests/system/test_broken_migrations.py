@@ -10,7 +10,6 @@ import pytest
 
 from kilonova.core import states
 from kilonova.virt.driver import GuestFailed
-from kilonova.virt.libvirt.binding import libvirt
 from kilonova.virt.libvirt.migration_state import post_copy_interrupted
 from tests.guests import boot_sector
 from tests.guests.cloud import eventually
@@ -19,6 +18,9 @@ from tests.guests.system.benches import SystemHosts, system_hosts
 
 pytestmark = [pytest.mark.root, pytest.mark.long]
 
+THIN_CABLE = """tc qdisc add dev management root tbf rate 800kbit burst 32k latency 500ms
+sysctl net.ipv4.tcp_wmem='4096 16384 32768'"""
+"""Post-copy ignores live_migration_bandwidth. Large buffers would take the whole memory at once."""
 RESET = """table inet cut { chain input {
     type filter hook input priority 0
     tcp dport 49152-49215 reject with tcp reset
@@ -29,13 +31,14 @@ RESET = """table inet cut { chain input {
 @pytest.fixture(scope="module")
 def hosts(qemu_cache: Path) -> Iterator[SystemHosts]:
     with system_hosts(qemu_cache, shared=False, qemu_user="root") as made:
+        made.machines[0].run(["sh", "-ec", THIN_CABLE])
         yield made
 
 
 @pytest.fixture
 def move(hosts: SystemHosts) -> Iterator[LiveMove]:
     with paired(hosts.driver(), live_migration_permit_post_copy=True, **SLOW_LINK) as pair:
-        spec = pair.boot(hosts.guest(image=hosts.images.add(boot_sector.BUSY), memory_mb=3072))  # 7 MB to send
+        spec = pair.boot(hosts.guest(image=hosts.images.add(boot_sector.BUSY), memory_mb=384))  # 2 MB to send
         yield LiveMove(pair, spec).prepare().under_way()
 
 
@@ -49,7 +52,6 @@ def network_cut(hosts: SystemHosts) -> Iterator[None]:
 
 
 def switch_to_post_copy(move: LiveMove) -> None:
-    move.pair.domain("one", move.spec).migrateSetMaxSpeed(1, libvirt.VIR_DOMAIN_MIGRATE_MAX_SPEED_POSTCOPY)
     move.steer("post-copy")
     eventually(lambda: move.look().phase == "post-copy")
     eventually(lambda: move.pair.driver.guest("two", move.spec.uuid).power_state == states.RUNNING)
