@@ -161,8 +161,10 @@ def test_a_guest_that_is_too_busy_arrives_when_forced_though_nobody_sees_it(endl
 def test_a_guest_with_numa_cells_loses_no_writes_to_its_memory(hosts: Hosts) -> None:
     spec = hosts.guest(image=hosts.images.add(boot_sector.BUSY), numa_topology=pinned(min(os.sched_getaffinity(0))))
     with paired(hosts.driver(), live_migration_bandwidth=2, live_migration_downtime=10_000) as pair:
-        move = LiveMove(pair, pair.boot(spec)).prepare()
-        assert move.finish() == states.RUNNING
+        move = LiveMove(pair, pair.boot(spec))
+        told: list[object] = []
+        pair.driver.watch(lambda *change: told.append(change))
+        assert (move.prepare().finish(), told) == (states.RUNNING, [])
         assert memory_is_whole(move)
 
 

@@ -15,7 +15,7 @@ from typing import Any, Final, TypeVar
 from kilonova.bus.calls import CHANGED_UNSEEN
 from kilonova.core import clock, states, threads
 from kilonova.virt.driver import Changed, GuestState, HypervisorSilent
-from kilonova.virt.libvirt import consoles, domains, errors
+from kilonova.virt.libvirt import consoles, domains, errors, migration_state
 from kilonova.virt.libvirt.binding import Domain, libvirt
 from kilonova.virt.libvirt.hypervisor import Hypervisor
 
@@ -147,7 +147,8 @@ class Watcher:
     def _read(self, server: str) -> tuple[GuestState | None, str | None]:
         with errors.ignoring(libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_DOMAIN_METADATA):
             if (domain := domains.find(self._host, server)) is not None:
-                return domains.state(domain), _reason(domain)
+                migrating = migration_state.is_under_way(self._host, server)  # it pauses and stops domains on its way
+                return domains.state(domain), None if migrating else _reason(domain)
         return None, None
 
 

@@ -104,6 +104,12 @@ def write_note(host: Hypervisor, server: str, note: Note) -> None:
         partial.write_bytes(msgspec.json.encode(note))
 
 
+def is_under_way(host: Hypervisor, server: str) -> bool:
+    """Whether the host sends the guest or waits for it."""
+    note = read_note(note_path(host, server))
+    return not note.landed if isinstance(note, Incoming) else note is not None
+
+
 def kernel_id() -> str:
     """The same text for all hosts on one machine. They share a page cache, so any file is safe for them to share."""
     return _BOOT_ID.read_text().strip()
