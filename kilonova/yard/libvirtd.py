@@ -66,6 +66,9 @@ def start(yard: Yard, name: str, number: int, home: Path, *, kvm: bool = False) 
     `home` gets the folders `libvirt`, with the definitions and saved states of guests, and `cache`, with QEMU's logs.
     """
     config, runtime, sockets = _folders(yard, number)
+    if not runtime.exists() and not guests(yard):  # after a reboot, libvirt forgets the folders of the guests that ran
+        for stale in list(home.glob("libvirt/qemu/**/domain-*/")):
+            shutil.rmtree(stale, ignore_errors=True)
     for folder in (home / "libvirt", runtime, sockets):
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     _link(config, home.resolve())  # libvirt puts sockets below its configuration too
