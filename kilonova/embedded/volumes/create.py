@@ -6,8 +6,10 @@ A volume whose data have to be copied is `creating` until its job has ended. Any
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
+from kilonova.core import json
 from kilonova.core.errors import NotFound
 from kilonova.embedded.resource import handlers
 from kilonova.embedded.resource.changes import commit, fetch, new_row
@@ -42,6 +44,8 @@ def _create(req: Request) -> Row:
     if given.get("availability_zone") not in (None, ZONE):
         raise InvalidInput(f"Availability zone '{given['availability_zone']}' is invalid; there is '{ZONE}'.")
     image = image_of(req, given["imageRef"]) if given.get("imageRef") else None
+    if image is not None and (snapshot := _root_snapshot(image)):
+        image, given = None, {**given, "imageRef": None, "snapshot_id": snapshot}
     values = VOLUME.conventions.accept(VOLUME, caller, given, "create")
     values |= {"project_id": caller.project_id, "user_id": caller.user_id or "", "availability_zone": ZONE}
 
@@ -58,6 +62,15 @@ def _create(req: Request) -> Row:
         return row
 
     return handlers.shown(req, VOLUME, commit(caller, work) | {"status": CREATING}, "create")
+
+
+def _root_snapshot(image: Mapping[str, Any]) -> str | None:
+    """The image of a server that boots from a volume is empty, and names the snapshot that has the data."""
+    with suppress(ValueError, TypeError, LookupError):  # users can set the property to anything
+        for disk in () if image.get("size") else json.loads(image["block_device_mapping"]):
+            if disk["source_type"] == "snapshot" and disk.get("boot_index") == 0:
+                return str(disk["snapshot_id"])
+    return None
 
 
 def _provide_data(c: Connection, backend: Backend, row: Row, image: Mapping[str, Any] | None) -> None:
