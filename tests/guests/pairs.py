@@ -23,7 +23,7 @@ from kilonova.virt.live_migration import Intervention
 from tests.guests import boot_sector
 from tests.guests.cloud import PATIENCE, eventually, output
 
-SLOW_LINK = {"live_migration_bandwidth": 1, "live_migration_downtime": 100}
+SLOW_LINK: dict[str, Any] = {"live_migration_bandwidth": 1, "live_migration_downtime": 100}
 """Options with which the migration of `boot_sector.BUSY` never ends by itself."""
 
 

@@ -88,8 +88,9 @@ def test_a_kill_at_any_rename_of_a_resize_loses_nothing(hosts: Hosts, to: str, m
             call(*arguments)
 
     def rename(old: Path, new: Path) -> Path:
-        for step in (lambda: None, lambda: os.rename(old, new)):
-            step()
+        for moment in ("before", "after"):
+            if moment == "after":
+                os.rename(old, new)
             if next(moments) == fatal:
                 raise Killed
         return new

@@ -24,9 +24,9 @@ def guest(cloud: GuestCloud) -> Guest:
 def booting(guest: Guest, times: int) -> Iterator[str]:
     """The guest boots so often in the block. It keeps a note on its disk, and one in its memory unless it boots."""
     note = uuid4().hex
-    before = int(guest.run(f"echo {note} | tee /run/note >/root/note; sync; cat /var/lib/boots"))
+    before = int(guest.run(f"echo {note} | tee /run/note >~/note; sync; cat /var/lib/boots"))
     yield note
-    after = guest.run("cat /var/lib/boots /root/note /run/note || true").split()
+    after = guest.run("cat /var/lib/boots ~/note /run/note || true").split()
     assert after == [str(before + times), note, *([] if times else [note])]
 
 
@@ -40,10 +40,10 @@ def test_a_halted_guest_goes_on_where_it_was(guest: Guest, halt: str, status: st
 
 def test_stop_lets_the_guest_save_its_files(guest: Guest) -> None:
     with booting(guest, 1):
-        guest.run("echo cached >/root/unsynced")
+        guest.run("echo cached >~/unsynced")
         guest.act("os-stop", then="SHUTOFF")
         assert not guest.qemu()
-        assert guest.act("os-start").booted().run("cat /root/unsynced") == "cached"
+        assert guest.act("os-start").booted().run("cat ~/unsynced") == "cached"
 
 
 @pytest.mark.parametrize(("kind", "shutdowns"), [("SOFT", 1), ("HARD", 0)])
@@ -64,7 +64,7 @@ def test_a_rescue_system_repairs_the_disk_of_the_guest(guest: Guest) -> None:
 
 def test_a_rebuilt_guest_has_a_new_disk_and_its_old_address(cloud: GuestCloud, guest: Guest) -> None:
     address = guest.fixed_ip
-    guest.run("touch /root/old; sync")
+    guest.run("touch ~/old; sync")
     guest.act("rebuild", {"imageRef": cloud.image}).booted()
     assert (guest.run("cat /var/lib/boots; ls /root"), guest.fixed_ip) == ("1", address)
 

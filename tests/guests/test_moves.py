@@ -19,11 +19,11 @@ def guest(cloud: GuestCloud) -> Guest:
 
 
 def write(guest: Guest, words: str) -> None:
-    guest.run(f"echo {words} >/root/diary")  # without sync: a shutdown or the guest agent has to see to that
+    guest.run(f"echo {words} >~/diary")  # without sync: a shutdown or the guest agent has to see to that
 
 
 def story(guest: Guest) -> tuple[int, str]:
-    boots, words = guest.run("cat /var/lib/boots /root/diary").splitlines()
+    boots, words = guest.run("cat /var/lib/boots ~/diary").splitlines()
     return int(boots), words
 
 
@@ -48,12 +48,12 @@ def test_an_ssh_session_goes_on_over_a_live_migration_there_and_back(guest: Gues
             return str(session.stdout.readline().strip())
 
         boots = ask("cat /var/lib/boots")
-        ask("(until [ -e /tmp/stop ]; do echo $((++n)) >>/root/count; sync; sleep 0.2; done) & echo")
+        ask("(until [ -e /tmp/stop ]; do echo $((++n)) >>~/count; sync; sleep 0.2; done) & echo")
         for _ in range(2):
             migrate_live(guest)
             assert ask("cat /var/lib/boots") == boots
             assert guest.id in ask("curl -s http://169.254.169.254/openstack/latest/meta_data.json; echo")
-        on_disk = ask("touch /tmp/stop; wait; echo 3 >/proc/sys/vm/drop_caches; echo $(cat /root/count)").split()
+        on_disk = ask("touch /tmp/stop; wait; echo 3 >/proc/sys/vm/drop_caches; echo $(cat ~/count)").split()
     assert on_disk == [str(number) for number in range(1, max(2, len(on_disk)) + 1)]
 
 

@@ -28,9 +28,10 @@ def name(server: str) -> str:
 
 def find(host: Hypervisor, server: str) -> Domain | None:
     """The domain of a guest, if the host has it."""
+    domain = None
     with ignoring(libvirt.VIR_ERR_NO_DOMAIN):
-        return host.connection.get().lookupByUUIDString(server)
-    return None
+        domain = host.connection.get().lookupByUUIDString(server)
+    return domain
 
 
 def get(host: Hypervisor, server: str) -> Domain:

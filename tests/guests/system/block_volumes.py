@@ -12,5 +12,5 @@ from kilonova.embedded.volumes.backend import SimulatedBackend
 
 if __name__ == "__main__":
     connection = {"driver_volume_type": "LOCAL", "data": {"device_path": sys.argv.pop(1)}}
-    SimulatedBackend.connection = lambda self, volume: connection
+    SimulatedBackend.connection = lambda self, volume: connection  # type: ignore[method-assign]  # for this process
     sys.exit(main())

@@ -289,7 +289,7 @@ def test_a_host_is_disabled_while_its_hypervisor_is_silent(cloud: Cloud) -> None
             return set(silent)
 
     def disabled() -> list[bool]:
-        return ["COMPUTE_STATUS_DISABLED" in traits(cloud, host) for host in agent.hosts]
+        return ["COMPUTE_STATUS_DISABLED" in traits(cloud, host) for host in driver.hosts()]
 
     driver = Ailing(str(cloud.directory / "guests.db"), hosts=3)
     agent = Agent("a1", cloud.bus, driver, cloud.placement, AgentSettings(report_interval=0.05), cloud.directory)

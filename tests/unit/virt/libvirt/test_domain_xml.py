@@ -34,7 +34,7 @@ ROWS = (*properties.COMBINED, *properties.OF_DOMAIN, *properties.OF_DISK, *prope
 
 
 def domain(wishes: dict[str, str], drives: Sequence[Drive] = (ROOT, CONFIG), **changes: Any) -> ET.Element:
-    changes = {"image": Image("image", wishes), "flavor": {"extra_specs": wishes}, "vifs": (Vif("port"),)} | changes
+    changes = {"image": Image("image", wishes), "flavor": {"extra_specs": wishes}, "vifs": (Vif("port"),), **changes}
     spec = GuestSpec("uuid", "name", "hostname", "project", "user", 4, 512, 1, **changes)
     return ET.fromstring(domain_xml(HOST, Record.of(spec), drives, cells=CELLS))
 
