@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -14,7 +15,8 @@ from kilonova.virt.conformance import Rule
 from kilonova.virt.driver import Devices, Inventory, RemoteConsoles, Shares
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.live_migration import LiveMigration
-from tests.guests.conformance_bench import bench_for
+from tests.guests.cloud import KILONOVA, output
+from tests.guests.conformance_bench import NEED_LINUX, bench_for
 from tests.guests.system.benches import SystemHosts, system_hosts
 from tests.guests.system.machines import QEMU_USER
 
@@ -44,6 +46,8 @@ def driver(hosts: SystemHosts) -> Iterator[LibvirtDriver]:
 
 @pytest.mark.parametrize("rule", RULES)
 def test_the_driver_keeps_the_rule(rule: Rule, hosts: SystemHosts, driver: LibvirtDriver) -> None:
+    if rule.protocol in NEED_LINUX:  # fill the cache from the network in which the package mirror is
+        output(["nsenter", f"--target={os.getppid()}", "--net", *KILONOVA, "image", "tiny", "--output", os.devnull])
     rule.check(bench_for(rule, hosts, driver))
 
 
