@@ -16,6 +16,7 @@ from kilonova.yard import uplink
 from kilonova.yard.client import Yard
 from tests.guests.outside import MACHINE
 from tests.guests.stand_ins import METADATA, SILENCE, Site, StandIn, until
+from tests.http.network.conftest import Client
 
 
 @pytest.fixture(scope="module")
@@ -149,6 +150,19 @@ def test_only_allowed_addresses_leave_a_port(site: Site, peer: StandIn) -> None:
     until(lambda: guest.pings(peer.ip))
     site.change("port", guest.port, allowed_address_pairs=[], security_groups=[], port_security_enabled=False)
     until(lambda: guest.pings(peer.ip, "-I 10.0.0.204"))
+
+
+def test_a_router_of_another_project_forges_no_address_of_a_shared_network(site: Site, peer: StandIn) -> None:
+    tenant = Client(site.app, "hostile", ("member",))
+    subnet = tenant.make("subnet", network_id=tenant.make("network")["id"], cidr="10.66.0.0/24", ip_version=4)
+    router, port = tenant.make("router"), tenant.make("port", network_id=site.private["id"])
+    for interface in ({"subnet_id": subnet["id"]}, {"port_id": port["id"]}):
+        assert tenant.ask("PUT", f"/routers/{router['id']}/add_router_interface", interface)[0] == 200
+    guest = site.guest(subnet, security_groups=[], port_security_enabled=False)
+    guest.sh("ip address add 10.0.0.222/32 dev eth0")
+    assert peer.pings(port["fixed_ips"][0]["ip_address"])
+    assert peer.receives(f"ip saddr {guest.ip}", lambda: guest.pings(peer.ip))
+    assert not peer.receives("ip saddr 10.0.0.222", lambda: guest.pings(peer.ip, "-I 10.0.0.222"))
 
 
 def test_a_guest_gets_only_its_own_metadata_and_cannot_keep_others_from_theirs(site: Site, peer: StandIn) -> None:

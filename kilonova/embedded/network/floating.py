@@ -11,20 +11,28 @@ from kilonova.embedded.network import ports as port_rules
 from kilonova.embedded.network.conventions import ADMINS, CONVENTIONS, MANAGERS, STANDARD, TAGS
 from kilonova.embedded.network.networks import NETWORK
 from kilonova.embedded.network.ports import FLOATING, FREE, PORT, ROUTER_INTERFACE
-from kilonova.embedded.network.tables import ALLOCATIONS, PORTS, ROUTERS, floating_ips, ports
+from kilonova.embedded.network.tables import ALLOCATIONS, PORTS, ROUTERS, SUBNETS, floating_ips, ports
 from kilonova.embedded.network.types import IPV4_OR_NONE, UUID, UUID_OR_NONE
 from kilonova.embedded.resource.changes import fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
 from kilonova.embedded.store import Row
 from kilonova.sql.connection import Connection
 
+# Everybody may connect a router to a shared network. A stranger's could lead a floating IP to the stranger's server.
+_IS_GATEWAY = ALLOCATIONS.c.ip_address == SUBNETS.c.gateway_ip
+_IS_TRUSTED = sa.or_(
+    _IS_GATEWAY,
+    ROUTERS.c.project_id == SUBNETS.c.project_id,
+    ROUTERS.c.project_id == sa.bindparam("project", type_=sa.String),
+)
 _ROUTERS_ON = (
     sa.select(ROUTERS.c.id, ROUTERS.c.external_gateway_info)
     .join(PORTS, PORTS.c.device_id == ROUTERS.c.id)
     .join(ALLOCATIONS, ALLOCATIONS.c.port_id == PORTS.c.id)
-    .where(PORTS.c.device_owner == ROUTER_INTERFACE)
+    .join(SUBNETS, SUBNETS.c.id == ALLOCATIONS.c.subnet_id)
+    .where(PORTS.c.device_owner == ROUTER_INTERFACE, _IS_TRUSTED)
     .where(ALLOCATIONS.c.subnet_id == sa.bindparam("subnet", type_=sa.String))
-    .order_by(ROUTERS.c.created_at, ROUTERS.c.id)
+    .order_by(_IS_GATEWAY.desc(), ROUTERS.c.created_at, ROUTERS.c.id)
 )
 
 
@@ -64,7 +72,7 @@ def _associate(c: Connection, caller: Caller, row: Row, port_id: str, fixed: str
     for other in floating_ips.find(c, {"port_id": port_id, "fixed_ip_address": chosen["ip_address"]}):
         if other["id"] != row["id"]:
             raise errors.FloatingIPPortAlreadyAssociated(ip=chosen["ip_address"], port=port_id)
-    leading = c.execute(_ROUTERS_ON, {"subnet": chosen["subnet_id"]}).all()
+    leading = c.execute(_ROUTERS_ON, {"subnet": chosen["subnet_id"], "project": port["project_id"]}).all()
     router = next((key for key, info in leading if info and info["network_id"] == row["floating_network_id"]), None)
     if router is None:
         raise errors.ExternalGatewayForFloatingIPNotFound(

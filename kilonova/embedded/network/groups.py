@@ -231,7 +231,7 @@ _EVERY = ("any", "")
 formats.register("ip-protocol", _is_protocol, "It is not the name or number of an IP protocol.")
 _PROTOCOL = Converted(
     Raw({"type": ["string", "integer", "null"], "format": "ip-protocol", "minimum": 0, "maximum": 255}),
-    lambda value: None if value in (*_EVERY, "0", 0) else str(value).lower(),
+    lambda value: None if str(value).lower() in (*_EVERY, "0") else str(value).lower(),
 )
 _ETHERTYPE = Converted(Enum("IPv4", "IPv6", "ipv4", "ipv6", "IPV4", "IPV6"), lambda value: f"IPv{value[-1]}")
 _PORT = Int(0, 65535, null=True)

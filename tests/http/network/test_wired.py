@@ -5,9 +5,13 @@ from __future__ import annotations
 import subprocess
 import sys
 import uuid
+from dataclasses import replace
+from typing import Any
+
+import pytest
 
 from kilonova.embedded.network.app import make_app
-from kilonova.embedded.network.wires import port_status, wanted
+from kilonova.embedded.network.wires import group_rules, loopback, port_status, wanted
 from kilonova.sql.engine import Database
 from tests.http.network.conftest import Client, Remembered
 
@@ -33,6 +37,59 @@ def test_a_member_cannot_move_an_interface_into_another_router(demo: Client, oth
 def test_leading_zeros_do_not_hide_a_protocol_number_that_is_too_large(demo: Client) -> None:
     rule = {"security_group_id": demo.make("security_group")["id"], "direction": "ingress", "protocol": "0000300"}
     assert demo.ask("POST", "/security-group-rules", {"security_group_rule": rule})[0] == 400
+
+
+def test_any_protocol_may_be_written_in_capitals(demo: Client) -> None:
+    group = demo.make("security_group")["id"]
+    assert not demo.make("security_group_rule", security_group_id=group, direction="ingress", protocol="ANY")[
+        "protocol"
+    ]
+
+
+def network(client: Client, name: str) -> str:
+    return str(client.get(f"/networks?name={name}")["networks"][0]["id"])
+
+
+def server_port(client: Client, open_ports: range, **rule: Any) -> dict[str, Any]:
+    """A bound port on the shared network, in a new group that opens these TCP ports."""
+    group = client.make("security_group")["id"]
+    for number in open_ports:
+        tcp = {"protocol": "tcp", "port_range_min": number, "port_range_max": number}
+        client.make("security_group_rule", security_group_id=group, direction="ingress", **tcp, **rule)
+    bound = {"device_id": str(uuid.uuid4()), "binding__host_id": "one", "security_groups": [group]}
+    return replace(client, roles=("service",)).make("port", network_id=network(client, "private"), **bound)
+
+
+def test_an_older_router_of_another_project_gets_no_floating_ips(demo: Client, other: Client) -> None:
+    public = network(demo, "public")
+    hostile, own = (one.make("router", external_gateway_info={"network_id": public})["id"] for one in (other, demo))
+    (gateway,) = demo.get("/ports?device_owner=network:router_interface")["ports"]
+    subnet = {"subnet_id": gateway["fixed_ips"][0]["subnet_id"]}
+    port = other.make("port", network_id=gateway["network_id"])
+    assert other.ask("PUT", f"/routers/{hostile}/add_router_interface", {"port_id": port["id"]})[0] == 200
+    assert demo.ask("PUT", f"/routers/{gateway['device_id']}/remove_router_interface", subnet)[0] == 200
+    assert demo.ask("PUT", f"/routers/{own}/add_router_interface", subnet)[0] == 200
+    victim = demo.make("port", network_id=gateway["network_id"])
+    assert demo.make("floatingip", floating_network_id=public, port_id=victim["id"])["router_id"] == own
+
+
+def test_the_members_of_a_group_are_not_repeated_for_each_rule(demo: Client, database: Database) -> None:
+    member = server_port(demo, range(0))
+    server_port(demo, range(1, 11), remote_group_id=member["security_groups"][0])
+    ports = [port for one in wanted.topology(wanted.read(database)).networks for port in one.ports]
+    rules = str(group_rules.chains(ports, tracked=True))
+    assert rules.count(member["fixed_ips"][0]["ip_address"]) == 2  # as source and as destination
+
+
+def test_one_project_cannot_take_all_ports_on_the_loopback(
+    demo: Client, other: Client, database: Database, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(loopback, "LOOPBACK", loopback.LOOPBACK.supernet(new_prefix=0))
+    for client, numbers in ((other, range(1, 6)), (demo, range(22, 23))):
+        port = server_port(client, numbers)
+        client.make("floatingip", floating_network_id=network(client, "public"), port_id=port["id"])
+    forwards = loopback.wanted(wanted.topology(wanted.read(database)))
+    assert {forward.port for forward in forwards[:2]} == {5, 22}
 
 
 def test_a_simulated_cloud_does_not_import_the_wires() -> None:

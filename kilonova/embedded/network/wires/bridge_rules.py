@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from kilonova.embedded.network.wires import group_rules, names, nft
-from kilonova.embedded.network.wires.model import Network, Port, Prefix
+from kilonova.embedded.network.wires.model import Leg, Network, Port, Prefix
 from kilonova.embedded.network.wires.network_namespace import own_addresses
 
 _ROUTED: Final = 1  # goes to the network's namespace only
@@ -51,10 +51,7 @@ def table(network: Network, taps: Mapping[str, Sequence[str]]) -> nft.Table:
     for port in ports:
         chains += [*_from_port(network, port), _to_port(network, port)]
     for leg in network.legs:
-        chains += [
-            nft.chain(f"from_{leg.link}", *_for_service(network, "drop"), "goto classify"),
-            nft.chain(f"to_{leg.link}", *_only_for([leg.mac])),
-        ]
+        chains += [_from_leg(network, leg), nft.chain(f"to_{leg.link}", *_only_for([leg.mac]))]
     entering = nft.lookup("iifname vmap", {link: f"goto from_{chain}" for link, chain in links.items()})
     leaving = nft.lookup(f"{ours} oifname vmap", {link: f"goto to_{chain}" for link, chain in links.items()})
     return (
@@ -101,6 +98,16 @@ def _service() -> list[nft.Chain]:
 
 def _for_service(network: Network, verdict: str) -> list[str]:
     return [f"{nft.IP[own.version]} daddr {own.ip} {verdict}" for own in own_addresses(network)]
+
+
+def _from_leg(network: Network, leg: Leg) -> nft.Chain:
+    """Guests behind a foreign router may lack port security. They must not send in the name of this network's ports."""
+    rules = _for_service(network, "drop")
+    if leg.foreign:
+        rules += [f"{nft.IP[own.version]} saddr {own.ip} goto classify" for own in leg.addresses]
+        local = (names.SERVICE_IPV4, *(subnet.prefix for subnet in network.subnets))
+        rules += [f"{nft.IP[source.version]} saddr {source} drop" for source in local]
+    return nft.chain(f"from_{leg.link}", *rules, "goto classify")
 
 
 def _from_port(network: Network, port: Port) -> list[nft.Chain]:

@@ -7,12 +7,11 @@ connection ends in both directions as soon as its rule is deleted.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import replace
 from typing import Final
 
 from kilonova.embedded.network.groups import ICMP
 from kilonova.embedded.network.wires import nft
-from kilonova.embedded.network.wires.model import Group, Port, Rule
+from kilonova.embedded.network.wires.model import Group, Port, Prefix, Rule
 
 _MOST_RANGES: Final = 200
 _ICMP_OF: Final = {4: ("icmp", 1), 6: ("icmpv6", 58)}
@@ -21,7 +20,9 @@ _ICMP_OF: Final = {4: ("icmp", 1), 6: ("icmpv6", 58)}
 def chains(ports: Iterable[Port], *, tracked: bool) -> list[nft.Chain]:
     """The chains of the ports' groups. tracked: the table has connection tracking, so that replies are known."""
     groups = {group.id: group for port in ports for group in port.groups}
-    return [
+    remote = {(one.remote_group, one.version): one for group in groups.values() for one in group.rules}
+    members = [_members(rule, ingress) for rule in remote.values() if rule.remote_group for ingress in (True, False)]
+    return members + [
         nft.chain(_name(group, ingress), *_rules(group, ingress, tracked and group.stateful))
         for group in groups.values()
         for ingress in (True, False)
@@ -38,29 +39,37 @@ def _name(group: Group, ingress: bool) -> str:
 
 
 def _rules(group: Group, ingress: bool, stateful: bool) -> list[str]:
-    rules = [part for rule in group.rules for part in _parts(rule)]
-    allowed = [_accept(rule, ingress) for rule in rules if rule.ingress == ingress]
+    allowed = [_accept(rule, ingress) for rule in group.rules if rule.ingress == ingress]
     if not stateful:
         return allowed
-    replies = [f"ct direction reply {_accept(rule, ingress)}" for rule in rules if rule.ingress != ingress]
+    replies = [f"ct direction reply {_accept(rule, ingress)}" for rule in group.rules if rule.ingress != ingress]
     # A packet of another protocol that looks like a reply may as well begin an exchange of its own.
     return ["ct state related accept", *replies, "ct direction reply meta l4proto tcp return", *allowed]
 
 
-def _parts(rule: Rule) -> list[Rule]:
-    """The rule in parts that fit into a transaction; none if its remote group is empty."""
-    if rule.remote is None:
-        return [rule]
-    return [
-        replace(rule, remote=rule.remote[at : at + _MOST_RANGES]) for at in range(0, len(rule.remote), _MOST_RANGES)
-    ]
+def _members(rule: Rule, ingress: bool) -> nft.Chain:
+    """Accepts the members of a remote group, for all rules that name it. Each part fits into a transaction."""
+    members = rule.remote or ()
+    parts = (members[at : at + _MOST_RANGES] for at in range(0, len(members), _MOST_RANGES))
+    return nft.chain(_members_name(rule, ingress), *(_accept_peers(rule.version, part, ingress) for part in parts))
+
+
+def _members_name(rule: Rule, ingress: bool) -> str:
+    return f"{'senders' if ingress else 'receivers'}{rule.version}_{rule.remote_group}"
+
+
+def _accept_peers(version: int, peers: Iterable[Prefix], ingress: bool) -> str:
+    return f"{nft.IP[version]} {'saddr' if ingress else 'daddr'} {nft.ranges(peers)} accept"
 
 
 def _accept(rule: Rule, ingress: bool) -> str:
     """Accepts what the rule allows; in the direction opposite to the rule's, the replies to it."""
-    ip = nft.IP[rule.version]
-    remote = [f"{ip} {'saddr' if ingress else 'daddr'} {nft.ranges(rule.remote)}"] if rule.remote else []
-    return " ".join((f"meta protocol {ip}", *remote, *_transport(rule, reply=rule.ingress != ingress), "accept"))
+    if rule.remote_group:
+        verdict = f"jump {_members_name(rule, ingress)}"
+    else:
+        verdict = _accept_peers(rule.version, rule.remote, ingress) if rule.remote else "accept"
+    transport = _transport(rule, reply=rule.ingress != ingress)
+    return " ".join((f"meta protocol {nft.IP[rule.version]}", *transport, verdict))
 
 
 def _transport(rule: Rule, reply: bool) -> list[str]:

@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import select
 import socket
+from collections import defaultdict
 from contextlib import suppress
 from functools import partial
+from itertools import zip_longest
 from typing import Final
 
 from kilonova.core import threads
@@ -27,14 +29,16 @@ _KEEPALIVE_AFTER: Final = 60  # seconds
 
 
 def wanted(topology: Topology) -> list[Forward]:
-    """What should be offered. High ports come first, so that 22 does not take the place of 20022."""
-    return [
-        Forward(str(floating.address), number, floating.port.server)
-        for router in topology.routers
-        for floating in router.floating
-        if floating.port and floating.address in LOOPBACK
-        for number in sorted(_open_ports(floating.port), reverse=True)
-    ]
+    """What should be offered. Projects take turns, since only the first are served.
+
+    High ports come first, so that 22 does not take the place of 20022.
+    """
+    by_project: dict[str, list[Forward]] = defaultdict(list)
+    for floating in (one for router in topology.routers for one in router.floating):
+        if (port := floating.port) and floating.address in LOOPBACK:
+            numbers = sorted(_open_ports(port), reverse=True)
+            by_project[port.project] += [Forward(str(floating.address), number, port.server) for number in numbers]
+    return [forward for turn in zip_longest(*by_project.values()) for forward in turn if forward]
 
 
 def _open_ports(port: Port) -> set[int]:
@@ -43,7 +47,7 @@ def _open_ports(port: Port) -> set[int]:
         for group in port.groups
         for rule in group.rules
         if rule.ingress and rule.version == 4 and rule.protocol == socket.IPPROTO_TCP
-        if rule.low and rule.low == rule.high
+        if rule.low and rule.low == rule.high and not rule.remote_group
         if rule.remote is None or any(HOST in prefix for prefix in rule.remote)
     }
 
@@ -57,11 +61,11 @@ class Loopback:
 
     def update(self, forwards: list[Forward]) -> None:
         """Offer these and no others, and list them. Raises OSError if the list cannot be written."""
-        sockets = self.listeners.sockets
-        for forward in sockets.keys() - forwards:
+        sockets, served = self.listeners.sockets, forwards[:_MOST_LISTENERS]
+        for forward in sockets.keys() - served:
             self.listeners.remove(forward)
-        for forward in forwards:
-            if forward not in sockets and len(sockets) < _MOST_LISTENERS and (listener := _listen(forward)):
+        for forward in served:
+            if forward not in sockets and (listener := _listen(forward)):
                 self.listeners.add(forward, listener)
         ports = {forward: listener.getsockname()[1] for forward, listener in sockets.items()}
         forward_list.write(self._yard.directory, [one._replace(host_port=ports.get(one)) for one in sorted(forwards)])

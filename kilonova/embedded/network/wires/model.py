@@ -27,7 +27,11 @@ class Route:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A rule of a security group. low, high: ports, or ICMP's type and code. remote: None means any address."""
+    """A rule of a security group.
+
+    low, high: ports, or ICMP's type and code. remote: None means any address. remote_group: the id of the group whose
+    members `remote` lists.
+    """
 
     ingress: bool
     version: int
@@ -35,6 +39,7 @@ class Rule:
     low: int | None
     high: int | None
     remote: tuple[Prefix, ...] | None
+    remote_group: str | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,13 +93,17 @@ class Port:
 
 @dataclass(frozen=True, slots=True)
 class Leg:
-    """The connection of a router, or of the outer namespace, to a network. link: its port on the bridge."""
+    """The connection of a router, or of the outer namespace, to a network.
+
+    link: its port on the bridge. foreign: another project than the network's has connected it, and not as a gateway.
+    """
 
     link: str
     bridge: str
     mac: str
     mtu: int
     addresses: tuple[Interface, ...]
+    foreign: bool = False
 
 
 @dataclass(frozen=True, slots=True)

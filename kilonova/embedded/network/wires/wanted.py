@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from ipaddress import IPv4Address, ip_address, ip_interface, ip_network
 
 from kilonova.embedded.network import addresses, tables
@@ -81,10 +81,12 @@ def _by(column: str, rows: Iterable[Row]) -> dict[str, list[Row]]:
 
 
 def _groups(rows: Tables) -> dict[str, Group]:
-    members: dict[str, list[Prefix]] = defaultdict(list)
+    found: dict[tuple[str, int], list[Prefix]] = defaultdict(list)
     for port in rows.ports:
-        for group in port["security_groups"]:
-            members[group] += [prefix for _, prefix in _sources(port)]
+        for _, prefix in _sources(port):
+            for group in port["security_groups"]:
+                found[group, prefix.version].append(prefix)
+    members = {key: tuple(prefixes) for key, prefixes in found.items()}
     rules = _by("security_group_id", rows.rules)
     return {
         row["id"]: Group(row["id"], row["stateful"], tuple(_rule(rule, members) for rule in rules[row["id"]]))
@@ -92,15 +94,17 @@ def _groups(rows: Tables) -> dict[str, Group]:
     }
 
 
-def _rule(row: Row, members: dict[str, list[Prefix]]) -> Rule:
+def _rule(row: Row, members: dict[tuple[str, int], tuple[Prefix, ...]]) -> Rule:
+    """members: the addresses of groups, by id and IP version."""
     version, remote = int(row["ethertype"][-1]), None
     if row["remote_group_id"]:
-        remote = tuple(prefix for prefix in members[row["remote_group_id"]] if prefix.version == version)
+        remote = members.get((row["remote_group_id"], version), ())
     elif row["remote_ip_prefix"]:
         prefix = ip_network(row["remote_ip_prefix"], strict=False)
         remote = (prefix, ip_network(HOST)) if LOOPBACK[1] in prefix else (prefix,)
     protocol = protocol_number(row["protocol"]) or None
-    return Rule(row["direction"] == "ingress", version, protocol, row["port_range_min"], row["port_range_max"], remote)
+    low, high = row["port_range_min"], row["port_range_max"]
+    return Rule(row["direction"] == "ingress", version, protocol, low, high, remote, row["remote_group_id"])
 
 
 # -- networks ----------------------------------------------------------------------------------------------------
@@ -117,7 +121,7 @@ def _network(
         _port(port, row, groups, taken) for port in used if serves_server(port) and port["binding_host_id"]
     )
     legs = [
-        _leg(names.router_link(port["device_id"], port["id"]), _mac(port["mac_address"]), _fixed(port), row, subnets)
+        _router_leg(port, row, subnets)
         for port in used
         if port["device_owner"] in (ROUTER_INTERFACE, ROUTER_GATEWAY) and port["device_id"] in routers
         if port["admin_state_up"] and row["admin_state_up"]
@@ -138,6 +142,13 @@ def _edge(network: Row, subnets: list[Row], ports: list[Row]) -> Leg | None:
     gateways = [ip_address(subnet["gateway_ip"]) for subnet in subnets if subnet["gateway_ip"]]
     free = tuple(address for address in gateways if address not in held)
     return _leg(names.edge_link(network["id"]), names.EDGE_MAC, free, network, subnets)
+
+
+def _router_leg(port: Row, network: Row, subnets: list[Row]) -> Leg:
+    link, own = names.router_link(port["device_id"], port["id"]), _fixed(port)
+    is_gateway = any(_address(subnet["gateway_ip"]) in own for subnet in subnets if subnet["gateway_ip"])
+    of_others = port["device_owner"] == ROUTER_INTERFACE and port["project_id"] != network["project_id"]
+    return replace(_leg(link, _mac(port["mac_address"]), own, network, subnets), foreign=of_others and not is_gateway)
 
 
 def _leg(link: str, mac: str, own: tuple[Address, ...], network: Row, subnets: list[Row]) -> Leg:
