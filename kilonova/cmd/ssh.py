@@ -29,6 +29,8 @@ from kilonova.yard.client import Yard, YardError
 
 _USERS: Final = ("ubuntu", "debian", "cirros", "fedora", "rocky", "almalinux", "alpine", "freebsd", "arch")
 """Distributions whose cloud images have a user of the same name."""
+_USER_NAME: Final = re.compile(r"\w[\w.@-]*")
+"""What an image may name. It may be a stranger's, and OpenSSH 10 expands `${OS_PASSWORD}` in the name of a user."""
 _NOT_RUNNING: Final = ("SHUTOFF", "PAUSED", "SUSPENDED", "SHELVED", "SHELVED_OFFLOADED", "SOFT_DELETED", "ERROR")
 _OWN_KEYS: Final = ("id_ed25519", "id_ecdsa", "id_rsa")  # ssh omits them as soon as it is given another
 _OPTIONS: Final = ("ProxyUseFdpass=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null", "LogLevel=ERROR")
@@ -80,8 +82,10 @@ def run(arguments: argparse.Namespace) -> NoReturn:
 
 def user_of(image: Mapping[str, Any]) -> str:
     """The user who gets the keys in a guest of an image with these properties."""
+    if _USER_NAME.fullmatch(named := str(image.get("os_admin_user") or "")):
+        return named
     words = re.findall("[a-z]+", " ".join(str(image.get(key)) for key in ("os_distro", "name", "image_name")).lower())
-    return image.get("os_admin_user") or next((word for word in words if word in _USERS), "root")
+    return next((word for word in words if word in _USERS), "root")
 
 
 def _wait_for_guest(arguments: argparse.Namespace, yard: Yard, uuid: str) -> tuple[dict[str, Any], str, str]:

@@ -86,6 +86,7 @@ def test_all_problems_of_the_machine_are_told_together(
         ({"os_distro": "ubuntu", "name": "like-debian"}, "ubuntu"),
         ({"image_name": "Debian-12-genericcloud"}, "debian"),
         ({"name": "research"}, "root"),
+        ({"os_admin_user": "${OS_PASSWORD}"}, "root"),
     ],
 )
 def test_the_user_follows_from_the_image(image: dict[str, str], user: str) -> None:
