@@ -9,7 +9,7 @@ import shutil
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import BinaryIO, Final
 
 from kilonova.disk_images import programs
 
@@ -83,12 +83,17 @@ def write(path: Path, content: Iterable[bytes]) -> None:
     """Write a file, with holes for the pieces that are all zeros."""
     with path.open("wb") as file:
         for piece in content:
-            if piece == bytes(len(piece)):
-                file.seek(len(piece), os.SEEK_CUR)
-            else:
-                require_space(path, len(piece))
-                file.write(piece)
+            append(file, piece)
         file.truncate()
+
+
+def append(file: BinaryIO, piece: bytes) -> None:
+    """Write a piece, or skip it if it is all zeros. `truncate` must follow the last one."""
+    if piece == bytes(len(piece)):
+        file.seek(len(piece), os.SEEK_CUR)
+    else:
+        require_space(Path(file.name), len(piece))
+        file.write(piece)
 
 
 def copy(source: Path, target: Path) -> None:

@@ -14,6 +14,7 @@ from typing import Protocol
 
 from kilonova.core import ids
 from kilonova.core.errors import KilonovaError
+from kilonova.disk_images import files
 
 LOG = logging.getLogger(__name__)
 
@@ -72,8 +73,9 @@ class ImageFiles:
                     md5.update(piece)
                     sha512.update(piece)
                     head += piece[: 64 - len(head)]
-                    size += out.write(piece)
-                out.flush()
+                    size += len(piece)
+                    files.append(out, piece)
+                out.truncate()
                 os.fsync(out.fileno())  # an active image has its bytes also after a power failure
         except BaseException as error:
             part.unlink(missing_ok=True)

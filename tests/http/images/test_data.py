@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import hashlib
 import os
+import shutil
 import subprocess
 import sys
 import threading
@@ -137,6 +138,19 @@ def test_of_two_uploads_at_once_one_fills_the_image(demo: Client, directory: Pat
         winner = b"ab"[statuses.index(204) :][:1]
         assert demo.ask("GET", f"/v2/images/{image}/file").data == winner * 100_000
     assert len(files(directory)) == 5
+
+
+def test_zeros_take_no_space(demo: Client, directory: Path) -> None:
+    image, data = demo.create()["id"], bytes(3_000_000)
+    assert demo.upload(image, data).status == 204
+    assert demo.ask("GET", f"/v2/images/{image}/file").data == data
+    assert next(directory.rglob(image)).stat().st_blocks < 100
+
+
+def test_an_upload_leaves_room_for_the_databases(demo: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    nearly_full = shutil.disk_usage("/")._replace(free=1_000_000)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: nearly_full)
+    assert demo.upload(demo.create()["id"], b"abc").status == 413
 
 
 @pytest.mark.parametrize("number", [errno.ENOSPC, errno.EDQUOT])
