@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -11,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.bus.guest import Disk
+from kilonova.bus.guest import Disk, Image
 from kilonova.disk_images import files, programs, qemu_img
 from kilonova.disk_images.checks import ImageRefused
 from kilonova.disk_images.files import GIB, MIB
 from kilonova.virt.driver import GuestAborted, GuestUnharmed, ImageData
-from kilonova.virt.libvirt import disks, domains, image_cache, lifecycle
+from kilonova.virt.libvirt import consoles, disks, domains, image_cache, lifecycle
 from kilonova.virt.libvirt.attached_volume import changing
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.yard.client import Yard
@@ -100,6 +101,42 @@ def test_what_a_user_must_not_ask_for_leaves_nothing(hosts: Hosts, driver: Libvi
     with pytest.raises(GuestAborted, match="format of a blank disk"):
         driver.start(HOST, hosts.guest(disks=(Disk("blank", size=1, format="../sh"),)))
     assert hosts.clear(driver) == []
+
+
+def empty_image(hosts: Hosts, folder: Path, size: int) -> Image:
+    qemu_img.create(folder / "empty", "qcow2", size)
+    return hosts.images.add((folder / "empty").read_bytes(), "qcow2")
+
+
+def test_a_rescue_image_gives_no_huge_disk(hosts: Hosts, driver: LibvirtDriver, tmp_path: Path) -> None:
+    host, spec = driver.hypervisor(HOST), hosts.guest()
+    driver.start(HOST, spec, paused=True)
+    with pytest.raises(ImageRefused, match="the disk has only"):
+        disks.prepare_rescue(host, spec, empty_image(hosts, tmp_path, 1000 * GIB), host.directory(spec.uuid))
+
+
+def test_a_kernel_must_fit_into_the_memory(hosts: Hosts, driver: LibvirtDriver, tmp_path: Path) -> None:
+    image = hosts.images.add(bytes(512), kernel_id=empty_image(hosts, tmp_path, 64 * MIB).id)
+    with pytest.raises(ImageRefused, match="kernel is larger than the server's memory"):
+        driver.start(HOST, hosts.guest(image=image, memory_mb=32), paused=True)
+
+
+def test_the_log_of_qemu_does_not_grow_without_end(hosts: Hosts, driver: LibvirtDriver, tmp_path: Path) -> None:
+    server = hosts.guest().uuid
+    files.grow(log := tmp_path / f"{domains.name(server)}.log", consoles.LONGEST_LOG + 1)
+    consoles.rotate_log(replace(driver.hypervisor(HOST), log_path=tmp_path), server)
+    assert log.stat().st_size == 0
+
+
+def test_unused_images_give_way_when_space_is_short(
+    hosts: Hosts, driver: LibvirtDriver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    host, nearly_full = driver.hypervisor(HOST), shutil.disk_usage("/")._replace(total=100 * GIB, free=GIB)
+    unused = image_cache.fetch(host, hosts.images.add(bytes(MIB)).id)
+    os.utime(unused, (0, unused.stat().st_mtime - 3600))
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: nearly_full)
+    driver.cache_image(HOST, hosts.images.add(bytes(MIB)).id)
+    assert not unused.exists()
 
 
 @pytest.mark.parametrize("running", [True, False])

@@ -41,6 +41,10 @@ def rotate_log(host: Hypervisor, server: str) -> None:
             end = _tail(log, SHOWN_BYTES)
             os.truncate(log, 0)
             _rotated(log).write_bytes(end)
+    if host.log_path:  # a guest that misuses its devices makes QEMU complain without end
+        with suppress(OSError):
+            if (of_qemu := host.log_path / f"{domains.name(server)}.log").stat().st_size > LONGEST_LOG:
+                os.truncate(of_qemu, 0)
 
 
 def prepare(host: Hypervisor, server: str) -> None:

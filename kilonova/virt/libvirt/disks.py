@@ -13,6 +13,7 @@ from typing import Final
 from kilonova.bus.guest import Disk, GuestSpec, Image
 from kilonova.core.image_properties import boot_images
 from kilonova.disk_images import files, programs, qemu_img
+from kilonova.disk_images.checks import ImageRefused
 from kilonova.disk_images.files import GIB, MIB
 from kilonova.virt.driver import GuestAborted
 from kilonova.virt.libvirt import config_drive, image_cache
@@ -23,6 +24,7 @@ from kilonova.virt.libvirt.layout import GuestDirectory
 _FORMAT: Final = "qcow2"
 _SWAP: Final = "swap"
 _RESCUE: Final = ".rescue"
+_RESCUE_GB: Final = 16  # what a rescue image may have, also if the root disk is smaller
 _FORMATTERS: Final = {
     "ext2": ("mkfs.ext2", "-qF", "-L"),
     "ext3": ("mkfs.ext3", "-qF", "-L"),
@@ -43,7 +45,7 @@ def prepare(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> lis
     drives = []
     if root := _local_root(spec):
         drives.append(_from_image(host, spec.image, root, directory.root_disk, spec.root_gb * GIB or None))
-        drives += _direct_boot(host, spec.image, directory)
+        drives += _direct_boot(host, spec, spec.image, directory)
     return [
         *drives,
         *_ephemeral(host, spec, directory),
@@ -54,10 +56,11 @@ def prepare(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> lis
 
 def prepare_rescue(host: Hypervisor, spec: GuestSpec, image: Image, directory: GuestDirectory) -> list[Drive]:
     """Create the disks of a rescue system. Its config drive has the password of the rescue."""
+    image_cache.fetch(host, image.id, limit=max(spec.root_gb, _RESCUE_GB) * GIB)
     root = _from_image(host, image, Disk("image", image_id=image.id), directory.path / f"disk{_RESCUE}", None)
     return [
         replace(root, role="rescue"),
-        *_direct_boot(host, image, directory, _RESCUE),
+        *_direct_boot(host, spec, image, directory, _RESCUE),
         *_config_drive(host, spec, directory, _RESCUE),
     ]
 
@@ -80,12 +83,17 @@ def _from_image(host: Hypervisor, image: Image, disk: Disk, path: Path, size: in
     return Drive("root", str(path), _FORMAT, disk, device="cdrom" if is_iso else "disk", read_only=is_iso)
 
 
-def _direct_boot(host: Hypervisor, image: Image, directory: GuestDirectory, suffix: str = "") -> Iterator[Drive]:
+def _direct_boot(
+    host: Hypervisor, spec: GuestSpec, image: Image, directory: GuestDirectory, suffix: str = ""
+) -> Iterator[Drive]:
     for role, source in boot_images(image.properties).items():
         path = directory.path / f"{role}{suffix}"
         if not path.exists():
+            cached = image_cache.fetch(host, source, limit=2 * GIB)
+            if cached.stat().st_size > spec.memory_mb * MIB:  # QEMU would hold all of it in the host's memory
+                raise ImageRefused(why=f"its {role} is larger than the server's memory")
             with files.created(path) as partial:
-                files.copy(image_cache.fetch(host, source, limit=2 * GIB), partial)
+                files.copy(cached, partial)
         yield Drive(role, str(path))
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import logging
 import os
 import re
+import shutil
 import threading
 from contextlib import suppress
 from pathlib import Path
@@ -21,6 +22,7 @@ LOG = logging.getLogger(__name__)
 
 _ID: Final = re.compile(r"[\w-]{1,64}", re.ASCII)
 _OVERLAYS: Final = ("*/disk", "*/disk.rescue")
+_SCARCE: Final = 0.05  # with a smaller part of the disk free, unused images are not kept
 _LEAST_AGE: Final = 600  # seconds; an image that was just fetched has no overlay yet
 
 
@@ -37,6 +39,9 @@ def fetch(host: Hypervisor, image: str, limit: int | None = None) -> Path:
     Raises ImageRefused, OSError, and the errors of `Sources.image`.
     """
     path = path_of(host, image)
+    with suppress(OSError):
+        if not path.exists() and _space_is_scarce(host):
+            remove_unused(host)
     with files.locked(path):
         if not path.exists():
             with files.created(path) as partial:
@@ -88,7 +93,7 @@ def remove_unused(host: Hypervisor) -> None:
     if not (host.settings.remove_unused_base_images and (cached := cached_images(host))):
         return
     used = {image_below(disk) for pattern in _OVERLAYS for disk in host.instances_path.glob(pattern)}
-    age = max(host.settings.remove_unused_original_minimum_age_seconds, _LEAST_AGE)
+    age = max(0 if _space_is_scarce(host) else host.settings.remove_unused_original_minimum_age_seconds, _LEAST_AGE)
     for image in cached:
         path = path_of(host, image)
         with files.locked(path), suppress(FileNotFoundError):
@@ -98,6 +103,12 @@ def remove_unused(host: Hypervisor) -> None:
             elif now - path.stat().st_mtime > age:
                 path.unlink()
                 LOG.info("The unused image %s was removed from the cache of %s", image, host.name)
+
+
+def _space_is_scarce(host: Hypervisor) -> bool:
+    """No quota counts the cache, so it must not keep deleted images while guests need the space."""
+    disk = shutil.disk_usage(host.instances_path)
+    return disk.free < _SCARCE * disk.total
 
 
 def _mark_used(path: Path) -> None:
