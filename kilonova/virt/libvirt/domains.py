@@ -28,10 +28,12 @@ def name(server: str) -> str:
 
 def find(host: Hypervisor, server: str) -> Domain | None:
     """The domain of a guest, if the host has it."""
-    domain = None
-    with ignoring(libvirt.VIR_ERR_NO_DOMAIN):
-        domain = host.connection.get().lookupByUUIDString(server)
-    return domain
+    try:
+        return host.connection.get().lookupByUUIDString(server)
+    except libvirt.libvirtError as error:
+        if error.get_error_code() != libvirt.VIR_ERR_NO_DOMAIN:
+            raise
+        return None
 
 
 def get(host: Hypervisor, server: str) -> Domain:
