@@ -61,7 +61,7 @@ def _tiny(arguments: argparse.Namespace) -> None:
     images = None if arguments.output else _images(arguments)  # first, so that a missing cloud is told at once
     path = build.cached()
     if arguments.rebuild or not path.exists():
-        print("Building a small Linux from the distribution's packages ...", flush=True)
+        print("Building a small Linux from the distribution's packages, which can take a minute ...", flush=True)
         build.build(path)
     if images is not None:
         _register(

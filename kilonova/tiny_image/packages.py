@@ -76,7 +76,7 @@ class Packages:
 
     def program(self, name: str) -> Path:
         """The file of a program."""
-        found = shutil.which(name, path=f"{self.files}/bin:{self.files}/sbin")
+        found = shutil.which(name, path=f"{self.files}/bin:{self.files}/sbin:{self.files}/lib/openssh")
         if found is None:
             raise ImageNotBuilt(reason=f"the packages have no program {name} that may run in {self.files}")
         return Path(found)

@@ -13,14 +13,16 @@ PROGRAMS: Final = {
     "curl": ("curl",),
     "dropbear-bin": ("dropbear", "dropbearkey", "dbclient"),
     "e2fsprogs": ("mke2fs", "resize2fs"),
+    "openssh-sftp-server": ("sftp-server",),
     "qemu-guest-agent": ("qemu-ga",),
+    "rsync": ("rsync",),
     "util-linux": ("blkid", "lsblk", "mkfs"),
 }
 """What the guest has beside BusyBox, by package."""
 _FOLDERS: Final = ("dev", "etc/dropbear", "etc/ssl/certs", "mnt", "proc", "root/.ssh", "run", "sys", "tmp", "var/lib")
 _LINKS: Final = {
     "usr": ".", "sbin": "bin", "lib64": "lib", "var/run": "../run", "etc/mtab": "../proc/mounts",
-    "bin/mkfs.ext4": "mke2fs", "bin/ssh": "dbclient",
+    "bin/mkfs.ext4": "mke2fs", "bin/ssh": "dbclient", "lib/sftp-server": "../bin/sftp-server",
 }  # fmt: skip
 _HERE: Final = Path(__file__).parent
 
