@@ -24,18 +24,24 @@ def greeting(settings: AllInOne, base_url: str, seconds: float, *, detached: boo
     program, option = _program(same_terminal=detached), option_for(settings.state_dir)
     stop = f"`{program} down{option}`" if detached else "Ctrl-C"
     hosts = counted(settings.hosts, "QEMU hypervisor" if settings.real_guests else "simulated hypervisor")
+    running = real_guests.running(settings.state_dir) if settings.real_guests else 0
+    if running:
+        task, commands = "log in to a server", ["openstack server list", f"{program} ssh SERVER"]
+    else:
+        task, commands = "create a first server", _first_server(settings, program)
     return [
         f"Kilonova {__version__} is at {base_url} with {hosts}.",
         *_guests(settings),
+        *([f"{counted(running, 'guest')} kept running since the last start."] if running else []),
         f"Data, passwords and the log are in {settings.state_dir}",
         *_reach(settings.host, base_url),
         *_trust(settings),
         "",
         _page(settings, base_url),
         "",
-        "Or create a first server from " + ("this terminal:" if detached else "another terminal:"),
+        f"Or {task} from " + ("this terminal:" if detached else "another terminal:"),
         *(f"  {command}" for command in _prepare_shell(settings.state_dir, f"{program} env{option}")),
-        *(f"  {command}" for command in _first_server(settings, program)),
+        *(f"  {command}" for command in commands),
         "",
         f"ready after {seconds:.1f} s; {stop} stops the cloud and keeps its data",
     ]
@@ -50,12 +56,11 @@ def _guests(settings: AllInOne) -> list[str]:
     with real_guests.yard_of(settings.state_dir) as yard:
         kvm = machine.has_kvm(yard)
     why = machine.kvm_obstacle() or "it has not booted a test guest, or [libvirt] virt_type turns it off"
-    memory, running = machine.guest_memory_mb() / 1024, real_guests.running(settings.state_dir)
+    memory = machine.guest_memory_mb() / 1024
     each = f", {memory / settings.hosts:.1f} GiB on each host" if settings.hosts > 1 else ""
     return [
         "Guests run with KVM." if kvm else f"Guests are emulated, which is slower. KVM is not used: {why}.",
         f"They can have {memory:.1f} GiB of memory in all{each}.",
-        *([f"{counted(running, 'guest')} kept running since the last start."] if running else []),
     ]
 
 
