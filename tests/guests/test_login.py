@@ -49,6 +49,10 @@ def test_a_login_by_name_needs_no_floating_ip_and_no_open_port(cloud: GuestCloud
     assert cloud.kilonova("ssh", "bert", "hostname") == "bert"
 
 
+def test_the_guest_has_the_counterparts_of_scp_and_rsync(anna: Guest) -> None:
+    assert "protocol version" in anna.run("/usr/lib/sftp-server </dev/null && rsync --version")
+
+
 def test_a_floating_ip_answers_on_the_loopback(cloud: GuestCloud, anna: Guest) -> None:
     assert anna.floating_ip.startswith("127.101.")
     assert f"inet {anna.fixed_ip}/" in anna.run("ip address")

@@ -88,6 +88,14 @@ def test_the_cloud_recovers_when_every_process_of_the_yard_is_killed(own: GuestC
     assert own.yard.identity() != identity
 
 
+@pytest.mark.usefixtures("guest")
+def test_the_greeting_suggests_a_login_if_guests_are_running(own: GuestCloud) -> None:
+    own.kilonova("down")
+    own.start()
+    assert "ssh SERVER" in own.greeting
+    assert "server create" not in own.greeting
+
+
 def test_guests_outlive_down_until_they_are_ended(own: GuestCloud, guest: Guest) -> None:
     assert json.loads(own.kilonova("status", "-f", "json"))["guests"] == 1
     assert "1 guest keeps running" in own.kilonova("down")
