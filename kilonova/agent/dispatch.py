@@ -34,7 +34,7 @@ from kilonova.virt.driver import Driver, GuestAborted, GuestUnharmed, NotInDrive
 LOG = logging.getLogger(__name__)
 
 _UNBOUNDED_BUILDS = 128  # threads when a `max_concurrent_…` is 0, Nova's word for no bound
-_OTHER_THREADS = 16  # everything but builds: never behind a queue of slow builds
+_OTHER_THREADS = 1024  # started on demand; one for each guest, because a guest can take minutes to shut down
 _URGENT_THREADS = 16  # never behind commands that hang
 _STOP_SECONDS = 10.0
 

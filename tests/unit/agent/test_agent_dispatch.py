@@ -357,6 +357,14 @@ def test_builds_at_once_are_bounded_and_do_not_hold_up_other_commands(slow: tupl
     finish(work, desk, 13)
 
 
+def test_guests_that_ignore_a_shutdown_do_not_hold_up_the_commands_of_others(slow: tuple[Slow, Desk]) -> None:
+    work, desk = slow
+    for number in range(40):
+        desk.send(guest_commands.guest_power, Power(ticket(f"s{number}", workflow=f"w{number}"), "shutdown"))
+        assert work.begun.acquire(timeout=2)
+    finish(work, desk, 40)
+
+
 def test_console_output_gives_the_last_lines_asked_for(desk: Desk) -> None:
     from kilonova.agent.commands import console_output
 
