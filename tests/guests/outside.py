@@ -12,6 +12,7 @@ from http.server import BaseHTTPRequestHandler
 from socketserver import ThreadingTCPServer
 
 ADDRESS, MACHINE, METADATA = "192.0.2.2", "192.0.2.1", "169.254.169.254"
+OTHER_METADATA = "100.100.100.200"  # where some clouds have theirs
 GREETING = "hello from outside"
 
 
@@ -28,7 +29,8 @@ def main() -> None:
     """Connect this namespace with that of the parent process, print the address, and serve."""
     here = f"""link add eth0 up type veth peer name outside0 netns {os.getppid()}
         address add {ADDRESS}/24 dev eth0
-        address add {METADATA}/32 dev eth0"""
+        address add {METADATA}/32 dev eth0
+        address add {OTHER_METADATA}/32 dev eth0"""
     there = f"""address add {MACHINE}/24 dev outside0
         link set outside0 up
         route add default via {ADDRESS}"""

@@ -14,7 +14,7 @@ import pytest
 from kilonova.embedded.network.wires import forward_list, names
 from kilonova.yard import uplink
 from kilonova.yard.client import Yard
-from tests.guests.outside import MACHINE
+from tests.guests.outside import MACHINE, OTHER_METADATA
 from tests.guests.stand_ins import METADATA, SILENCE, Site, StandIn, until
 from tests.http.network.conftest import Client
 
@@ -201,6 +201,33 @@ def test_guests_reach_the_outside_but_not_the_host(site: Site, peer: StandIn, ou
             guest.sh("echo 1 > /proc/sys/net/ipv4/conf/all/route_localnet")
             targets = (MACHINE, "127.0.0.1", gateway, uplink.GATEWAY, uplink.NAME_SERVER, uplink.ADDRESS)
             assert [one for one in targets if guest.connects(one, port)] == []
+
+
+@pytest.mark.usefixtures("outside")
+def test_a_guest_does_not_reach_the_metadata_service_of_the_machine(site: Site) -> None:
+    for address in (METADATA, OTHER_METADATA):
+        socket.create_connection((address, 80), 10).close()
+    guest = site.guest(port_security_enabled=False, security_groups=[])
+    guest.sh(f"ip route replace {METADATA} via 10.0.0.1")
+    assert guest.metadata() == guest.port["device_id"]
+    assert not guest.connects(OTHER_METADATA, 80, timeout=1)
+    site.delete("port", guest.port)
+
+
+def test_a_guest_cannot_advertise_itself_as_a_router(site: Site) -> None:
+    guest, victim = site.guest(), site.guest(port_security_enabled=False, security_groups=[])
+    until(lambda: guest.sh("ip -6 address show eth0 -tentative"))
+
+    def arrives(icmp_type: int) -> int:
+        send = f"""from socket import *
+socket(AF_INET6, SOCK_RAW, 58).sendto(bytes([{icmp_type}, *[0] * 15]), ("ff02::1", 0, 0, if_nametoindex("eth0")))"""
+        run = partial(site.yard.run, [sys.executable, "-Sc", send], netns=guest.netns)
+        return victim.receives(f"icmpv6 type {icmp_type}", run)
+
+    echo_request, router_advertisement = 128, 134
+    assert arrives(echo_request)
+    assert not arrives(router_advertisement)
+    site.delete("port", victim.port)
 
 
 def test_routers_route_and_translate(site: Site) -> None:

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from kilonova.embedded.network.app import make_app
-from kilonova.embedded.network.wires import group_rules, loopback, port_status, wanted
+from kilonova.embedded.network.wires import group_rules, loopback, model, port_status, wanted
 from kilonova.sql.engine import Database
 from tests.http.network.conftest import Client, Remembered
 
@@ -84,7 +84,7 @@ def test_the_members_of_a_group_are_not_repeated_for_each_rule(demo: Client, dat
 def test_one_project_cannot_take_all_ports_on_the_loopback(
     demo: Client, other: Client, database: Database, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(loopback, "LOOPBACK", loopback.LOOPBACK.supernet(new_prefix=0))
+    monkeypatch.setattr(loopback, "LOOPBACK", model.LOOPBACK.supernet(new_prefix=0))
     for client, numbers in ((other, range(1, 6)), (demo, range(22, 23))):
         port = server_port(client, numbers)
         client.make("floatingip", floating_network_id=network(client, "public"), port_id=port["id"])
