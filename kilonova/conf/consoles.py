@@ -31,8 +31,8 @@ SPICE = (
         default="http://127.0.0.1:13002/nova",
         help="Address of a proxy of your own for consoles of type spice-direct; read by agents.",
     ),
-    cfg.HostAddressOpt("server_listen", default="127.0.0.1", help="Address on which guests' SPICE servers listen."),
-    cfg.HostAddressOpt(
+    cfg.StrOpt("server_listen", default="127.0.0.1", help="Address on which guests' SPICE servers listen."),
+    cfg.StrOpt(
         "server_proxyclient_address",
         default="127.0.0.1",
         help="Address at which the console proxy reaches the SPICE servers of this host.",

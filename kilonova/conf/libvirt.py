@@ -12,7 +12,6 @@ DEFAULT = (
     ),
     cfg.StrOpt(
         "default_ephemeral_format",
-        choices=["ext2", "ext3", "ext4", "xfs", "vfat", "ntfs"],
         help="File system of ephemeral disks whose user names none. Unset means ext4, and ntfs for Windows.",
     ),
 )
@@ -29,8 +28,8 @@ IMAGE_CACHE = (
 
 OPTS = (
     cfg.StrOpt(
-        "virt_type", default="kvm", choices=["kvm", "qemu"],
-        help="Whether guests run with KVM, or QEMU emulates their CPUs.",
+        "virt_type", default="kvm", choices=["kvm", "lxc", "qemu", "parallels"],
+        help="Whether guests run with KVM, or QEMU emulates their CPUs. The driver refuses the other values.",
     ),
     cfg.StrOpt("connection_uri", default="", help="URI of libvirt; empty means qemu:///system."),
     cfg.StrOpt(
@@ -40,7 +39,7 @@ OPTS = (
     cfg.ListOpt("cpu_models", default=[], help="The CPU model for cpu_mode = custom. Only the first one is used."),
     cfg.ListOpt("cpu_model_extra_flags", default=[], help="CPU flags to add (pcid or +pcid) or to remove (-hle)."),
     cfg.ListOpt(
-        "hw_machine_type", default=[], item_type=types.String(regex=r"^\w+=[\w.-]+$"),
+        "hw_machine_type", item_type=types.String(regex=r"^\w+=[\w.-]+$"),
         help="Machine type for images that name none, as x86_64=q35. Unset means pc.",
     ),
     cfg.IntOpt(
@@ -53,21 +52,21 @@ OPTS = (
         help="Cache modes by type of disk, as file=writeback. Unset means none, but writeback for files without KVM.",
     ),
     cfg.BoolOpt("volume_use_multipath", default=False, help="Reach iSCSI, FC and NVMe volumes by several paths."),
-    cfg.IntOpt("num_volume_scan_tries", default=5, min=1, help="How often os-brick looks for the device of a volume."),
+    cfg.IntOpt("num_volume_scan_tries", default=5, help="How often os-brick looks for the device of a volume."),
     cfg.StrOpt("rbd_user", help="Ceph user for volumes whose connection names none."),
     cfg.StrOpt("rbd_secret_uuid", help="The secret in libvirt that has the key of rbd_user."),
     cfg.StrOpt("nfs_mount_point_base", default="$state_path/mnt", help="Where NFS volumes and all shares are mounted."),
     cfg.StrOpt("nfs_mount_options", help="Mount options for NFS volumes and shares."),
-    cfg.ListOpt("ceph_mount_options", default=[], help="Mount options for CephFS shares."),
+    cfg.ListOpt("ceph_mount_options", help="Mount options for CephFS shares."),
     cfg.StrOpt("hw_disk_discard", choices=["ignore", "unmap"], help="Whether blocks that a guest discards are freed."),
     cfg.IntOpt("rx_queue_size", choices=[256, 512, 1024], help="Size of the receive queue of virtio interfaces."),
-    cfg.IntOpt("max_queues", min=1, max=256, help="Maximum number of queues of a multiqueue interface."),
+    cfg.IntOpt("max_queues", min=1, help="Maximum number of queues of a multiqueue interface."),
     cfg.StrOpt("rng_dev_path", default="/dev/urandom", help="Source of the guests' random number generators."),
     cfg.IntOpt("mem_stats_period_seconds", default=10, help="Seconds between a guest's reports of its memory usage."),
-    cfg.IntOpt("realtime_scheduler_priority", default=1, min=1, max=99, help="Priority of realtime guest CPUs."),
+    cfg.IntOpt("realtime_scheduler_priority", default=1, help="Priority of realtime guest CPUs."),
     cfg.IntOpt(
-        "tb_cache_size", default=64, min=1,
-        help="MiB of translated code that QEMU keeps for each guest without KVM. Nova leaves it to QEMU: 1024.",
+        "tb_cache_size", min=0,
+        help="MiB of translated code that QEMU keeps for each guest without KVM. Unset means 64; in Nova, 1024.",
     ),
     cfg.BoolOpt("swtpm_enabled", default=False, help="Offer emulated TPMs. Their state is not encrypted."),
 )  # fmt: skip

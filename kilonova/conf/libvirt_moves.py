@@ -5,7 +5,7 @@ from __future__ import annotations
 from oslo_config import cfg
 
 OPTS = (
-    cfg.StrOpt("snapshot_image_format", choices=["qcow2", "raw", "vmdk", "vdi"], help="The default is qcow2."),
+    cfg.StrOpt("snapshot_image_format", choices=["raw", "qcow2", "vmdk", "vdi"], help="The default is qcow2."),
     cfg.BoolOpt("snapshot_compression", default=False, help="Compress snapshots in the format qcow2."),
     cfg.StrOpt(
         "remote_filesystem_transport",
@@ -15,9 +15,10 @@ OPTS = (
     ),
     cfg.StrOpt(
         "migration_inbound_addr",
-        help="The address at which other hosts reach this one by SSH; %s is its name. The default is my_ip.",
+        default="$my_ip",
+        help="The address at which other hosts reach this one by SSH; %s is its name.",
     ),
-    cfg.StrOpt(
+    cfg.HostDomainOpt(
         "live_migration_inbound_addr",
         help="The address or name to which other hosts send running guests. The default is my_ip.",
     ),
@@ -28,7 +29,7 @@ OPTS = (
         default=False,
         help="Have QEMU encrypt memory and disks, with the certificates that qemu.conf names.",
     ),
-    cfg.IntOpt("live_migration_bandwidth", default=0, min=0, help="MiB/s that a migration may use; 0 is no limit."),
+    cfg.IntOpt("live_migration_bandwidth", default=0, help="MiB/s that a migration may use; 0 is no limit."),
     cfg.IntOpt(
         "live_migration_downtime",
         default=500,

@@ -44,7 +44,7 @@ def test_a_declared_option_is_novas(group: str, option: cfg.Opt) -> None:
     assert type(option.type).__name__ == row["type"]
     for bound in ("min", "max") if (group, option.dest) not in OTHER_BOUNDS else ():
         assert getattr(option.type, bound, None) == row.get(bound)
-    assert list(getattr(option.type, "choices", None) or ()) == row.get("choices", [])
+    assert list(map(str, getattr(option.type, "choices", None) or ())) == row.get("choices", [])
     if (group, option.dest) not in OTHER_DEFAULTS:
         assert option.default == row["default"]
 

@@ -64,7 +64,7 @@ def interface_xml(host: Hypervisor, spec: GuestSpec, vif: Vif) -> str:
 def queues(host: Hypervisor, spec: GuestSpec) -> int:
     """The number of queues of each of the guest's interfaces."""
     if properties.MULTIQUEUE.of(spec) and properties.VIF_MODEL.of(spec) == "virtio":
-        return min(spec.vcpus, host.settings.max_queues or _MOST_TAP_QUEUES)
+        return min(spec.vcpus, host.settings.max_queues or spec.vcpus, _MOST_TAP_QUEUES)
     return 1
 
 

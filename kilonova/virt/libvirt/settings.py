@@ -87,6 +87,10 @@ class LibvirtSettings:
     serial_port_range: str = "10000:20000"
 
     def __post_init__(self) -> None:
+        if self.virt_type not in ("kvm", "qemu"):
+            raise ConfigError(f"[libvirt] virt_type = {self.virt_type} is not supported: choose kvm or qemu.")
+        if self.emulated and not self.tb_cache_size:
+            raise ConfigError("[libvirt] tb_cache_size must not be 0, because it counts towards the memory of guests.")
         if (self.cpu_mode == "custom") != bool(self.cpu_models):
             raise ConfigError("[libvirt] cpu_mode = custom and cpu_models must be set together.")
         if self.emulated and self.cpu_mode == "host-passthrough":
@@ -95,7 +99,8 @@ class LibvirtSettings:
     @classmethod
     def from_conf(cls, conf: Any) -> LibvirtSettings:
         """Raises ConfigError for options that contradict each other."""
-        return cls(**{field.name: _option(conf, field.name) for field in fields(cls)})
+        options = {field.name: _option(conf, field.name) for field in fields(cls)}
+        return cls(**{name: value for name, value in options.items() if value is not None})
 
     @property
     def emulated(self) -> bool:

@@ -122,3 +122,5 @@ def test_options_are_copied_and_checked(tmp_path: Path) -> None:
     assert (settings.hw_machine_type, settings.vnc_enabled) == (("x86_64=q35",), False)
     with pytest.raises(ConfigError, match="cpu_models"):
         replace(settings, cpu_mode="custom")
+    with pytest.raises(ConfigError, match="choose kvm or qemu"):
+        replace(settings, virt_type="lxc")
