@@ -57,7 +57,7 @@ def _flags(settings: LibvirtSettings, to: Destination) -> int:
     wanted = {
         libvirt.VIR_MIGRATE_LIVE | libvirt.VIR_MIGRATE_PEER2PEER | libvirt.VIR_MIGRATE_PERSIST_DEST: True,
         libvirt.VIR_MIGRATE_NON_SHARED_INC: bool(to.copied),  # without a list, it would copy volumes onto themselves
-        libvirt.VIR_MIGRATE_UNSAFE: to.kernel == kernel_id(),  # libvirt takes only network file systems for shared
+        libvirt.VIR_MIGRATE_UNSAFE: to.kernel == kernel_id(),  # else libvirt refuses to share a local file system
         libvirt.VIR_MIGRATE_TLS: settings.live_migration_with_native_tls,
         libvirt.VIR_MIGRATE_POSTCOPY: post_copy,
         libvirt.VIR_MIGRATE_AUTO_CONVERGE: settings.live_migration_permit_auto_converge and not post_copy,

@@ -144,7 +144,7 @@ class _Look:
         )
 
     def _repair_post_copy(self, *, calling: bool) -> Progress:
-        """Each host has a part of the guest's memory. Connect them again, until there is no more hope."""
+        """Each host has a part of the guest's memory. Reconnect them, for up to `_PATIENCE` seconds."""
         resume = getattr(libvirt, "VIR_MIGRATE_POSTCOPY_RESUME", 0)  # since libvirt 8.5
         if self._ask_destination() == "absent" or self._patience_is_over():
             return self._left()

@@ -23,7 +23,7 @@ _PAUSED_AFTER_ARRIVAL: Final = ("USER", "IOERROR", "WATCHDOG", "POSTCOPY_FAILED"
 
 
 class LocalDisk(msgspec.Struct, frozen=True):
-    """A file in the guest's directory to which it writes. target: such as vda. size: in bytes. image: the one below."""
+    """A writable disk in the directory of a guest. target: such as vda. size: in bytes. image: its backing image."""
 
     name: str
     target: str

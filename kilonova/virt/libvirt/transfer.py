@@ -44,7 +44,7 @@ def fetch(host: Hypervisor, origin: Origin, names: Sequence[str], into: Path) ->
 
 
 def fetch_image(host: Hypervisor, origin: Origin, image: str, scratch: Path) -> None:
-    """Cache the image below a disk. One that the image service no longer has comes from the other host's cache."""
+    """Cache the backing image of a disk: from the image service, or else from the cache of the other host."""
     try:
         image_cache.fetch(host, image)
     except KilonovaError as error:
