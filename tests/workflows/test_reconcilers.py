@@ -111,6 +111,18 @@ def test_a_guest_on_another_host_than_its_servers_is_removed_unless_it_is_moving
     assert cloud.rounds.run("guests") == 1
 
 
+def test_a_guest_that_arrived_by_a_live_migration_with_an_unknown_end_is_kept(cloud: Cloud) -> None:
+    (uuid,) = booted(cloud)
+    arrived_at = str(living(cloud)[uuid][1].host)
+    source = next(host for host in cloud.driver.hosts() if host != arrived_at)
+    migration = {"migration_type": "live-migration", "status": "error", "dest_compute": arrived_at}
+    with cloud.files["cell1"].write() as c:
+        c.execute(sa.update(cell_schema.instances).values(host=source, vm_state="error"))
+        c.execute(cell_schema.migrations.insert().values(uuid=ids.new_uuid(), instance_uuid=uuid, **migration))
+    assert cloud.rounds.run("guests") == 0
+    assert [guest.server for guest in cloud.driver.guests(arrived_at)] == [uuid]
+
+
 def test_a_guest_that_was_never_ours_is_left_alone(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
     host = str(living(cloud)[uuid][1].host)

@@ -36,7 +36,7 @@ from kilonova.conductor.reconcilers import guest_power
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import idle_servers
 from kilonova.conductor.reconcilers.memory import Memory
-from kilonova.core import clock, liveness
+from kilonova.core import clock, liveness, states
 from kilonova.core.context import service_context
 from kilonova.core.errors import Conflict, KilonovaError, NotFound
 from kilonova.db.queries import leftovers
@@ -102,7 +102,12 @@ def _without_server(api: ApiContext, cell: Cell, agent: Agent, answer: Guests) -
         server = known.get(guest.server)
         key, what = f"guest {guest.server} {guest.host}", f"Guest {guest.server} on host {guest.host}"
         if server is not None:
-            if not server.attended and guest.server not in moving:
+            if server.attended or guest.server in moving:
+                continue
+            if _arrived_unnoticed(cell, guest, server):
+                text = f"{what} runs there since a failed live migration; it is kept while its server is in ERROR"
+                yield Finding(key, text, None, grace=0)
+            else:
                 yield from _of_server(api, agent, guest, server, key, what)
         elif (row := strangers.get(guest.server)) and not row.deleted and row.host == guest.host:
             text = f"{what} has its server in another cell; the server changes to cell {cell.name}"
@@ -113,6 +118,14 @@ def _without_server(api: ApiContext, cell: Cell, agent: Agent, answer: Guests) -
             yield Finding(key, f"{what} has no server there and is removed", partial(_remove, api, agent, guest))
         elif guest.server in strangers:
             yield Finding(key, f"{what} is of no server in cell {cell.name}", None, grace=0)
+
+
+def _arrived_unnoticed(cell: Cell, guest: Guest, server: Standing) -> bool:
+    """Whether hypervisors completed a live migration while their agents were silent. The guest has the newest data."""
+    if server.deleted or server.vm_state != states.ERROR or server.host == guest.host:
+        return False
+    with cell.database.read() as connection:
+        return guest.power_state == states.RUNNING and leftovers.was_sent_live_to(connection, guest.server, guest.host)
 
 
 def _of_server(api: ApiContext, agent: Agent, guest: Guest, server: Standing, key: str, what: str) -> Iterable[Finding]:

@@ -80,6 +80,12 @@ _MOVES = sa.select(_M.uuid).where(_M.uuid.in_(sa.bindparam("b_uuids", expanding=
 _MOVING = sa.select(_M.instance_uuid).where(
     _M.instance_uuid.in_(sa.bindparam("b_uuids", expanding=True)), _M.status.in_(UNDER_WAY)
 )
+_LAST_MIGRATION = (
+    sa.select(_M.migration_type, _M.dest_compute)
+    .where(_M.instance_uuid == sa.bindparam("b_uuid"))
+    .order_by(_M.id.desc())
+    .limit(1)
+)
 _NODES = (
     sa.select(cell_schema.compute_nodes.c.id, cell_schema.compute_nodes.c.uuid, cell_schema.compute_nodes.c.host)
     .where(cell_schema.compute_nodes.c.id > sa.bindparam("b_after"))
@@ -245,6 +251,12 @@ def moves(connection: Connection, uuids: Sequence[str]) -> set[str]:
 def moving(connection: Connection, uuids: Sequence[str]) -> set[str]:
     """The servers that have a migration in progress."""
     return {uuid for chunk in _chunks(uuids) for uuid in connection.execute(_MOVING, {"b_uuids": chunk}).scalars()}
+
+
+def was_sent_live_to(connection: Connection, uuid: str, host: str) -> bool:
+    """Whether the last migration of a server, however it ended, was a live migration to this host."""
+    last = connection.execute(_LAST_MIGRATION, {"b_uuid": uuid}).first()
+    return last is not None and tuple(last) == ("live-migration", host)
 
 
 def nodes(connection: Connection, after: int) -> list[Node]:

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from kilonova.bus.live_migration import Amounts, Phase, Plan, Progress
 from kilonova.core import clock
+from kilonova.core.errors import KilonovaError
 from kilonova.disk_images.files import GIB
 from kilonova.virt.driver import GuestFailed, HypervisorSilent
 from kilonova.virt.libvirt import domains, errors, migration_call
@@ -166,6 +167,8 @@ class _Look:
                 self.domain.resume()
         _calls.pop((self.host, self.plan.migration), None)
         note_path(self.host, self.domain.UUIDString()).unlink(missing_ok=True)
+        if not certain:  # the errors below would tell the conductor that the guest has stayed
+            raise KilonovaError("The destination does not say whether the guest has arrived there.")
         if self.note.intervention == "abort":
             raise MigrationAborted
         raise GuestFailed(reason=errors.reason(error) if error else "the live migration was interrupted")

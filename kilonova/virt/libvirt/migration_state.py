@@ -13,6 +13,7 @@ import msgspec
 
 from kilonova.bus.live_migration import Phase
 from kilonova.disk_images import files
+from kilonova.virt.driver import HypervisorSilent
 from kilonova.virt.libvirt.binding import Domain, libvirt
 from kilonova.virt.libvirt.hypervisor import Hypervisor
 from kilonova.virt.libvirt.transfer import Origin
@@ -90,6 +91,8 @@ def read_note(path: Path, migration: str | None = None) -> Note | None:
         note: Note = _decode(path.read_bytes())
     except FileNotFoundError:
         return None
+    except OSError as error:  # a failure would be taken for the end of the migration
+        raise HypervisorSilent from error
     return note if migration in (None, note.migration) else None
 
 
