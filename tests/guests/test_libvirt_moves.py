@@ -112,6 +112,28 @@ def test_a_kill_at_any_rename_of_a_resize_loses_nothing(hosts: Hosts, to: str, m
         assert fatal == 8
 
 
+def test_a_late_destination_leaves_the_disks_of_an_undone_resize_alone(hosts: Hosts) -> None:
+    with paired(hosts.driver(), shared=True) as pair:
+        spec, migration = written(pair, hosts.guest()), ids.new_uuid()
+        packed = pair.driver.pack("one", spec.uuid, migration)
+        pair.driver.activate("one", spec.uuid, migration, "original")
+        with pytest.raises(GuestFailed, match="undone"):
+            pair.driver.unpack("two", spec, migration, packed)
+        pair.driver.remove("two", spec.uuid, ())
+        assert pair.read("one", spec) == 1
+
+
+def test_a_start_makes_no_new_disk_while_a_resize_has_set_the_old_one_aside(hosts: Hosts) -> None:
+    with paired(hosts.driver(), shared=True) as pair:
+        spec = written(pair, hosts.guest())
+        migration = pair.resize("one", "two", spec)
+        pair.driver.remove("two", spec.uuid, ())
+        with pytest.raises(GuestFailed, match="set aside"):
+            pair.driver.start("one", spec)
+        pair.driver.activate("one", spec.uuid, migration, "original")
+        assert pair.read("one", spec) == 1
+
+
 @pytest.mark.parametrize("transport", ["ssh", long("rsync")])
 def test_disks_and_a_deleted_image_come_over_ssh(
     hosts: Hosts, transport: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

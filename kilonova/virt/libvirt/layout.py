@@ -67,6 +67,11 @@ class GuestDirectory:
         return self.path / "domain.xml"
 
     @property
+    def packed(self) -> Path:
+        """Exists while the destination of a resize may set this directory aside."""
+        return self.path / "packed"
+
+    @property
     def owner(self) -> str | None:
         """The name of the host that may delete the directory."""
         return self._read(_OWNER)

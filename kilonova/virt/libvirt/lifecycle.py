@@ -15,7 +15,7 @@ from weakref import WeakValueDictionary
 from kilonova.bus.guest import Disk, GuestSpec
 from kilonova.core import states
 from kilonova.core.errors import TryAgain
-from kilonova.virt.driver import GuestState, Keep
+from kilonova.virt.driver import GuestFailed, GuestState, Keep
 from kilonova.virt.libvirt import (
     consoles,
     dirty_tracking,
@@ -51,6 +51,8 @@ def start(host: Hypervisor, guest: GuestSpec, *, paused: bool = False) -> GuestS
         if settled and (now := domains.state(known)).power_state not in OFF:
             return now
         domains.stop(known)
+    if not host.directory(guest.uuid).path.exists() and host.other_versions(guest.uuid):
+        raise GuestFailed(reason="its disks were set aside by a resize that has not ended")
     with _undone_on_failure(host, guest, new=known is None):
         host.directory(guest.uuid).borrow(host.name)
         started = launch(host, define(host, guest), paused=paused)

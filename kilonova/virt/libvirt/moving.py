@@ -32,6 +32,7 @@ def pack(host: Hypervisor, server: str, migration: str) -> Mapping[str, Any]:
             earlier.delete()
         tpm.stow(host, server)
         host.directory(server).mark(_mark(migration, "original"))
+    host.directory(server).packed.touch()
     return dict(msgspec.to_builtins(Origin.of(host, server)))
 
 
@@ -49,6 +50,8 @@ def unpack(host: Hypervisor, guest: GuestSpec, migration: str, packed: Mapping[s
     transfer.fetch(host, origin, origin.names, copy.path)
     if copy.root_disk.exists() and (image := image_cache.image_below(copy.root_disk)):
         transfer.fetch_image(host, origin, image, copy.path)
+    if current.path.exists() and not current.packed.exists():
+        raise GuestFailed(reason="the resize was undone while its disks were copied")
     _make_current(host, server, copy)
     lifecycle.define(host, guest)
 
@@ -58,6 +61,7 @@ def activate(host: Hypervisor, server: str, migration: str, version: Version) ->
     directory = _find(host, server, migration, version)
     if directory is None:
         raise GuestNotFound(server=server)
+    directory.packed.unlink(missing_ok=True)
     _make_current(host, server, directory)
 
 

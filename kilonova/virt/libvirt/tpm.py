@@ -6,7 +6,9 @@ In the directory it moves, stays and is deleted with the disks. While it is ther
 from __future__ import annotations
 
 import shutil
+from pathlib import Path
 
+from kilonova.disk_images import files
 from kilonova.virt.libvirt import layout
 from kilonova.virt.libvirt.hypervisor import Hypervisor
 
@@ -17,8 +19,9 @@ def stow(host: Hypervisor, server: str) -> None:
     if live.exists() and directory.owner == host.name and not directory.tpm.exists():
         partial = directory.tpm.with_suffix(layout.PARTIAL)
         layout.delete(partial)
-        shutil.copytree(live, partial)
+        _copy(live, partial)
         partial.rename(directory.tpm)
+        files.sync(directory.path)
     layout.delete(live)
 
 
@@ -29,5 +32,12 @@ def restore(host: Hypervisor, server: str) -> None:
         partial = stowed.with_suffix(layout.PARTIAL)
         layout.delete(live)
         layout.delete(partial)
-        shutil.copytree(stowed, live)
+        _copy(stowed, live)
         layout.delete(stowed.rename(partial))
+
+
+def _copy(source: Path, target: Path) -> None:
+    """The copy is on the disk afterwards, so the source may be deleted."""
+    shutil.copytree(source, target)
+    for path in (*target.rglob("*"), target, target.parent):
+        files.sync(path)
