@@ -10,8 +10,8 @@ EXAMPLES := .venv-examples
 TOOLS := .venv-tools
 ARGS ?=
 SEEDS ?= 1000
-# One more than two cores, because a third of the time of tests is spent waiting.
-WORKERS ?= 3
+# With database servers, a third worker needs more connections than the 100 that PostgreSQL allows by default.
+WORKERS ?= 2
 PYTEST := $(VENV)/bin/python -m pytest
 UV_COMPILE = uv pip compile -q --universal --python-version 3.11 --generate-hashes $(if $(UPGRADE),--upgrade)
 export UV_CUSTOM_COMPILE_COMMAND := make lock

@@ -113,11 +113,11 @@ def test_options_without_effect_are_said_once_each_and_misspelt_ones_otherwise(
         kind = next(kind for kind in words if kind in line)
         words[kind].add(line.split()[1])
     assert words == {
-        "known to Nova": {"force_raw_images", "virt_type"},
+        "known to Nova": {"force_raw_images"},
         "not needed": {"sync_on_startup", "disable_group_policy_check_upcall"},
         "unknown": {"reprot_interval", "alice"},
     }
-    assert len(caplog.records) == 6
+    assert len(caplog.records) == 5
 
 
 def contract() -> dict[tuple[str, str], dict[str, Any]]:
