@@ -28,7 +28,7 @@ def databases(kind: str, names: tuple[str, ...]) -> Iterator[Callable[[str], str
     url = os.environ.get(SERVERS[kind])
     if not url:
         pytest.skip(f"{SERVERS[kind]} names no server")
-    server = sa.create_engine(url, isolation_level="AUTOCOMMIT")
+    server = sa.create_engine(url, isolation_level="AUTOCOMMIT", poolclass=sa.NullPool)  # keeps no connection
     prefix = f"kilonova_test_{ids.new_hex()[:8]}"
     force = " WITH (FORCE)" if kind == "postgresql" else ""
 
