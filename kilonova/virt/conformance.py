@@ -38,6 +38,7 @@ from kilonova.virt.driver import (
     GuestNotRunning,
     GuestState,
     GuestUnharmed,
+    Health,
     HostUnknown,
     ImageCache,
     Insight,
@@ -57,6 +58,7 @@ from kilonova.virt.driver import (
     Watch,
     need,
     offers,
+    silent_hosts,
 )
 from kilonova.virt.live_migration import LiveMigration
 
@@ -472,6 +474,12 @@ def a_guest_that_shuts_down_by_itself_is_told_of(bench: Bench) -> None:
     assert (told[0][0], told[0][1].server, told[0][1].power_state) == (bench.host, spec.uuid, states.SHUTDOWN)
     assert bench.lifecycle.guest(bench.host, spec.uuid).power_state == states.SHUTDOWN
     bench.clean(spec)
+
+
+@_rule(Health)
+def a_host_that_answers_is_not_silent(bench: Bench) -> None:
+    bench.lifecycle.guests(bench.host)
+    assert bench.host not in silent_hosts(bench.driver)
 
 
 _rule(Snapshots, "empty_image")(conformance_snapshots.a_snapshot_keeps_the_power_state_and_can_be_started)

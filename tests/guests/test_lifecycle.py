@@ -57,7 +57,7 @@ def test_only_a_soft_reboot_asks_the_guest(guest: Guest, kind: str, shutdowns: i
 def test_a_rescue_system_repairs_the_disk_of_the_guest(guest: Guest) -> None:
     with booting(guest, 1) as note:
         guest.act("rescue", {}, then="RESCUE").booted("RESCUE")
-        repair = "mount /dev/vdb2 /mnt && cat /var/lib/boots /mnt/root/note && touch /mnt/repaired && umount /mnt"
+        repair = "mount /dev/vdb2 /mnt && cat /var/lib/boots /mnt$HOME/note && touch /mnt/repaired && umount /mnt"
         assert guest.run(repair).split() == ["1", note]
         guest.act("unrescue").booted().run("test -e /repaired")
 
