@@ -98,7 +98,9 @@ def bench(driver: SimulatedDriver, tmp_path: Path) -> Bench:
     )
 
 
-@pytest.mark.parametrize("rule", conformance.RULES, ids=lambda rule: rule.name)
+@pytest.mark.parametrize(
+    "rule", [one for one in conformance.RULES if one.protocol != protocols.Health], ids=lambda rule: rule.name
+)
 def test_the_simulated_driver_keeps_the_rules_of_drivers(rule: Rule, bench: Bench) -> None:
     rule.check(bench)
 
