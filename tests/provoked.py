@@ -32,7 +32,7 @@ def _read() -> dict[str, str]:
 TESTS: Final = _read()
 """The test that provokes each error: name to node id."""
 collected: set[str] = set()
-"""The node ids of this run, before any were deselected. Empty if single tests were named."""
+"""The node ids of this run, before any were deselected. Empty if single tests were named or repeated."""
 
 
 @contextmanager
@@ -64,7 +64,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Remember the tests, so that one that the list names and that is gone can be noticed."""
-    if not any("::" in argument for argument in config.args):
+    if not config.getoption("lf", False) and not any("::" in argument for argument in config.args):
         collected.update(item.nodeid for item in items)
 
 
