@@ -108,9 +108,15 @@ class DeferredHandler(logging.Handler):
         self.dropped = 0
         atexit.register(self.flush)
 
-    def createLock(self) -> None:
-        """No lock is needed: appending to a deque is atomic."""
-        self.lock = None
+    def handle(self, record: logging.LogRecord) -> bool:
+        """Filter and emit the record without the handler's lock: appending to a deque is atomic.
+
+        With that lock, a garbage collection that logs during a write could deadlock with a thread that logs an error.
+        """
+        accepted: object = self.filter(record)  # from Python 3.12 on, a filter may return another record
+        if accepted:
+            self.emit(accepted if isinstance(accepted, logging.LogRecord) else record)
+        return bool(accepted)
 
     def emit(self, record: logging.LogRecord) -> None:
         """Queue the line; an error is written at once. Never raises."""

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import logging
 import threading
+from collections import Counter
 from collections.abc import Callable
 from queue import SimpleQueue
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from kilonova.core import log, threads, turns
 from kilonova.core.context import preserved
@@ -14,6 +15,9 @@ from kilonova.core.context import preserved
 LOG = logging.getLogger(__name__)
 
 _Task = tuple[Callable[..., object], tuple[Any, ...]]
+
+failures: Final[Counter[str]] = Counter()
+"""Number of tasks that ended with an exception, by pool name, since the start of the process."""
 
 
 class Executor(Protocol):
@@ -25,7 +29,7 @@ class Executor(Protocol):
 
 
 class Pool:
-    """Up to `size` daemon threads with a common queue. Exceptions of the functions are logged.
+    """Up to `size` daemon threads with a common queue. Exceptions of the functions are logged and counted.
 
     service: name of the service in the threads' log lines; by default the process's.
     """
@@ -77,6 +81,7 @@ class Pool:
                 with preserved(), turns.turn():
                     function(*arguments)
             except BaseException:  # a SystemExit must not end the thread either
+                failures[self._name] += 1
                 LOG.exception("work in pool %s failed", self._name)
             finally:
                 with self._lock:

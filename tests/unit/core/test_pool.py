@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from kilonova.core.context import Context, current
-from kilonova.core.pool import Pool
+from kilonova.core.pool import Pool, failures
 
 
 def test_no_more_threads_than_its_size_and_all_work_is_done() -> None:
@@ -80,3 +80,11 @@ def test_work_waits_for_the_threads_there_are_when_the_system_has_no_more(monkey
     gate.set()
     assert done.wait(5)
     pool.close()
+
+
+def test_tasks_that_end_with_an_exception_are_counted() -> None:
+    pool = Pool("counted", 1)
+    for task in (sys.exit, list, lambda: 1 / 0):
+        pool.submit(task)
+    pool.close(60)
+    assert failures.pop("counted") == 2
