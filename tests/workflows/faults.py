@@ -146,17 +146,17 @@ def overrides_of(story: Story) -> list[Disturbance]:
     ]
 
 
-def _spread(places: list[int], most: int | None) -> list[int]:
-    """At most so many of the places, at equal distances."""
-    if most is None or len(places) <= most:
-        return places
-    return [places[index * len(places) // most] for index in range(most)]
+def spread(items: list[Any], most: int | None) -> list[Any]:
+    """Return at most so many of the items, at equal distances: the middle one of each of `most` equal parts."""
+    if most is None or len(items) <= most:
+        return items
+    return [items[(2 * index + 1) * len(items) // (2 * most)] for index in range(most)]
 
 
 def disturb(walk: Walk, story: Story, how: Disturbance, most: int | None = None) -> int:
     """Disturb a story at each of its places in turn, or at `most` of them; how many those were."""
     plain, findings = walk.plain(story), Findings(story)
-    places = _spread(_places(walk, story, plain, how), most)
+    places = spread(_places(walk, story, plain, how), most)
     for number in places:
         with findings.after(f"{how.name} {plain.places[number - 1]}"):
             faults = Places(number, lambda: how.act(walk.cloud, walk.server), repaired=how.before_effects)
@@ -189,7 +189,7 @@ def kill(walk: Walk, story: Story, failure: StepFailure | None = None, most: int
 
     faults, findings = Places(each=keep), Findings(story)
     plain = walk.tell(story, faults, change=failure.change if failure else None, failed=failure is not None)
-    for number in _spread(list(checkpoints), most):
+    for number in spread(list(checkpoints), most):
         checkpoint = checkpoints[number]
         with findings.after(f"killed {plain.places[number - 1]}{f', {failure}' if failure else ''}"):
             told = walk.survive(story, plain, number, checkpoint, change=failure.change if failure else None)
@@ -243,19 +243,20 @@ def failures_of(walk: Walk, story: Story) -> list[StepFailure]:
     return found
 
 
-def fail(walk: Walk, story: Story) -> int:
-    """Let each step of a story fail; how many failures those were."""
-    return _fail(walk, story, [(str(failure), failure, failure.change) for failure in failures_of(walk, story)])
+def fail(walk: Walk, story: Story, most: int | None = None) -> int:
+    """Let each step of a story fail, or make `most` of these failures; how many those were."""
+    failures = spread(failures_of(walk, story), most)
+    return _fail(walk, story, [(str(failure), failure, failure.change) for failure in failures])
 
 
-def repeat(walk: Walk, story: Story) -> int:
-    """Do every step twice; then the same with a failure of each step that has an undo, and all undone twice."""
+def repeat(walk: Walk, story: Story, most: int | None = None) -> int:
+    """Do every step twice; then the same with a failure of each step that has an undo, or of `most` of them."""
     findings = Findings(story)
     with findings.after("with every step done twice"):
         _carried_out(walk.tell(story, Places(), change=again), walk.plain(story))
     findings.report()
     failures = [one for one in failures_of(walk, story) if one.late and not one.retriable]
-    undone = [one for one in failures if one.step.undo is not NOTHING]
+    undone = spread([one for one in failures if one.step.undo is not NOTHING], most)
     return 1 + _fail(walk, story, [(f"with every step done and undone twice, {one}", one, one.twice) for one in undone])
 
 

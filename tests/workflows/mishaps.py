@@ -1,19 +1,17 @@
 """Faults that the conductor survives: of other services, of the bus, of the agent, and of the database's connection.
 
-Each happens once, at one of the requests, messages, commands or commits of a story. `make test` tries a sample;
-with KILONOVA_TEST_EVERY_MISHAP=1 each is tried everywhere, in all stories.
+Each happens once, at one of the requests, messages, commands or commits of a story. The integration tier tries a
+sample, and the full tier tries each everywhere.
 """
 
 from __future__ import annotations
 
-import os
 from typing import Final
 
 from tests.workflows.faults import Findings, _carried_out, _failed
 from tests.workflows.walk import Places, Walk, callers
 from tests.workflows.workflow_stories import Story
 
-EVERY: Final = bool(os.environ.get("KILONOVA_TEST_EVERY_MISHAP"))
 MISHAPS: Final = {
     "request": ("done, but answered too late", "500", "403"),
     "message": ("lost", "doubled"),
@@ -53,29 +51,31 @@ class Mishap(Places):
         return self._how if self.fired else ""
 
 
-def _tried(kind: str, occasions: int) -> list[tuple[int, str]]:
+def _tried(kind: str, occasions: int, everywhere: bool) -> list[tuple[int, str]]:
     """Numbers of occasions, each with a mishap. The sample has each mishap once, spread over the story."""
     ways = MISHAPS[kind]
-    if EVERY:
+    if everywhere:
         return [(number, how) for number in range(1, occasions + 1) for how in ways]
     return [(1 + occasions * index // (len(ways) + 1), how) for index, how in enumerate(ways, 1) if occasions]
 
 
-def suffer(walk: Walk, story: Story) -> None:
-    """Tell a story again and again, with one mishap each time."""
+def suffer(walk: Walk, story: Story, *, everywhere: bool) -> int:
+    """Run a story again and again, with one mishap each time. Returns the number of mishaps."""
     walk.plain(story)  # clients ask for some things only the first time
-    counting, findings = Mishap(), Findings(story)
+    counting, findings, made = Mishap(), Findings(story), 0
     plain = walk.tell(story, counting)
     for kind, occasions in counting.occasions.items():
-        for number, how in _tried(kind, len(occasions)):
+        for number, how in _tried(kind, len(occasions), everywhere):
             if how == "403" and occasions[number - 1].startswith("DELETE http://images/"):
                 continue  # the answer for an image that its user has protected, which is to stay
             with findings.after(f"{kind} {number} ({occasions[number - 1]}) {how}"):
                 faults = Mishap(kind, number, how)
                 told = walk.tell(story, faults, failed=kind == "request")
                 assert faults.fired, "the fault was not made"
+                made += 1
                 if kind == "request":
                     _failed(story, told)
                 elif told.server == plain.server:  # else its user has not learnt the id of the new server
                     _carried_out(told, plain)
     findings.report()
+    return made

@@ -1,11 +1,9 @@
 """Every workflow of the catalogue, with every fault at every place: nothing is left over, and nothing is missing.
 
-Nobody has to write these tests for a new workflow, only a row of `workflow_stories.py` that runs it.
+Nobody has to write these tests for a new workflow, only a row of `workflow_stories.py` that runs it. The first tier
+kills each workflow once and lets one of its steps fail. The integration tier makes a fixed sample of each kind of
+fault, and the full tier makes them all.
 """
-
-from __future__ import annotations
-
-import os
 
 import pytest
 
@@ -14,14 +12,27 @@ from kilonova.workflows.catalogue import WORKFLOWS
 from tests.workflows import faults, mishaps
 from tests.workflows.faults import DELETE, TAKE_OVER, disturb, failures_of, overrides_of
 from tests.workflows.harness import _flat
-from tests.workflows.walk import Walk
-from tests.workflows.workflow_stories import STORIES, Story, without_story
+from tests.workflows.workflow_stories import STORIES, without_story
 
-MOST = None if os.environ.get("KILONOVA_TEST_EVERY_PLACE") else 16
-"""At how many places of a long story `make test` makes a fault. `make proofs` makes it at all of them."""
-every_story = pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)
-once_each = {story.runs: story for story in reversed(STORIES)}.values()
-"""One story for each workflow."""
+SAMPLE = 4
+"""How many faults of each kind the integration tier makes in a story."""
+ONE_PER_WORKFLOW = list({story.runs: story for story in reversed(STORIES)}.values())
+
+
+def cases(stories, *, fast=(), sampled=None):
+    """Parametrize `story` and `most`, the number of faults: one for those in `fast`, a sample, and all."""
+    sampled = stories if sampled is None else sampled
+    return pytest.mark.parametrize(
+        ("story", "most"),
+        [
+            *(pytest.param(story, 1, id=f"{story.name}-one") for story in fast),
+            *(
+                pytest.param(story, SAMPLE, id=f"{story.name}-sample", marks=pytest.mark.integration)
+                for story in sampled
+            ),
+            *(pytest.param(story, None, id=f"{story.name}-all", marks=pytest.mark.full) for story in stories),
+        ],
+    )
 
 
 def test_every_workflow_and_every_action_has_its_story() -> None:
@@ -34,51 +45,52 @@ def test_workflows_that_override_others_wait_for_them_first() -> None:
     assert without == [], 'the first step must be Step("settle", others_end(), NOTHING, why=…)'
 
 
-@every_story
-def test_undisturbed(walk: Walk, story: Story) -> None:
+@pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)
+def test_undisturbed(walk, story):
     told = walk.plain(story)
     assert told.after.vm_state == story.ends
     assert set(told.runs) >= set(story.runs)
     assert told.failed == (), "a workflow failed though nothing disturbed it: see the log"
+    assert bool(told.server) == story.has_server
 
 
-@every_story
-def test_killed_anywhere(walk: Walk, story: Story) -> None:
-    assert faults.kill(walk, story, most=MOST) > 0
+@cases(STORIES, fast=ONE_PER_WORKFLOW)
+def test_killed_anywhere(walk, story, most):
+    assert faults.kill(walk, story, most=most) > 0
 
 
-@pytest.mark.parametrize("story", once_each, ids=lambda story: story.name)
-def test_killed_anywhere_while_its_last_step_fails(walk: Walk, story: Story) -> None:
+@cases(ONE_PER_WORKFLOW)
+def test_killed_anywhere_while_its_last_step_fails(walk, story, most):
     own = [one for one in failures_of(walk, story) if one.workflow.name == story.runs[-1]]
-    assert faults.kill(walk, story, [one for one in own if one.late and not one.retriable][-1], MOST) > 0
+    assert faults.kill(walk, story, [one for one in own if one.late and not one.retriable][-1], most) > 0
 
 
-@every_story
-def test_taken_over_by_another_conductor_anywhere(walk: Walk, story: Story) -> None:
-    assert disturb(walk, story, TAKE_OVER, MOST) > 0
+@cases(STORIES, sampled=ONE_PER_WORKFLOW)
+def test_taken_over_by_another_conductor_anywhere(walk, story, most):
+    assert disturb(walk, story, TAKE_OVER, most) > 0
 
 
-@every_story
-def test_deleted_anywhere(walk: Walk, story: Story) -> None:
-    disturb(walk, story, DELETE, MOST)
+@cases([story for story in STORIES if story.has_server], sampled=[one for one in ONE_PER_WORKFLOW if one.has_server])
+def test_deleted_anywhere(walk, story, most):
+    assert disturb(walk, story, DELETE, most) > 0
 
 
-@every_story
-def test_overridden_anywhere(walk: Walk, story: Story) -> None:
+@cases([story for story in STORIES if overrides_of(story)])
+def test_overridden_anywhere(walk, story, most):
     for other in overrides_of(story):
-        disturb(walk, story, other)
+        assert disturb(walk, story, other, most) > 0
 
 
-@every_story
-def test_failing_at_each_step(walk: Walk, story: Story) -> None:
-    assert faults.fail(walk, story) >= 2
+@cases(STORIES, fast=ONE_PER_WORKFLOW)
+def test_failing_at_each_step(walk, story, most):
+    assert faults.fail(walk, story, most) >= min(2, most or 2)
 
 
-@every_story
-def test_every_do_and_undo_twice(walk: Walk, story: Story) -> None:
-    assert faults.repeat(walk, story) >= 1
+@cases(STORIES, sampled=ONE_PER_WORKFLOW)
+def test_every_do_and_undo_twice(walk, story, most):
+    assert faults.repeat(walk, story, most) >= 1
 
 
-@pytest.mark.parametrize("story", STORIES if mishaps.EVERY else once_each, ids=lambda story: story.name)
-def test_with_a_mishap(walk: Walk, story: Story) -> None:
-    mishaps.suffer(walk, story)
+@cases(STORIES, sampled=ONE_PER_WORKFLOW)
+def test_with_a_mishap(walk, story, most):
+    assert mishaps.suffer(walk, story, everywhere=most is None) > 0

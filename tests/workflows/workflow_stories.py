@@ -85,6 +85,11 @@ class Story:
         """Names of the workflows that the story runs."""
         return self.workflows or (ROWS[self.name].workflow if self.name in ROWS else self.name,)
 
+    @property
+    def has_server(self) -> bool:
+        """Whether the story is about one server, which its user could delete meanwhile."""
+        return self.ends is not None or "delete" in self.runs
+
     def request(self, cloud: Cloud, server: str) -> str | None:
         """Make the request."""
         if self.start is not None:
