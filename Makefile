@@ -10,20 +10,25 @@ EXAMPLES := .venv-examples
 TOOLS := .venv-tools
 ARGS ?=
 SEEDS ?= 1000
-# With database servers, a third worker needs more connections than the 100 that PostgreSQL allows by default.
-WORKERS ?= 2
-PYTEST := $(VENV)/bin/python -m pytest
+# Targets with database servers always use two workers: a third needs more connections than PostgreSQL allows by default.
+WORKERS ?= auto
+HASH_SEED := 0
+PYTEST = env PYTHONHASHSEED=$(HASH_SEED) $(VENV)/bin/python -m pytest -rfEs --durations=5
+OWN_TARGETS := --ignore=tests/suites --ignore=tests/browser --ignore=tests/guests
+MATRIX := tests/workflows/test_every_workflow.py
+INTEGRATION_PARTS := servers first-minute browser guests guests-system tempest-short chaos-fixed
+FULL_PARTS := lint test $(INTEGRATION_PARTS) slow proofs random-seeds coverage simulate chaos chaos-services attacks growth \
+	guests-long guests-system-long suites tempest tempest-guests interop examples installs container schemas openapi
 UV_COMPILE = uv pip compile -q --universal --python-version 3.11 --generate-hashes $(if $(UPGRADE),--upgrade)
 export UV_CUSTOM_COMPILE_COMMAND := make lock
 # Many container images set this. Tests start hundreds of processes, and each would compile all modules again.
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help up venv client peers test browser screenshots proofs attacks chaos growth simulate suites tempest interop schemas openapi lint find docs lock clean
-.PHONY: guests guests-long guests-system tempest-guests examples installs container dist release
+.PHONY: help up venv client peers test-integration test-full list-parts $(FULL_PARTS) screenshots find docs dist release lock clean
 
 help:  ## Say what each target does
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-18s %s\n", $$1, $$2}' Makefile
 
 up: $(VENV)/.runtime  ## Start a whole cloud in this terminal (Ctrl-C stops it; options go in ARGS)
 	@exec $(VENV)/bin/kilonova up $(ARGS)
@@ -35,28 +40,80 @@ client: $(CLIENT)/.done  ## Make .venv-client with the openstack command
 
 peers: $(PEERS)/.done  ## Make .venv-peers with the Keystone and the Placement of OpenStack, which some tests run against
 
-test: $(VENV)/.dev  ## Run the tests (choose some with ARGS)
-	$(PYTEST) -n $(WORKERS) --durations=10 --ignore=tests/suites --ignore=tests/browser --ignore=tests/guests $(ARGS)
+test: $(VENV)/.dev  ## Run the first tier of tests, which needs no server and no root (choose some with ARGS)
+	$(PYTEST) -n $(WORKERS) --tier fast $(OWN_TARGETS) $(ARGS)
+
+test-integration: $(VENV)/.dev  ## Run the second tier; as root: .ci/with-services make test-integration
+	@$(VENV)/bin/python -m tools.run_parts $(or $(PARTS),$(INTEGRATION_PARTS))
+
+test-full: $(VENV)/.dev  ## Run everything, but for parts that have passed for the same files (some with PARTS="proofs tempest")
+	@$(VENV)/bin/python -m tools.run_parts --resume build/test-full $(or $(PARTS),$(FULL_PARTS))
+
+list-parts:  ## Print the parts of test-full, each of which is a target
+	@echo $(FULL_PARTS)
+
+# The parts of test-integration
+
+servers: $(VENV)/.dev $(PEERS)/.done  ## Run the tests on PostgreSQL, MariaDB and RabbitMQ, and slower ones that need no server
+	$(PYTEST) -n 2 --tier integration $(OWN_TARGETS) $(ARGS)
 
 browser: $(VENV)/.dev $(PEERS)/.done  ## Test the web page in Chromium
 	$(PYTEST) tests/browser $(ARGS)
 
 guests: $(VENV)/.dev $(SUITES)/.done  ## Test with real guests, as an ordinary user
-	tests/guests/run $(PYTEST) -rfEs --durations=10 -m "not long and not root" tests/guests $(ARGS)
+	tests/guests/run $(PYTEST) --tier integration -m "not root" tests/guests $(ARGS)
+
+guests-system: $(VENV)/.volumes  ## Test the libvirt driver as on an operator's hosts (needs root)
+	$(PYTEST) --tier integration -m root tests/guests $(ARGS)
+
+tempest-short: $(VENV)/.dev $(SUITES)/.done  ## Run some of OpenStack's tests of each part of the Compute API
+	$(VENV)/bin/python -m tests.suites.tempest --short
+
+chaos-fixed: $(VENV)/.dev  ## Kill processes while users work, with fixed seeds
+	$(VENV)/bin/python -m tests.chaos --kills 15 --seed 1
+	$(VENV)/bin/python -m tests.chaos --kills 8 --seed 2 --services
+
+# The other parts of test-full
+
+slow: $(VENV)/.dev $(PEERS)/.done  ## Run the tests of the last tier that have no target of their own
+	$(PYTEST) -n 2 --tier full $(OWN_TARGETS) --ignore=$(MATRIX) --ignore=tests/attacks --ignore=tests/faults $(ARGS)
+
+proofs: $(VENV)/.dev  ## Make every fault at every place of every workflow (one with ARGS="-k resize")
+	$(PYTEST) -n $(WORKERS) --tier full $(MATRIX) $(ARGS)
+
+random-seeds: HASH_SEED := random
+random-seeds: $(VENV)/.dev  ## Run the first tier, and all tests that generate their examples, with random seeds
+	KILONOVA_TEST_RANDOM=1 $(PYTEST) -n $(WORKERS) --tier fast $(OWN_TARGETS) $(ARGS)
+	KILONOVA_TEST_RANDOM=1 $(PYTEST) -n 2 --tier integration --tier full -m hypothesis $(OWN_TARGETS) $(ARGS)
+
+coverage: $(VENV)/.dev  ## Report the branch coverage of the first tier, also in build/coverage/
+	$(PYTEST) -n $(WORKERS) --tier fast $(OWN_TARGETS) --cov=kilonova --cov-branch --cov-report=term:skip-covered --cov-report=html:build/coverage $(ARGS)
+
+simulate: $(VENV)/.dev  ## Simulate clouds in which a seed decides the order of events (SEEDS=10000, ARGS="--first 20000")
+	$(VENV)/bin/python -m tests.sim --first 100 --seeds $(SEEDS) $(ARGS)
+
+chaos: $(VENV)/.dev  ## Kill the one process of a cloud 500 times, with a random seed (ARGS="--kills 20 --seed 7")
+	$(VENV)/bin/python -m tests.chaos $(ARGS)
+
+chaos-services: $(VENV)/.dev  ## Kill separate processes 100 times, with a random seed
+	$(VENV)/bin/python -m tests.chaos --kills 100 --services $(ARGS)
+
+attacks: $(VENV)/.dev  ## Attack and break a cloud for minutes
+	KILONOVA_TEST_ATTACK_SECONDS=30 KILONOVA_TEST_FAULT_SECONDS=60 $(PYTEST) tests/attacks tests/faults $(ARGS)
+
+growth: $(VENV)/.dev  ## Compare what each request costs in a small and a larger cloud (ARGS="--sizes 1000 100000")
+	$(VENV)/bin/python -m benchmarks.growth $(or $(ARGS),--sizes 100 3000 --hosts 20 --rounds 1 --ceiling 3)
 
 guests-long: $(VENV)/.dev $(CLIENT)/.done  ## Run the tests with real guests that take too long for every change
-	tests/guests/run $(PYTEST) -rfEs -m "long and not root" tests/guests $(ARGS)
+	tests/guests/run $(PYTEST) --tier full -m "not root" tests/guests $(ARGS)
 
-guests-system: $(VENV)/.volumes  ## Test the libvirt driver as on an operator's hosts (needs root; all with ARGS="-m root")
-	$(PYTEST) -rfEs -m "root and not long" tests/guests $(ARGS)
-
-screenshots: $(VENV)/.dev  ## Write the pictures in docs/images anew from the tests of the web page
-	KILONOVA_TEST_NEED_BROWSER=1 KILONOVA_TEST_SCREENSHOTS=docs/images $(PYTEST) tests/browser $(ARGS)
+guests-system-long: $(VENV)/.volumes  ## The same for the tests that need root
+	$(PYTEST) --tier full -m root tests/guests $(ARGS)
 
 suites: $(VENV)/.dev $(PEERS)/.done $(SUITES)/.done  ## Run OpenStack's tests of Placement, tests with the openstack command and a browser, and schemathesis
-	$(PYTEST) -n 2 tests/suites --ignore=tests/suites/interop --ignore=tests/suites/installs $(ARGS)
+	$(PYTEST) -n 2 tests/suites --ignore=tests/suites/interop --ignore=tests/suites/installs --ignore=tests/suites/test_examples.py $(ARGS)
 
-tempest: $(VENV)/.dev $(SUITES)/.done  ## Run OpenStack's tests of the Compute API (some with ARGS=--short or a part of their names)
+tempest: $(VENV)/.dev $(SUITES)/.done  ## Run OpenStack's tests of the Compute API (some with a part of their names in ARGS)
 	$(VENV)/bin/python -m tests.suites.tempest $(ARGS)
 
 tempest-guests: $(VENV)/.dev $(SUITES)/.done  ## Run tempest with logins to real guests (ARGS=--resume, or a part of a module's name)
@@ -66,10 +123,10 @@ interop: $(VENV)/.dev $(CLIENT)/.done $(INTEROP)/.done  ## Use a cloud with some
 	$(PYTEST) tests/suites/interop $(ARGS)
 
 examples: $(VENV)/.dev $(CLIENT)/.done $(EXAMPLES)/.done $(TOOLS)/.done  ## Run examples/ with OpenTofu, Ansible, gophercloud and openstacksdk
-	$(PYTEST) -rs tests/suites/test_examples.py $(ARGS)
+	$(PYTEST) tests/suites/test_examples.py $(ARGS)
 
 installs: $(VENV)/.dev $(EXAMPLES)/.done $(TOOLS)/.done  ## Install with pip, pipx and uvx from a local index, and run the GitHub action
-	$(PYTEST) -rs tests/suites/installs --ignore=tests/suites/installs/test_container.py $(ARGS)
+	$(PYTEST) tests/suites/installs --ignore=tests/suites/installs/test_container.py $(ARGS)
 
 container: $(VENV)/.dev $(CLIENT)/.done  ## Build the Containerfile on Debian's packages and use it (needs root, podman, runc, slirp4netns, mmdebstrap)
 	$(PYTEST) -rP tests/suites/installs/test_container.py $(ARGS)
@@ -84,20 +141,10 @@ schemas: $(VENV)/.dev $(SUITES)/.done $(INTEROP)/.done  ## Check the requests an
 openapi: $(VENV)/.dev $(SUITES)/.done  ## Send requests generated from the OpenAPI document for ten minutes
 	KILONOVA_TEST_OPENAPI_SECONDS=300 $(PYTEST) tests/suites/test_schemathesis.py $(ARGS)
 
-proofs: $(VENV)/.dev  ## Kill, take over and delete at every place of every workflow (one with ARGS="-k resize")
-	KILONOVA_TEST_EVERY_PLACE=1 $(PYTEST) -n 2 tests/workflows/test_every_workflow.py $(ARGS)
+# Other targets
 
-chaos: $(VENV)/.dev  ## Kill processes at random while users work (ARGS="--kills 100 --services")
-	$(VENV)/bin/python -m tests.chaos $(ARGS)
-
-growth: $(VENV)/.dev  ## Compare what each request costs in a small and a larger cloud (ARGS="--sizes 1000 100000")
-	$(VENV)/bin/python -m benchmarks.growth $(or $(ARGS),--sizes 100 3000 --hosts 20 --rounds 1 --ceiling 3)
-
-simulate: $(VENV)/.dev  ## Simulate clouds in which a seed decides the order of events (SEEDS=10000, ARGS="--first 20000")
-	$(VENV)/bin/python -m tests.sim --first 100 --seeds $(SEEDS) $(ARGS)
-
-attacks: $(VENV)/.dev  ## Attack and break a cloud for longer than the tests do
-	KILONOVA_TEST_ATTACK_SECONDS=30 KILONOVA_TEST_FAULT_SECONDS=60 $(PYTEST) $(wildcard tests/attacks tests/faults) $(ARGS)
+screenshots: $(VENV)/.dev  ## Write the pictures in docs/images anew from the tests of the web page
+	KILONOVA_TEST_NO_SKIPS=1 KILONOVA_TEST_SCREENSHOTS=docs/images $(PYTEST) tests/browser $(ARGS)
 
 lint: $(VENV)/.dev  ## Check style, types and who imports whom
 	$(VENV)/bin/ruff check .

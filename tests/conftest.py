@@ -8,25 +8,22 @@ from collections.abc import Generator, Iterator
 from typing import Any
 
 import pytest
+from hypothesis import HealthCheck, settings
 from oslo_context import context as oslo
 from xdist.scheduler import LoadScopeScheduling
 
 from tests import exchanges
 from tests.databases import Shared
 from tests.databases import shared as shared_databases
-from tests.provoked import (
-    pytest_addoption,
-    pytest_collection_modifyitems,
-    pytest_runtest_call,
-    pytest_terminal_summary,
-)
+from tests.support.tiers import RANDOM
 
-__all__ = [
-    "pytest_addoption",
-    "pytest_collection_modifyitems",
-    "pytest_runtest_call",
-    "pytest_terminal_summary",
-]
+pytest_plugins = ["pytester", "tests.provoked", "tests.support.background_errors", "tests.support.tiers"]
+
+settings.register_profile(
+    "fixed", derandomize=True, database=None, deadline=None, suppress_health_check=[HealthCheck.too_slow]
+)
+settings.register_profile("random", settings.get_profile("fixed"), derandomize=False, print_blob=True)
+settings.load_profile("random" if RANDOM else "fixed")
 
 exchanges.record()
 os.environ.pop("KILONOVA_STATE_DIR", None)  # after `kilonova env`, tests would stop or erase the developer's cloud
@@ -34,20 +31,25 @@ os.environ.pop("KILONOVA_STATE_DIR", None)  # after `kilonova env`, tests would 
 pytest.register_assert_rewrite(*(f"tests.workflows.{name}" for name in ("census", "faults", "stories", "walk")))
 
 
-class _ServersTogether(LoadScopeScheduling):  # type: ignore[misc]  # xdist has no types
-    """Gives each test to whoever is free, but whole clouds on database servers to one worker: two at once want more
-    connections than a server has, and would wait for each other.
+class _Scheduling(LoadScopeScheduling):
+    """Gives the tests of a file to one worker, so that they meet their module's cloud in the same order in every run.
+
+    All clouds on database servers go to one worker, because two at once need more connections than a server allows.
+    The cases of the fault matrix restore a checkpoint first, so they can run anywhere.
     """
 
     def _split_scope(self, nodeid: str) -> str:
         story = nodeid.startswith("tests/scenario/") and ("[postgresql" in nodeid or "[mariadb" in nodeid)
-        return "servers" if story or nodeid.startswith("tests/deploy/") else nodeid
+        if story or nodeid.startswith("tests/deploy/"):
+            return "servers"
+        file = nodeid.partition("::")[0]
+        return nodeid if file == "tests/workflows/test_every_workflow.py" else file
 
 
 @pytest.hookimpl(optionalhook=True)
-def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> _ServersTogether:
+def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> _Scheduling:
     """How the workers share the tests."""
-    return _ServersTogether(config, log)
+    return _Scheduling(config, log)
 
 
 @pytest.hookimpl(wrapper=True)

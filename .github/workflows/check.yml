@@ -15,17 +15,20 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0  # the upgrade tests run earlier releases
       - uses: actions/setup-python@v5
         with:
           python-version: "3.11"
-      - run: sudo --preserve-env=PATH,CI bash .ci/run
+      - run: sudo git config --system --add safe.directory "$PWD"
+      - run: sudo --preserve-env=CI env "PATH=$PATH" bash .ci/run
   python:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 20
     strategy:
       fail-fast: false
       matrix:
-        version: ["3.12", "3.13"]
+        version: ["3.12", "3.13", "3.14", "3.15"]
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5

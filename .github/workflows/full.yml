@@ -1,0 +1,40 @@
+# `make test-full`, each part in a job of its own, so that a failed part can be run again alone.
+name: full
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  parts:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        run: echo "names=$(make list-parts | jq -Rc 'split(" ")')" >>"$GITHUB_OUTPUT"
+  part:
+    needs: parts
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix:
+        name: ${{ fromJSON(needs.parts.outputs.names) }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0  # the upgrade tests run earlier releases
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: sudo git config --system --add safe.directory "$PWD"
+      - run: sudo --preserve-env=CI env "PATH=$PATH" .ci/with-services --full make test-full "PARTS=$PART"
+        env:
+          PART: ${{ matrix.name }}

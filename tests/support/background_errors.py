@@ -1,0 +1,61 @@
+"""A pytest plugin that fails a test when a background thread of the product meets an exception.
+
+The product logs such an exception and continues, so pytest's own check of threads does not see it. A test that
+provokes one on purpose has the marker `background_errors`.
+"""
+
+import logging
+import threading
+import traceback
+from collections import Counter
+
+import pytest
+
+from kilonova.core import pool, threads
+from kilonova.core.errors import KilonovaError
+
+_logged = []
+_counted = Counter()
+
+
+def _is_unexpected(record):
+    """A KilonovaError that the code catches and logs is a failure that it expects."""
+    error = record.exc_info[1] if record.exc_info else None
+    if error is None or record.levelno < logging.ERROR or not record.name.startswith("kilonova."):
+        return False
+    return threading.current_thread() is not threading.main_thread() and not isinstance(error, KilonovaError)
+
+
+def _take_errors():
+    """Return what has happened since the last call: logged exceptions, and those that ended a thread or a task."""
+    found, _logged[:] = _logged[:], []
+    ended = threads.restarts + pool.failures - _counted
+    _counted.update(ended)
+    return found + [f"An exception has ended {name}: see the log." for name in ended]
+
+
+def pytest_configure(config):
+    """Watch the creation of log records, because a cloud replaces the log handlers when it starts."""
+    create = logging.getLogRecordFactory()
+
+    def create_and_check(*arguments, **options):
+        record = create(*arguments, **options)
+        if record.name and _is_unexpected(record):
+            trace = "".join(traceback.format_exception(record.exc_info[1]))
+            _logged.append(f"{threading.current_thread().name}: {record.getMessage()}\n{trace}")
+        return record
+
+    logging.setLogRecordFactory(create_and_check)
+    config.add_cleanup(lambda: logging.setLogRecordFactory(create))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item):
+    """Check after the fixtures have ended, so that an exception during the shutdown of a cloud counts too."""
+    try:
+        result = yield
+    finally:
+        found = _take_errors()
+    if found and not item.get_closest_marker("background_errors"):
+        pytest.fail(f"{len(found)} exceptions in background threads. The first:\n{found[0]}", pytrace=False)
+    return result

@@ -1,0 +1,121 @@
+"""The checks around the tests can fail: tiers, timeouts, skips, exceptions in threads, and the runner of parts."""
+
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.support import tiers
+from tests.support.waiting import until
+from tools import run_parts
+
+ROOT = Path(__file__).parents[3]
+SAMPLES = """
+import logging, threading, time
+import pytest
+from kilonova.core import threads
+from kilonova.core.pool import Pool
+
+def in_pool(function):
+    pool = Pool("sample", 1)
+    pool.submit(function)
+    pool.close(60)
+
+def test_plain(request):
+    assert request.node.get_closest_marker("timeout").args == (180,)
+
+@pytest.mark.parametrize("kind", ["sqlite", "postgresql"])
+def test_kinds(kind): pass
+
+@pytest.mark.integration
+def test_later(): pass
+
+@pytest.mark.full
+def test_last(): pass
+
+@pytest.mark.timeout(0.1)
+def test_hangs(): time.sleep(60)
+
+def test_skips(): pytest.skip("no server")
+
+def test_bare_thread():
+    thread = threading.Thread(target=lambda: 1 / 0)
+    thread.start()
+    thread.join()
+
+def test_supervised_thread():
+    divisors = iter((0, 1))
+    threads.start("sample", lambda: 1 / next(divisors)).join()
+
+def test_pool(): in_pool(lambda: 1 / 0)
+
+def test_logged():
+    in_pool(lambda: logging.getLogger("kilonova.sample").error("failed", exc_info=KeyError()))
+
+@pytest.mark.background_errors
+def test_on_purpose(): in_pool(lambda: 1 / 0)
+"""
+
+
+def test_the_first_tier_fails_for_timeouts_skips_and_exceptions_in_threads(pytester, monkeypatch):
+    monkeypatch.setenv("KILONOVA_TEST_NO_SKIPS", "1")
+    monkeypatch.setenv("PYTHONPATH", str(ROOT))
+    plugins = ("-p", "tests.support.tiers", "-p", "tests.support.background_errors")
+    options = ("-c", ROOT / "pyproject.toml", "--rootdir", pytester.path, "--tier", "fast", "-rA")
+    result = pytester.runpytest_subprocess(*plugins, *options, pytester.makepyfile(test_samples=SAMPLES))
+    outcomes = re.findall(r"^(PASSED|FAILED|ERROR) \S+::test_(\S+)", result.stdout.str(), re.MULTILINE)
+    failed = {name for outcome, name in outcomes if outcome != "PASSED"}
+    assert failed == {"hangs", "skips", "bare_thread", "supervised_thread", "pool", "logged"}
+    assert {name for _, name in outcomes} - failed == {"plain", "kinds[sqlite]", "on_purpose"}
+
+
+@pytest.mark.parametrize(
+    ("lines", "message"),
+    [
+        (["a.py::test_a"], "has no reason"),
+        (["a.py  # all of them"], "not the node id of one test"),
+        ([f"a.py::test_{number}  # a race" for number in range(11)], "at most 10"),
+    ],
+)
+def test_a_quarantine_list_that_breaks_its_rules_is_refused(tmp_path, lines, message):
+    (tmp_path / "list").write_text("\n".join(lines))
+    with pytest.raises(pytest.UsageError, match=message):
+        tiers.read_quarantine(tmp_path / "list")
+
+
+def test_a_quarantined_test_is_in_the_last_tier(request, tmp_path):
+    (tmp_path / "list").write_text(f"# a comment\n\n{request.node.nodeid}  # a race\n")
+    assert tiers.tier_of(request.node, {}) == "fast"
+    assert tiers.tier_of(request.node, tiers.read_quarantine(tmp_path / "list")) == "full"
+
+
+def test_a_wait_that_times_out_names_its_condition_and_the_last_value():
+    servers = []
+    with pytest.raises(AssertionError, match=r"(?s)still \[\] after 0 s.*lambda: servers"):
+        until(lambda: servers, 0)
+
+
+def test_every_target_that_runs_tests_is_a_part_of_the_full_tier():
+    rules = re.findall(r"^([a-z-]+):.*\n((?:\t.*\n)+)", (ROOT / "Makefile").read_text(), re.MULTILINE)
+    testing = {name for name, recipe in rules if re.search(r"\$\(PYTEST\)|-m (tests|benchmarks)\.", recipe)}
+    parts = subprocess.check_output(["make", "-s", "--no-print-directory", "list-parts"], cwd=ROOT, text=True).split()
+    assert testing - {"screenshots"} == set(parts) - {"lint"}
+
+
+def test_parts_go_on_after_a_failure_and_resume_until_a_file_changes(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    subprocess.run(["git", "init", "-q"], check=True)
+    Path(".gitignore").write_text("ran\nrepaired\nrecords\n")
+    Path("Makefile").write_text("bad:\n\techo bad >>ran; test -e repaired\ngood:\n\techo good >>ran\n")
+
+    def run():
+        Path("ran").write_text("")
+        return run_parts.main(["--resume", "records", "bad", "good"]), Path("ran").read_text().split()
+
+    assert run() == (1, ["bad", "good"])
+    Path("repaired").touch()
+    assert run() == (0, ["bad"])
+    assert run() == (0, [])
+    Path("source.py").touch()
+    assert run() == (0, ["bad", "good"])
