@@ -9,6 +9,8 @@ import pytest
 
 from tests.http.compute.cloud import Client
 
+pytestmark = pytest.mark.full
+
 MOST = 0.5
 """Seconds of CPU time for a request of the largest allowed size. Most take a hundredth of it."""
 

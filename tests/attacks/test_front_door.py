@@ -17,6 +17,8 @@ import pytest
 from kilonova.core import clock
 from tests.attacks.cloud import SECONDS, Cloud, User, running
 
+pytestmark = pytest.mark.full
+
 CROWD = 1200
 """Connections: more than a server lets in at the same time."""
 MIB = 1024 * 1024

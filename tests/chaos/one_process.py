@@ -10,7 +10,7 @@ from pathlib import Path
 
 from kilonova.conf.databases import CELL0_FILE, FILES
 from tests.deploy.deployment import Deployment, Ports
-from tests.deploy.processes import Process, end
+from tests.deploy.processes import Process, assert_no_thread_crashed, end
 from tests.http.compute.cloud import Client, login
 from tests.upgrade.keep import ToProcess
 
@@ -48,3 +48,4 @@ def one_process(directory: Path, config: str = "", hosts: int = HOSTS) -> Iterat
         yield made
     finally:
         end(made.processes.values())
+    assert_no_thread_crashed(directory)

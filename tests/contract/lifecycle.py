@@ -50,8 +50,8 @@ def live(call: Call, image: str, flavor: str, network: str, pause: float = 0) ->
 
     def finish(status: str | None) -> None:
         time.sleep(pause)
-        until(lambda: status is None or _state(call("GET", path)["server"]) == (status, None), 60)
-        until(lambda: {one["result"] for one in actions("?limit=1")[0]["events"]} == {"Success"}, 60)
+        until(lambda: status is None or _state(call("GET", path)["server"]) == (status, None))
+        until(lambda: {one["result"] for one in actions("?limit=1")[0]["events"]} == {"Success"})
 
     finish("ACTIVE")
     for action, value, status in _steps(image, larger):

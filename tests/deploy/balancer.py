@@ -33,7 +33,7 @@ class Balancer:
         """Close everything."""
         self._do(self._end())
         self._loop.call_soon_threadsafe(self._loop.stop)
-        self._thread.join(5)
+        self._thread.join(60)
 
     def cut(self) -> None:
         """From now on nothing comes through, and nobody is told."""
@@ -49,7 +49,7 @@ class Balancer:
         self._flows.set()
 
     def _do(self, what: Coroutine[Any, Any, None]) -> None:
-        asyncio.run_coroutine_threadsafe(what, self._loop).result(10)
+        asyncio.run_coroutine_threadsafe(what, self._loop).result(60)
 
     async def _listen(self, listener: socket.socket) -> None:
         self._server = await asyncio.start_server(self._serve, sock=listener, backlog=512)

@@ -20,7 +20,7 @@ from kilonova.core import ids
 from kilonova.http.transport import SocketTransport
 from tests.deploy import peers as peers_
 from tests.deploy.balancer import Balancer
-from tests.deploy.processes import Process, command, end
+from tests.deploy.processes import Process, assert_no_thread_crashed, command, end
 from tests.deploy.servers import SERVERS, databases
 from tests.http.compute.cloud import PASSWORD, Client, login
 from tests.rabbitmq import virtual_host
@@ -285,6 +285,7 @@ def deployment(
         for process in made.processes.values():
             process.says("ready: ")
         yield made
+    assert_no_thread_crashed(directory)
 
 
 def _peers(made: Deployment) -> Iterator[Process]:

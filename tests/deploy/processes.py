@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -100,6 +101,14 @@ class Process:
     def _signal(self, number: int) -> None:
         if self._process is not None and self._process.poll() is None:
             os.kill(self._process.pid, number)
+
+
+def assert_no_thread_crashed(directory: Path) -> None:
+    """Fail if the output or the log of a process in this directory has an exception that ended a thread or a task."""
+    for path in (*directory.glob("*.out"), *directory.glob("*/*.log")):
+        text = path.read_text(errors="replace")
+        found = re.search(r"The thread \S+ failed and runs again|work in pool \S+ failed|Exception in thread", text)
+        assert not found, f"{path.name}: {text[found.start() : found.start() + 4000]}"
 
 
 def end(processes: Iterable[Process]) -> dict[str, int]:

@@ -113,7 +113,7 @@ def test_a_second_agent_of_the_same_hosts_takes_nothing_from_the_first(
     people: People, extra: Extra, tmp_path: Path
 ) -> None:
     server = create(people.demo)
-    becomes(people.demo, server, "ACTIVE", 30)
+    becomes(people.demo, server, "ACTIVE")
     before = hosts(people)
     second = extra.start(
         "agent",
@@ -126,7 +126,7 @@ def test_a_second_agent_of_the_same_hosts_takes_nothing_from_the_first(
     assert hosts(people) == before
     others = [create(people.demo) for _ in range(2 * HOSTS)]
     for other in others:
-        becomes(people.demo, other, "ACTIVE", 30)
+        becomes(people.demo, other, "ACTIVE")
     assert not sqlite3.connect(tmp_path / "guests.db").execute("SELECT * FROM guests").fetchall()
     clear(people)
 

@@ -14,6 +14,7 @@ from kilonova.bus.bus import NoBroker
 from kilonova.conf.load import load
 from kilonova.core.errors import Unavailable
 from tests.rabbitmq import OwnBroker
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from kilonova.bus.amqp import AmqpBus
@@ -50,13 +51,6 @@ def connect(broker: OwnBroker) -> Iterator[Callable[..., AmqpBus]]:
         thread.start()
     for thread in closing:
         thread.join()
-
-
-def until(true: Callable[[], bool]) -> None:
-    end = time.monotonic() + BACK_WITHIN
-    while not true():
-        assert time.monotonic() < end, "it does not come to pass"
-        time.sleep(0.1)
 
 
 def answers(bus: AmqpBus) -> bool:
@@ -102,10 +96,8 @@ def test_a_kill_under_load_loses_no_cast_and_a_clients_calls_fail_soon_and_then_
 
     broker.kill()
     for _ in range(2):
-        began = time.monotonic()
-        with pytest.raises(NoBroker):
+        with pytest.raises(NoBroker):  # and not NoAnswer, which a call raises after it has waited for its timeout
             client.call(calls.console_output, QUESTION, to="a1")
-        assert time.monotonic() - began < 5
     before = len(sender.sent)
     broker.start()
 
@@ -140,6 +132,6 @@ def test_a_bus_ends_although_its_broker_is_away(broker: OwnBroker, connect: Call
     bus.serve("conductor", {"wake_workflow": lambda ctx, r: None}, address="c3")
     bus.cast(calls.wake_workflow, calls.Wake("api", "w"))
     broker.kill()
-    began = time.monotonic()
-    bus.close()
-    assert time.monotonic() - began < 20
+    closing = threading.Thread(target=bus.close, daemon=True)
+    closing.start()
+    until(lambda: not closing.is_alive())

@@ -68,5 +68,5 @@ def test_a_broker_that_is_away_leaves_no_server_in_between(people: People, line:
     load.end()
     quiet(people, STABLE_WITHIN)
     clear(people)
-    becomes(people.demo, create(people.demo), "ACTIVE", 30)
+    becomes(people.demo, create(people.demo), "ACTIVE")
     clear(people)

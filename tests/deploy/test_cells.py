@@ -40,7 +40,7 @@ def test_servers_go_to_both_cells_and_each_is_in_the_database_of_its_own(people:
     servers = set()
     for number in range(2 * len(CELLS) * HOSTS):  # one after the other: those chosen for at once may all go to one host
         server = create(people.demo, name=f"s{number}")
-        becomes(people.demo, server, "ACTIVE", 30)
+        becomes(people.demo, server, "ACTIVE")
         servers.add(server)
     for number, cell in enumerate(CELLS, 1):
         found = rows(people, cell)
@@ -65,7 +65,7 @@ def test_a_resize_crosses_cells_where_the_policy_allows_it(people: People) -> No
 
     def cells_after(client: Client, action: str, value: object, status: str, cell: str) -> None:
         client.ok("POST", f"/servers/{server}/action", {action: value})
-        assert becomes(demo, server, status, 60)["tags"] == ["red"]
+        assert becomes(demo, server, status)["tags"] == ["red"]
         until(lambda: [one for one in CELLS if server in rows(people, one)] == [cell])
 
     larger = {"flavorRef": "1"}

@@ -18,7 +18,7 @@ def test_a_console_is_reached_through_the_proxy(people: People) -> None:
     token = token_of(open_console(people.demo, server, "vnc", "novnc"))
     proxy.says("ready: ")
     with connect(f"ws://127.0.0.1:{port}/?token={token}", proxy=None) as console:
-        assert console.recv(timeout=10) == b"RFB 003.008\n"
+        assert console.recv(timeout=60) == b"RFB 003.008\n"
     delete(people.demo, server["id"])
     proxy.terminate()
     assert proxy.ends() == 0

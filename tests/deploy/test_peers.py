@@ -25,7 +25,7 @@ def people(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
 
 def test_a_server_is_made_and_deleted_and_leaves_nothing(people: People) -> None:
     server = create(people.demo)
-    assert becomes(people.demo, server, "ACTIVE", 30)["addresses"]["private"]
+    assert becomes(people.demo, server, "ACTIVE")["addresses"]["private"]
     assert amiss(people) == {}
     assert people.allocated().keys() == {server}
     delete(people.demo, server)

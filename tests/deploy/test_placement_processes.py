@@ -202,7 +202,7 @@ def test_a_request_made_to_be_slow_keeps_nobody_waiting(sides: tuple[Side, Side]
 
     asking = threading.Thread(target=slow)
     asking.start()
-    assert begun.wait(10)
+    assert begun.wait(60)
     while not ended.is_set():
         side.ok("GET", f"/allocation_candidates?resources=VCPU:1&in_tree={root}&limit=1")
         side.ok("GET", f"/resource_providers/{root}")

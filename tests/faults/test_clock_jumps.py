@@ -19,6 +19,8 @@ from tests.http.compute.cloud import Client
 from tests.scenario.stage import becomes, create
 from tests.upgrade.keep import people
 
+pytestmark = pytest.mark.full
+
 CONFIG = """
 [DEFAULT]
 report_interval = 5
@@ -91,7 +93,7 @@ def test_servers_are_made_while_the_clock_jumps_by_a_day(jumping: Jumping) -> No
         shown = datetime.fromisoformat(demo.get(f"/servers/{made[-1]}")["server"]["created"])
         assert abs(now - shown) < timedelta(minutes=1)
         for server in made:
-            becomes(demo, server, "ACTIVE", 30)
+            becomes(demo, server, "ACTIVE")
         services = jumping.login().get("/os-availability-zone")["availabilityZoneInfo"]
         assert all(zone["zoneState"]["available"] for zone in services)
 
@@ -102,4 +104,4 @@ def test_hosts_are_up_at_once_after_the_process_stood_still(jumping: Jumping) ->
     jumping.process.send_signal(signal.SIGSTOP)
     time.sleep(DOWN_AFTER + 2)
     jumping.process.send_signal(signal.SIGCONT)
-    becomes(demo, create(demo, networks="none"), "ACTIVE", 30)
+    becomes(demo, create(demo, networks="none"), "ACTIVE")

@@ -16,6 +16,8 @@ from kilonova.sql import server_watch
 from kilonova.sql.engine import Database, unreachable
 from tests.deploy.servers import SERVERS, databases
 
+pytestmark = pytest.mark.full
+
 
 class Relay:
     """Passes connections on to a server, until it is told to hang: then it accepts them and passes nothing."""

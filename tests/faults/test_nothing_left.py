@@ -17,6 +17,8 @@ from tests.faults.trouble import ask_all_the_time, cloud, survived, usual
 from tests.http.compute.cloud import BASE, Answer
 from tests.scenario.stage import IMAGE, image
 
+pytestmark = pytest.mark.background_errors
+
 
 @contextmanager
 def no_more_files() -> Iterator[None]:

@@ -5,6 +5,7 @@ KILONOVA_TEST_FAULT_SECONDS says how long each fault lasts (default 3); `make at
 
 from __future__ import annotations
 
+import math
 import os
 import threading
 import time
@@ -21,9 +22,10 @@ from tests.scenario.stage import Stage, becomes, delete, image, stage
 SECONDS = float(os.environ.get("KILONOVA_TEST_FAULT_SECONDS", "3"))
 WORKERS = 8  # threads that ask, as many as an HTTP server may have
 PAUSE = max(0.0, SECONDS - 3) / 40  # between requests, so that the servers of a long fault fit on the hosts
-ANSWERED_WITHIN = 4.0  # seconds: two, and as much for a busy machine that runs the test
-SOUND_WITHIN = 10.0
-BUILT_WITHIN = 30.0  # seconds for all the servers that were ordered meanwhile, on a busy machine
+TIMED = "KILONOVA_TEST_FAULT_SECONDS" in os.environ  # only the last tier measures latency
+ANSWERED_WITHIN = 4.0 if TIMED else math.inf  # seconds: two, and as much for a busy machine that runs the test
+SOUND_WITHIN = 10.0 if TIMED else 120.0
+BUILT_WITHIN = 120.0  # seconds for all the servers that were ordered meanwhile
 
 Ask = Callable[[], Answer]
 

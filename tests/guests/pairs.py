@@ -29,7 +29,7 @@ SLOW_LINK: dict[str, Any] = {"live_migration_bandwidth": 1, "live_migration_down
 
 def long(*values: object) -> Any:
     """Parameters of a test that only `make guests-long` runs."""
-    return pytest.param(*values, marks=pytest.mark.long)
+    return pytest.param(*values, marks=pytest.mark.full)
 
 
 def answered(call: Callable[[], Any]) -> Any:

@@ -12,7 +12,7 @@ from tests.suites.chromium import page
 from tests.suites.test_browser import PIXELS, STATUS, TERMINAL, shows
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_what_is_typed_in_a_browser_runs_in_the_guest(cloud: GuestCloud, tmp_path: Path) -> None:
     guest = cloud.boot("screen")
     with page(tmp_path) as browser:

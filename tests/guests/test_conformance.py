@@ -17,7 +17,7 @@ from tests.guests.benches import Hosts
 from tests.guests.conformance_bench import NEED_LINUX, bench_for
 
 RULES = [
-    pytest.param(rule, id=rule.name, marks=pytest.mark.long if rule.protocol in NEED_LINUX else ())
+    pytest.param(rule, id=rule.name, marks=pytest.mark.full if rule.protocol in NEED_LINUX else ())
     for rule in conformance.RULES
     if rule.protocol != Shares  # only root mounts
 ]

@@ -16,7 +16,7 @@ from tests.guests.cloud import PATIENCE, GuestCloud, eventually, output, running
 from tests.scenario import stage
 from tests.scenario.stage import VOLUME
 
-pytestmark = [pytest.mark.root, pytest.mark.long, pytest.mark.skipif(os.geteuid() != 0, reason="Only root mounts.")]
+pytestmark = [pytest.mark.root, pytest.mark.full, pytest.mark.skipif(os.geteuid() != 0, reason="Only root mounts.")]
 
 
 @pytest.fixture(scope="module")

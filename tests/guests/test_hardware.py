@@ -84,7 +84,7 @@ def test_what_needs_other_hardware_or_root_is_valid_by_libvirts_schema(hosts: Ho
         parser.defineXMLFlags(xml, libvirt.VIR_DOMAIN_DEFINE_VALIDATE).undefine()
 
 
-@pytest.mark.long
+@pytest.mark.full
 @pytest.mark.parametrize(("name", "value"), [choice for choice in CHOICES if choice != NEEDS_ROOT])
 def test_qemu_starts_with_each_choice(hosts: Hosts, driver: LibvirtDriver, name: str, value: str) -> None:
     spec = guest(hosts, {name: value} | NEED_MORE.get(name, {}), config_drive=True)
@@ -116,7 +116,7 @@ def test_the_host_tells_its_traits_and_what_emulation_takes(hosts: Hosts, driver
     assert driver.state(HOST).overhead_mb == 2 * empty.overhead_mb > 0
 
 
-@pytest.mark.long
+@pytest.mark.full
 @pytest.mark.parametrize(("secure_boot", "words"), [("disabled", "GUEST: ready"), ("required", "Access Denied")])
 def test_uefi_boots_an_unsigned_system_only_without_secure_boot(
     hosts: Hosts, driver: LibvirtDriver, tmp_path: Path, secure_boot: str, words: str

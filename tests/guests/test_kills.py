@@ -22,7 +22,7 @@ from tests.guests import boot_sector, census
 from tests.guests.cloud import PATIENCE, Guest, GuestCloud, eventually
 from tests.scenario import stage
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.full
 
 HOSTS, NAME, LAB = 2, "victim", "/lab"
 LONGEST_COMMAND = 0.4  # seconds, on an idle machine

@@ -122,7 +122,7 @@ def test_a_shutdown_that_waits_does_not_end_the_guest_of_a_hard_reboot(
     assert driver.guest(HOST, spec.uuid).power_state == states.RUNNING
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_a_guest_that_does_not_release_a_disk_keeps_it(hosts: Hosts, driver: LibvirtDriver) -> None:
     spec = hosts.guest(image=hosts.images.add(BLANK), disks=(hosts.volume(),))
     driver.start(HOST, spec)
@@ -132,7 +132,7 @@ def test_a_guest_that_does_not_release_a_disk_keeps_it(hosts: Hosts, driver: Lib
     assert spec.disks[0].volume_id in {disk.volume_id for disk in driver.diagnostics(HOST, spec.uuid).disks}
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_calls_end_and_the_host_is_silent_while_libvirt_hangs(hosts: Hosts) -> None:
     with closing(hosts.driver(patience=4)) as driver:
         watched(driver)
@@ -149,7 +149,7 @@ def test_calls_end_and_the_host_is_silent_while_libvirt_hangs(hosts: Hosts) -> N
         assert driver.guests(HOST) == []
 
 
-@pytest.mark.long
+@pytest.mark.full
 @pytest.mark.parametrize("delay", [0, 0.002, 0.005, 0.02, 0.05, 0.1, 0.2, 0.4])
 def test_a_start_succeeds_with_one_qemu_when_libvirt_dies_in_it(
     hosts: Hosts, driver: LibvirtDriver, delay: float
@@ -174,7 +174,7 @@ def test_a_start_succeeds_with_one_qemu_when_libvirt_dies_in_it(
     assert not any(processes.of_guest(spec.uuid))
 
 
-@pytest.mark.long
+@pytest.mark.full
 @pytest.mark.parametrize(("device", "bus"), [(None, None), ("disk", "usb"), ("disk", "scsi")])
 def test_a_rescue_boots_from_its_image(
     hosts: Hosts, driver: LibvirtDriver, device: str | None, bus: str | None

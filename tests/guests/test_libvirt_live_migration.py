@@ -125,7 +125,7 @@ def test_a_guest_runs_on_after_a_break_in_the_middle(endless: LiveMove, yard: Ya
     endless.roll_back()
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_a_guest_that_dies_in_the_middle_keeps_its_disk_on_the_source(endless: LiveMove, yard: Yard) -> None:
     kill(yard, "qemu", "one")
     with pytest.raises(GuestFailed):
@@ -157,7 +157,7 @@ def test_a_guest_that_is_too_busy_arrives_when_forced_though_nobody_sees_it(endl
     assert memory_is_whole(endless)
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_a_guest_with_numa_cells_loses_no_writes_to_its_memory(hosts: Hosts) -> None:
     spec = hosts.guest(image=hosts.images.add(boot_sector.BUSY), numa_topology=pinned(min(os.sched_getaffinity(0))))
     with paired(hosts.driver(), live_migration_bandwidth=2, live_migration_downtime=10_000) as pair:
@@ -168,7 +168,7 @@ def test_a_guest_with_numa_cells_loses_no_writes_to_its_memory(hosts: Hosts) -> 
         assert memory_is_whole(move)
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_auto_converge_slows_a_busy_guest_down(hosts: Hosts) -> None:
     with paired(hosts.driver(), live_migration_permit_auto_converge=True, **SLOW_LINK) as pair:
         move = LiveMove(pair, pair.boot(hosts.guest(image=hosts.images.add(boot_sector.BUSY)))).prepare()

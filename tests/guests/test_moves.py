@@ -99,7 +99,7 @@ def test_a_shelved_guest_comes_back_with_its_files_and_moves_on_without_its_imag
     assert story(guest) == (boots + 1, "asleep")
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_a_guest_finds_what_it_has_stored_in_its_firmware_and_its_tpm(tmp_path: Path) -> None:
     define_index = (
         "8002 0000002d 0000012a 40000001 00000009 40000009 0000 00 0000 0000 000e 01500001 000b 00040004 0000 0008"

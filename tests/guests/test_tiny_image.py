@@ -10,7 +10,7 @@ from kilonova.tiny_image import build
 from tests.guests.cloud import GuestCloud
 from tests.scenario import stage
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.full
 HARDWARE = {
     "ide": (["hw_disk_bus=ide"], "/sys/module/ata_piix"),
     "uefi": (["hw_firmware_type=uefi", "hw_machine_type=q35", "hw_disk_bus=scsi"], "/sys/firmware/efi"),

@@ -78,7 +78,7 @@ def test_a_snapshot_brings_back_guest_and_volume_after_a_reset(own: GuestCloud, 
     assert file.stat().st_blocks < 2**15
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_the_cloud_recovers_when_every_process_of_the_yard_is_killed(own: GuestCloud, guest: Guest) -> None:
     identity = own.yard.identity()
     for number in (signal.SIGSTOP, signal.SIGKILL):

@@ -86,7 +86,7 @@ def test_a_volume_is_written_extended_detached_and_read_in_another_guest(cloud: 
     eventually(lambda: not list(cloud.directory.glob(f"volumes/*{volume.id}*")))
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_a_volume_in_use_migrates_and_its_snapshot_keeps_the_past(cloud: GuestCloud, pair: list[Guest]) -> None:
     (writer, reader), volume = pair, Volume(cloud)
     volume.attach(writer)
@@ -106,7 +106,7 @@ def test_a_volume_in_use_migrates_and_its_snapshot_keeps_the_past(cloud: GuestCl
     volume.detach(writer)
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_two_guests_share_a_volume_and_both_see_it_grow(cloud: GuestCloud, pair: list[Guest]) -> None:
     volume = Volume(cloud, multiattach=True)
     for guest in pair:
@@ -121,7 +121,7 @@ def test_two_guests_share_a_volume_and_both_see_it_grow(cloud: GuestCloud, pair:
         volume.detach(guest)
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_a_guest_boots_from_a_volume_which_is_copied_and_reimaged(cloud: GuestCloud) -> None:
     volume = Volume(cloud, imageRef=cloud.image)
     root = {"boot_index": 0, "uuid": volume.id, "source_type": "volume", "destination_type": "volume"}

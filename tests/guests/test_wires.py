@@ -362,7 +362,7 @@ def test_what_is_gone_is_removed_and_a_broken_router_stops_nothing_else(site: Si
     assert everything() == before
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_no_values_that_the_api_accepts_break_a_network(site: Site) -> None:
     network = site.api.make("network", mtu=9216)
     routes = [{"destination": f"200.200.200.{200 + n}/32", "nexthop": "100.100.100.100"} for n in range(19)]
@@ -390,7 +390,7 @@ def test_no_values_that_the_api_accepts_break_a_network(site: Site) -> None:
     site.delete("port", guest.port)
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_a_network_takes_a_hundred_guests(site: Site, peer: StandIn) -> None:
     with site.stopped():
         group = site.group()

@@ -72,5 +72,5 @@ def built(client: Client) -> dict[str, str]:
     def statuses() -> dict[str, str]:
         return {one["name"]: one["status"] for one in client.get("/servers/detail")["servers"]}
 
-    until(lambda: "BUILD" not in statuses().values(), 60)
+    until(lambda: "BUILD" not in statuses().values())
     return statuses()

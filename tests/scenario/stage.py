@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
@@ -16,10 +17,16 @@ from kilonova.http.server_settings import ServerSettings
 from kilonova.http.transport import WsgiTransport
 from kilonova.wiring import Cloud, all_in_one
 from tests.databases import Places
-from tests.http.compute.cloud import PASSWORD, Client, login, until
+from tests.http.compute.cloud import PASSWORD, Client, login
+from tests.support.waiting import TIMEOUT, until
 
 VOLUME, NETWORK, IMAGE, PLACEMENT = "/volume/v3", "/networking/v2.0", "/image/v2", "/placement"
 SECRETS = Secrets(PASSWORD, PASSWORD, PASSWORD, "service-secret")
+
+
+def _flush_log() -> None:
+    for handler in logging.getLogger().handlers:
+        handler.flush()
 
 
 @dataclass(frozen=True)
@@ -34,10 +41,7 @@ class Stage:
 
     def log(self, request_id: str = "") -> list[str]:
         """Lines of the log so far, those of one request when it is named."""
-        import logging
-
-        for handler in logging.getLogger().handlers:
-            handler.flush()
+        _flush_log()
         lines = (self.directory / "kilonova.log").read_text().splitlines()
         return [line for line in lines if request_id in line]
 
@@ -116,6 +120,7 @@ def stage(
             yield Stage(cloud, directory, transport, *people)
         finally:
             cloud.stop()
+            _flush_log()  # as the exit of a process does
 
 
 def outside(cloud: Cloud, address: str = "192.0.2.1") -> WsgiTransport:
@@ -159,7 +164,7 @@ def create(client: Client, **values: Any) -> str:
     return str(client.ok("POST", "/servers", {"server": server}, status=202)["server"]["id"])
 
 
-def becomes(client: Client, server: str, status: str, seconds: float = 15.0) -> dict[str, Any]:
+def becomes(client: Client, server: str, status: str, seconds: float = TIMEOUT) -> dict[str, Any]:
     """The server once it has this status and nothing is under way; AssertionError when it goes to ERROR instead."""
 
     def found() -> dict[str, Any] | None:
@@ -190,7 +195,7 @@ def delete(client: Client, *servers: str) -> None:
         server_gone(client, server)
 
 
-def server_gone(client: Client, server_id: str, seconds: float = 10.0) -> None:
+def server_gone(client: Client, server_id: str, seconds: float = TIMEOUT) -> None:
     """Wait until it does not exist."""
     until(lambda: client.status("GET", f"/servers/{server_id}") == 404, seconds)
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import signal
 from pathlib import Path
 
+import pytest
+
 from tests.http.compute.cloud import boot, until
 from tests.scenario.stage import becomes, create
 from tests.upgrade.keep import people, up
@@ -19,6 +21,7 @@ def holders(state: Path, word: str) -> list[str]:
     return sorted(path.relative_to(state).as_posix() for path in files if word.encode() in path.read_bytes())
 
 
+@pytest.mark.integration
 def test_no_database_and_no_log_ever_holds_the_password_of_a_server(tmp_path: Path) -> None:
     state, slow = tmp_path / "state", tmp_path / "slow.conf"
     slow.write_text("[DEFAULT]\ndebug = true\n[simulated]\nspawn_delay = 60\n")
@@ -33,6 +36,6 @@ def test_no_database_and_no_log_ever_holds_the_password_of_a_server(tmp_path: Pa
         assert holders(state, PASSWORD) == []
     assert holders(state, PASSWORD) == []
     with up(state, signal.SIGTERM):
-        becomes(people(state)[1], interrupted, "ACTIVE", 60)
+        becomes(people(state)[1], interrupted, "ACTIVE")
     assert holders(state, PASSWORD) == []
     assert "databases/cell1.db" in holders(state, "interrupted")  # it would have been found

@@ -95,10 +95,11 @@ def settled(demo: Client) -> list[str]:
         assert not [row for row in servers if row["status"] == "ERROR"]
         return None if busy else [row["id"] for row in servers]
 
-    servers: list[str] = until(found, 40)
+    servers: list[str] = until(found)
     return servers
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("which", [0, 1])
 def test_a_backup_of_a_busy_cloud_is_a_cloud_without_contradictions(
     backups: list[Path], which: int, tmp_path: Path

@@ -148,7 +148,7 @@ def test_a_cloud_on_a_database_server_is_restored_without_contradictions(
             "PUT", f"/os-quota-sets/{before.demo.project}", {"quota_set": {"instances": -1, "cores": -1, "ram": -1}}
         )
         with at_work(before.demo):
-            until(lambda: len(before.demo.get("/servers")["servers"]) > 5, 60)
+            until(lambda: len(before.demo.get("/servers")["servers"]) > 5)
             follow(f"backup {kind}")
             follow("backup files")
     drop(kind, url)
@@ -159,9 +159,9 @@ def test_a_cloud_on_a_database_server_is_restored_without_contradictions(
         assert isinstance(after.cloud.app, AllClouds)
         repairs = next(part for part in after.cloud.app.main.current.cloud._parts if isinstance(part, ReconcilerLoop))
         # A server that was copied while its cell took it over stays in BUILD until this reconciler has run.
-        until(lambda: repairs.run("stuck_boots") == 0 and at_rest(after), 60)
+        until(lambda: repairs.run("stuck_boots") == 0 and at_rest(after))
         for _ in range(4):
             for reconciler in RECONCILERS:
                 repairs.run(reconciler.name)
-            until(lambda: at_rest(after), 60)
+            until(lambda: at_rest(after))
         assert contradictions(after) == {}

@@ -111,7 +111,7 @@ def call(
     request = urllib.request.Request(url, data, {"Content-Type": "application/json", "X-Auth-Token": token})
     secure = urllib.request.HTTPSHandler(context=trusting)
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), secure)
-    with opener.open(request, timeout=10) as answer:
+    with opener.open(request, timeout=60) as answer:
         return dict(answer.headers), json.loads(answer.read() or b"null")
 
 
@@ -156,6 +156,7 @@ def test_from_nothing_to_a_cloud_that_each_client_file_opens_and_back(command: C
     assert command.said() == ""
 
 
+@pytest.mark.integration
 def test_with_tls_the_client_files_the_catalogue_and_the_other_commands_follow(command: Command) -> None:
     lines = command.up("--tls", "--hosts", "1", *NETWORKS)
     assert lines[-1].startswith("ready"), command.said()
@@ -172,6 +173,7 @@ def test_with_tls_the_client_files_the_catalogue_and_the_other_commands_follow(c
     assert command.ended() == 0
 
 
+@pytest.mark.integration
 def test_a_socket_that_systemd_hands_over_is_served(command: Command) -> None:
     with socket.create_server(("127.0.0.1", 0)) as given:
         assert command.up("--hosts", "1", *NETWORKS, listening=given)[-1].startswith("ready"), command.said()
@@ -181,6 +183,7 @@ def test_a_socket_that_systemd_hands_over_is_served(command: Command) -> None:
     assert command.stop() == 0
 
 
+@pytest.mark.integration
 def test_a_restart_on_another_port_finds_the_same_cloud_and_says_where_it_is_now(command: Command) -> None:
     command.up("--hosts", "1", *NETWORKS)
     token, before = login(command.cloud("kilonova"))
@@ -193,6 +196,7 @@ def test_a_restart_on_another_port_finds_the_same_cloud_and_says_where_it_is_now
     assert after != before
 
 
+@pytest.mark.integration
 def test_a_signal_that_another_thread_receives_stops_it_as_well(command: Command) -> None:
     command.up("--hosts", "1", *NETWORKS)
     process = json.loads((command.state_dir / "process.json").read_text())["pid"]
@@ -201,12 +205,14 @@ def test_a_signal_that_another_thread_receives_stops_it_as_well(command: Command
     assert command.ended() == 0
 
 
+@pytest.mark.integration
 def test_killed_without_warning_it_comes_up_again(command: Command) -> None:
     command.up("--hosts", "1", *NETWORKS)
     assert command.stop(signal.SIGKILL) == -signal.SIGKILL
     assert command.up()[-1].startswith("ready"), command.said()
 
 
+@pytest.mark.integration
 def test_a_database_of_a_newer_version_is_refused_in_one_sentence(command: Command) -> None:
     command.up("--hosts", "1", *NETWORKS)
     command.stop()
@@ -219,6 +225,7 @@ def test_a_database_of_a_newer_version_is_refused_in_one_sentence(command: Comma
     assert "newer version" in command.said()
 
 
+@pytest.mark.integration
 def test_a_broken_configuration_file_is_refused_in_one_sentence(command: Command, tmp_path: Path) -> None:
     (tmp_path / "kilonova.conf").write_text("[api]\nmax_limit = many\n")
     assert command.up("--config-file", str(tmp_path / "kilonova.conf"), *NETWORKS) == []

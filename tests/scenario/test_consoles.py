@@ -57,7 +57,7 @@ def read(connection: ClientConnection, until: str) -> str:
     """What comes until this text has come."""
     text = ""
     while until not in text:
-        data = connection.recv(timeout=10)
+        data = connection.recv(timeout=60)
         text += data.decode() if isinstance(data, bytes) else data
     return text
 
@@ -79,11 +79,11 @@ def test_a_serial_console_answers_what_is_typed(demo: Client, server: dict[str, 
 
 def test_a_vnc_console_has_a_screen(demo: Client, server: dict[str, Any]) -> None:
     with websocket(open_console(demo, server, "vnc", "novnc")) as console:
-        console.send(console.recv(timeout=10))
+        console.send(console.recv(timeout=60))
         for expected in (b"\1\1", bytes(4)):
-            assert console.recv(timeout=10) == expected
+            assert console.recv(timeout=60) == expected
             console.send(b"\1")
-        assert struct.unpack(">HH", console.recv(timeout=10)[:4]) == (WIDTH, HEIGHT)  # type: ignore[arg-type]
+        assert struct.unpack(">HH", console.recv(timeout=60)[:4]) == (WIDTH, HEIGHT)  # type: ignore[arg-type]
 
 
 def test_a_wrong_token_is_refused(demo: Client, server: dict[str, Any]) -> None:
@@ -125,7 +125,7 @@ def test_a_connection_ends_with_the_server(demo: Client) -> None:
         read(console, "$ ")
         delete(demo, server["id"])
         with pytest.raises(ConnectionClosed):
-            console.recv(timeout=10)
+            console.recv(timeout=60)
     assert status(url) == 403
 
 

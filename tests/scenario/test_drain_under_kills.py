@@ -7,10 +7,14 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.chaos.one_process import one_process
 from tests.deploy.people import People, amiss
 from tests.http.compute.cloud import until
 from tests.scenario.stage import act, becomes, create
+
+pytestmark = pytest.mark.full
 
 HOST = "OS-EXT-SRV-ATTR:host"
 DRAINED = [f"sim-{number:04}" for number in range(1, 21)]

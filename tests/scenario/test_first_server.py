@@ -51,6 +51,7 @@ def own_network(client: Client) -> str:
     return str(made)
 
 
+@pytest.mark.locking
 def test_a_server_from_its_request_to_its_end(tmp_path: Path, places: Places) -> None:
     with stage(tmp_path / "state", places) as here:
         demo = here.demo.at("2.96")
@@ -116,13 +117,13 @@ def test_one_http_thread_is_enough_for_the_whole_story_because_nothing_calls_its
     server.start()
     try:
         cloud.start(listen=False)
-        over = Moved(SocketTransport(timeout=5.0), port)
+        over = Moved(SocketTransport(timeout=60), port)
         demo = login(over, "demo", "demo").at("2.96")
         made = boot(demo)
         assert made["addresses"]["private"]
         delete(demo, made["id"])
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        with opener.open(f"http://127.0.0.1:{port}/healthz", timeout=5) as answer:
+        with opener.open(f"http://127.0.0.1:{port}/healthz", timeout=60) as answer:
             assert answer.status == 200
         assert connections.refused == []
     finally:

@@ -10,6 +10,7 @@ from kilonova.workflows.housekeeping import Housekeeper
 from tests.scenario.stage import act, becomes, boot, stage
 
 
+@pytest.mark.integration
 def test_a_start_runs_the_actions_that_no_conductor_had_begun(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Housekeeper, "start", lambda _self: None)  # the process does not live until its first poll
     monkeypatch.setattr("kilonova.compute.servers.begin.wake", lambda *_: None)

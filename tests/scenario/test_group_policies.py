@@ -5,9 +5,13 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.databases import Places
 from tests.http.compute.cloud import Client, until
 from tests.scenario.stage import Stage, becomes, delete, image, stage
+
+pytestmark = pytest.mark.locking
 
 VERSION = "2.64"
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import logging
 import os
 import threading
 import weakref
@@ -55,7 +56,9 @@ def test_a_lab_cloud_names_its_own_address_and_has_no_quotas(main: Stage) -> Non
         demo.ok("POST", "/volumes", {"volume": {"size": 2000}}, service=VOLUME)
 
 
-def test_a_deleted_cloud_leaves_no_thread_file_or_object(main: Stage) -> None:
+def test_a_deleted_cloud_leaves_no_thread_file_or_object(main: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+    # pytest's handlers keep log records, and through a logged exception's frames the objects of the cloud.
+    monkeypatch.setattr(logging.getLogger(), "handlers", [logging.NullHandler()])
     assert isinstance(main.cloud.app, AllClouds)
     with main.cloud.app.lab_clouds._spare_lock:
         threads = set(threading.enumerate())
@@ -92,7 +95,7 @@ def _work(cloud: Extra, polls: int) -> list[Any]:
         for _ in range(polls):
             demo.get(f"/servers/{server['id']}")
             login(demo.transport, "demo", "demo", cloud.shown["credentials"]["demo"]["auth"]["password"])
-    until(lambda: not demo.get("/servers?status=BUILD")["servers"], 60)
+    until(lambda: not demo.get("/servers?status=BUILD")["servers"])
     fields = ("id", "status", "OS-EXT-SRV-ATTR:host", "addresses", "os-extended-volumes:volumes_attached")
     servers = cloud.admin.get("/servers/detail?all_tenants=1&sort_key=uuid")["servers"]
     ports = sorted(one["id"] for one in demo.get("/ports", service=NETWORK)["ports"])

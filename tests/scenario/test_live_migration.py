@@ -51,7 +51,7 @@ def test_migrations_are_queued_watched_aborted_and_forced_to_complete(tmp_path: 
         assert [row["status"] for row in admin.get("/os-migrations")["migrations"]] == ["cancelled", "completed"]
         history = admin.get(f"/servers/{second}/os-instance-actions")["instanceActions"]
         assert [row["action"] for row in history] == ["live_migration_cancel", "live-migration", "create"]
-    sent = {row["event_type"] for row in test_notifications.sent(tmp_path)}
+    sent = {row["event_type"] for row in test_notifications.sent(here)}
     names = ("pre", "post", "post_dest", "abort", "force_complete", "rollback", "rollback_dest")
     assert sent >= {f"instance.live_migration_{name}.{phase}" for name in names for phase in ("start", "end")}
 

@@ -6,11 +6,15 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.chaos.one_process import one_process
 from tests.deploy.people import OFFLOADED, People, quiet
 from tests.http.compute.cloud import until
 from tests.scenario.moving import HOST
 from tests.scenario.stage import create
+
+pytestmark = pytest.mark.full
 
 MOVES: tuple[tuple[dict[str, Any], str, str], ...] = (
     ({"resize": {"flavorRef": "1"}}, "VERIFY_RESIZE", "confirmResize"),

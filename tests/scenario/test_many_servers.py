@@ -8,6 +8,8 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from kilonova.core import clock
 from tests.databases import Places
 from tests.http.compute.cloud import Client, until
@@ -45,7 +47,7 @@ def all_active(client: Client, count: int) -> list[dict[str, Any]]:
         active = [row for row in servers if row["status"] == "ACTIVE"]
         return active if len(active) == count else None
 
-    servers: list[dict[str, Any]] = until(found, 30)
+    servers: list[dict[str, Any]] = until(found)
     return servers
 
 
@@ -57,7 +59,7 @@ def test_many_servers_of_one_request_hold_no_thread_each(tmp_path: Path, places:
         demo = here.demo.at(VERSION)
         before, most = threading.active_count(), 0
         create_many(demo, count)
-        end = clock.monotonic() + 30
+        end = clock.monotonic() + 120
         while len([row for row in demo.get("/servers/detail")["servers"] if row["status"] == "ACTIVE"]) < count:
             most = max(most, threading.active_count())
             assert clock.monotonic() < end
@@ -81,6 +83,7 @@ def test_a_range_of_servers_is_cut_to_what_the_quota_leaves(tmp_path: Path, plac
         assert "Quota exceeded for instances" in demo.refused(403, "POST", "/servers", body)
 
 
+@pytest.mark.integration
 def test_servers_spread_over_two_hundred_hosts(tmp_path: Path) -> None:
     began = time.process_time()
     with stage(tmp_path / "state", hosts=200) as here:

@@ -9,7 +9,7 @@ from typing import Any
 from tests.http.compute.cloud import remove, until
 from tests.http.compute.test_guest_orders import newest
 from tests.http.compute.test_rescue import act, becomes
-from tests.scenario.stage import boot, stage
+from tests.scenario.stage import Stage, boot, stage
 
 CONFIG = """
 [oslo_messaging_notifications]
@@ -19,10 +19,10 @@ notification_format = both
 """
 
 
-def sent(directory: Path) -> list[dict[str, Any]]:
-    """The notifications in the log."""
-    lines = (directory / "state/kilonova.log").read_text().splitlines()
-    return [json.loads(line[line.index("{") :]) for line in lines if '"event_type"' in line]
+def sent(here: Stage) -> list[dict[str, Any]]:
+    """The notifications in the log. The scheduler's come first: it has a queue of its own, so either may be ahead."""
+    rows = [json.loads(line[line.index("{") :]) for line in here.log() if '"event_type"' in line]
+    return sorted(rows, key=lambda row: not row["event_type"].startswith("scheduler."))
 
 
 def test_a_server_is_told_of_in_both_formats_with_the_user_who_asked(tmp_path: Path) -> None:
@@ -32,7 +32,7 @@ def test_a_server_is_told_of_in_both_formats_with_the_user_who_asked(tmp_path: P
         demo.ok("POST", f"/servers/{server}/action", {"os-stop": None})
         until(lambda: demo.get(f"/servers/{server}")["server"]["status"] == "SHUTOFF")
         remove(demo, server)
-    told = sent(tmp_path)
+    told = sent(here)
     phases = [f"{name}.{phase}" for name in ("create", "power_off") for phase in ("start", "end")]
     phases += ["delete.start", "shutdown.start", "shutdown.end", "delete.end"]
     decisions = [f"scheduler.select_destinations.{phase}" for phase in ("start", "end")]
@@ -62,7 +62,7 @@ def test_locks_snapshots_and_the_usage_before_a_rescue_are_told_of(tmp_path: Pat
         becomes(demo, server, "ACTIVE")
         act(demo, server, "rescue")
         becomes(demo, server, "RESCUE")
-    told = {row["event_type"]: row["payload"].get("nova_object.data") for row in sent(tmp_path)}
+    told = {row["event_type"]: row["payload"].get("nova_object.data") for row in sent(here)}
     assert (told["instance.lock"]["locked_reason"], told["instance.unlock"]["locked"]) == ("mine", False)
     assert told["instance.snapshot.end"]["snapshot_image_id"] == image
     assert told["instance.exists"]["audit_period"]

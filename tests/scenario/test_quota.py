@@ -12,6 +12,8 @@ import pytest
 from tests.databases import Places
 from tests.scenario.stage import VOLUME, Stage, boot, create, delete, flavor, image, stage, volume
 
+pytestmark = pytest.mark.locking
+
 VERSION = "2.96"
 IDENTITY = "/identity/v3"
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIyn7mIiAi91woU2cHSUtBxy4rLmPST7Nod1p51X0tMQ someone"

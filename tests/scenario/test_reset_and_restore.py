@@ -71,6 +71,7 @@ def test_a_restore_brings_back_the_data_of_images_but_no_revoked_token(main: Sta
     assert (image.read_bytes(), other.status("GET", "/servers")) == (data, 401)
 
 
+@pytest.mark.integration
 def test_requests_during_resets_wait_and_succeed(main: Stage) -> None:
     with ThreadPoolExecutor(3) as pool:
         resets = [pool.submit(reset, main.admin) for _ in range(3)]

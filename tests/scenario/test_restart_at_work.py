@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.databases import Places
 from tests.scenario.stage import NETWORK, NOTHING, becomes, boot, create, delete, server_gone, stage
 
@@ -22,6 +24,7 @@ def test_hosts_that_are_no_longer_there_get_no_server_and_give_theirs_up(tmp_pat
         assert after.left() == NOTHING
 
 
+@pytest.mark.locking
 def test_work_that_was_under_way_at_the_end_is_finished_by_the_next_start(tmp_path: Path, places: Places) -> None:
     slow = "[simulated]\nspawn_delay = 0.3\ndestroy_delay = 0.3\n"
     with stage(tmp_path / "state", places, config=slow) as before:
@@ -32,7 +35,7 @@ def test_work_that_was_under_way_at_the_end_is_finished_by_the_next_start(tmp_pa
     with stage(tmp_path / "state", places) as after:
         demo = after.demo.at(VERSION)
         for server in started:
-            becomes(demo, server, "ACTIVE", 40)
+            becomes(demo, server, "ACTIVE")
         for server in doomed:
             server_gone(demo, server, 40)
         assert after.used()["VCPU"] == len(started)

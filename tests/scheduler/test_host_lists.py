@@ -230,6 +230,7 @@ steps = st.lists(
 )
 
 
+@pytest.mark.integration
 @settings(max_examples=15, deadline=None, suppress_health_check=list(HealthCheck))
 @given(steps=steps, packing=st.booleans())
 def test_a_list_gives_the_host_that_a_look_at_all_hosts_gives(

@@ -375,6 +375,7 @@ def test_a_decision_formats_nothing_for_levels_that_are_off(cloud: Cloud, caplog
         assert expected in text
 
 
+@pytest.mark.integration
 @settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(
     rams=st.lists(st.integers(1, 6), min_size=1, max_size=6),

@@ -25,6 +25,8 @@ from tests.deploy.processes import end
 from tests.scheduler.own_placement import add_host
 from tests.scheduler.world import SMALL, Cloud, spec_of
 
+pytestmark = pytest.mark.integration
+
 CONTEXT = Context(overwrite=False)
 
 

@@ -23,32 +23,41 @@ def run(*options: object) -> str:
     return done.stdout
 
 
-@pytest.mark.parametrize("first", [0, 50])
-def test_whatever_happens_at_once_and_breaks_all_is_as_the_surviving_servers_need_it(first: int) -> None:
-    assert "0 of 50 seeds failed" in run("--first", first, "--seeds", 50)
+@pytest.mark.parametrize(
+    ("first", "count"),
+    [(0, 10), pytest.param(10, 30, marks=pytest.mark.integration), pytest.param(40, 60, marks=pytest.mark.full)],
+)
+def test_whatever_happens_at_once_and_breaks_all_is_as_the_surviving_servers_need_it(first, count):
+    assert f"0 of {count} seeds failed" in run("--first", first, "--seeds", count)
 
 
+@pytest.mark.integration
 def test_no_image_of_a_server_is_left_half_made() -> None:
     assert "0 of 15 seeds failed" in run("--first", IMAGING.start, "--seeds", 15)
 
 
+@pytest.mark.integration
 def test_servers_that_can_be_restored_are_as_the_last_order_says() -> None:
     assert "0 of 30 seeds failed" in run("--first", KEEPING, "--seeds", 30)
 
 
+@pytest.mark.integration
 def test_a_live_migration_leaves_everything_on_one_host() -> None:
     assert "0 of 15 seeds failed" in run("--first", LIVE.start, "--seeds", 15)
 
 
+@pytest.mark.integration
 def test_servers_that_move_are_as_the_last_order_says() -> None:
     assert "0 of 30 seeds failed" in run("--first", MOVING.start, "--seeds", 30)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", [40_066, 40_118])
 def test_a_resize_ends_although_its_server_is_reset_or_deleted(seed: int) -> None:
     assert "0 of 1 seeds failed" in run("--seed", seed)
 
 
+@pytest.mark.integration
 def test_a_seed_gives_the_same_journal_in_every_process_and_after_other_seeds() -> None:
     alone = run("--seed", 11, "--trace")
     after_others = run("--first", 10, "--seeds", 2, "--trace")
@@ -57,6 +66,7 @@ def test_a_seed_gives_the_same_journal_in_every_process_and_after_other_seeds() 
     assert story in after_others
 
 
+@pytest.mark.full
 def test_the_simulation_finds_each_known_fault_that_is_put_in() -> None:
     """The rarest one needs some hundred simulations."""
     assert "no seed finds it" not in run("--known-faults", "--seeds", "400")

@@ -1,6 +1,6 @@
 """Each folder of examples/ with its real tool.
 
-`make examples` installs the tools. `make suites` has only openstacksdk, and skips the examples whose tools are missing.
+`make examples` installs the tools.
 """
 
 from __future__ import annotations

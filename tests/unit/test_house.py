@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import ast
+import os
 import re
 import tomllib
 from collections.abc import Iterator
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
@@ -159,17 +161,16 @@ def test_7_only_commands_print() -> None:
     assert astray == []
 
 
+_GENERATED = re.compile(r"\..*|__pycache__|build|dist|.*\.egg-info")
+
+
 def text_files() -> Iterator[tuple[str, str]]:
     """Every file of the project that is text, the folders of tools and caches apart."""
-    for path in sorted(ROOT.rglob("*")):
-        parts = path.relative_to(ROOT).parts
-        hidden = any(part.startswith(".") and part != ".ci" for part in parts[:-1])
-        generated = any(part in ("__pycache__", "build", "dist") or part.endswith(".egg-info") for part in parts)
-        if path.is_file() and not hidden and not generated:
-            try:
-                yield "/".join(parts), path.read_text(encoding="utf-8")
-            except UnicodeDecodeError:
-                continue
+    for folder, below, files in os.walk(ROOT):
+        below[:] = [name for name in below if name == ".ci" or not _GENERATED.fullmatch(name)]
+        for path in (Path(folder, name) for name in files if name != ".git"):  # a file in a worktree
+            with suppress(UnicodeDecodeError):
+                yield path.relative_to(ROOT).as_posix(), path.read_text(encoding="utf-8")
 
 
 def test_8_no_file_names_a_place_on_one_machine() -> None:

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import random
 import shutil
 from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
 
+from kilonova.core import ids
+from tests.support.tiers import RANDOM
 from tests.workflows.cloud import Cloud, new_cloud
 from tests.workflows.folders import quick_folder
 from tests.workflows.walk import Walk
@@ -15,7 +18,10 @@ from tests.workflows.walk import Walk
 
 @pytest.fixture
 def clouds() -> Iterator[Callable[..., Cloud]]:
-    """Make a cloud with options of its own; closed at the end."""
+    """Make a cloud with options of its own; closed at the end. Its ids and jitter are the same in every run."""
+    seed = random.randrange(10**9) if RANDOM else 0
+    print(f"ids.seed({seed})")
+    ids.seed(seed)
     made: list[Cloud] = []
     folder = quick_folder()
 
@@ -26,6 +32,7 @@ def clouds() -> Iterator[Callable[..., Cloud]]:
     yield make
     for cloud in reversed(made):
         cloud.close()
+    ids.seed(None)
     shutil.rmtree(folder, ignore_errors=True)
 
 

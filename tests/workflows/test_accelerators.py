@@ -241,6 +241,7 @@ def test_a_delete_while_the_service_is_away_ends_in_error_and_is_done_when_asked
 # -- killed anywhere ---------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.integration
 def test_a_delete_killed_anywhere_deletes_the_devices(cloud: Cloud) -> None:
     made: list[str] = []
 

@@ -7,6 +7,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
+import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
@@ -28,6 +29,8 @@ from tests.workflows.harness import (
     live_rows,
 )
 from tests.workflows.toy import CELL, SERVER, begin, check_end, kept_events, make_world, toy
+
+pytestmark = pytest.mark.integration
 
 LEASE = 15.0
 SUBJECTS = {f"w{n}": f"{n}" * 8 + SERVER[8:] for n in range(1, 4)}
@@ -268,6 +271,5 @@ TestInterleavings.settings = settings(
     max_examples=60,
     stateful_step_count=50,
     deadline=None,
-    derandomize=True,
     suppress_health_check=list(HealthCheck),
 )

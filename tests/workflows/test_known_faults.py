@@ -24,6 +24,8 @@ from tests.workflows.faults import DELETE, disturb, overrides_of
 from tests.workflows.walk import Walk
 from tests.workflows.workflow_stories import BY_NAME, without_story
 
+pytestmark = pytest.mark.integration
+
 
 def test_an_undo_that_forgets_the_allocation(walk: Walk, monkeypatch: pytest.MonkeyPatch) -> None:
     def forgetful(api: Any, run: Any) -> None:

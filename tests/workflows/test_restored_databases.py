@@ -91,6 +91,7 @@ def consistent(cloud: Cloud) -> dict[str, Server]:
     return assert_stable(cloud, kept_volumes=cloud.own_volumes, guestless=lost)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("names", [(name,) for name in FILES] + [FILES[:4], FILES[3:]], ids="+".join)
 def test_a_database_of_an_older_moment(
     cloud: Cloud, history: Callable[[], dict[str, str]], names: tuple[str, ...]

@@ -6,6 +6,7 @@ import shutil
 from contextlib import suppress
 from typing import Any
 
+import pytest
 from hypothesis import HealthCheck, Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
@@ -19,6 +20,8 @@ from tests.workflows.cloud import HOSTS, new_cloud
 from tests.workflows.folders import quick_folder
 from tests.workflows.harness import Crash, Faults, When
 from tests.workflows.stories import attach, boot, detach, from_volume, order, remove, server_group, volume
+
+pytestmark = pytest.mark.integration
 
 POLICIES: tuple[tuple[str, dict[str, int]], ...] = (
     ("anti-affinity", {}), ("anti-affinity", {"max_server_per_host": 2}), ("affinity", {}), ("soft-anti-affinity", {}),

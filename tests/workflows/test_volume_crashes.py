@@ -67,17 +67,18 @@ def test_when_the_volume_service_does_not_answer_nothing_changes(
     assert len(assert_stable(cloud, kept_volumes=cloud.own_volumes)[server].attachments) == (ask is detach)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("stalls", [False, True], ids=["lives", "stalls"])
 def test_a_request_keeps_its_workflow_as_long_as_it(
     cloud: Cloud, disk: str, stalls: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (server,) = booted(cloud)
-    monkeypatch.setattr(journaled_call, "HOLD_S", 0.2)
+    monkeypatch.setattr(journaled_call, "HOLD_S", 2)
     monkeypatch.setattr(journaled_call, "_RENEW_S", 60 if stalls else 0.02)
     create, taken = type(cloud.volumes).create_attachment, []
 
     def slow(volumes: Any, *args: Any, **more: Any) -> Any:
-        time.sleep(0.5)
+        time.sleep(2.3)
         taken.append(cloud.process.conductor.engine.poll())  # type: ignore[union-attr]
         cloud.process.pool.run()
         return create(volumes, *args, **more)

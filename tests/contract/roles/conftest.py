@@ -12,9 +12,9 @@ from tests.contract.roles.quota_sets import set_quotas
 from tests.scenario.stage import stage
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def accounts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Accounts]:
-    """One cloud for all; the projects of the member and of the administrator have no quotas."""
+    """One cloud for a module; the projects of the member and of the administrator have no quotas."""
     with stage(tmp_path_factory.mktemp("roles") / "state", hosts=3) as made:
         accounts = Accounts(made.transport)
         for service in ("compute", "network", "volume"):
@@ -23,7 +23,7 @@ def accounts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Accounts]:
         yield accounts
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def things(accounts: Accounts) -> Things:
     """The means to ask for operations."""
     return Things(accounts)

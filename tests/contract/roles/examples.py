@@ -117,6 +117,10 @@ class Things:
         leaked = self._leaked(answer) if role == "other" and op.method == "GET" else None
         return "ok" if leaked is None else f"ok, with the {leaked} of the member"
 
+    def renew(self, examples: Examples, name: str) -> None:
+        """Make a new thing for the next request that names it."""
+        self._forget(examples, [name])
+
     def _follow(self, examples: Examples, op: AnyOp, operation: str) -> None:
         """Take account of what an operation has ended."""
         gone = _NAME.findall(examples.path(op, operation))[-1:] if op.method == "DELETE" else []

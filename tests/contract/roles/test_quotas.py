@@ -37,7 +37,7 @@ def _bound(row: str) -> Bound:
 BOUNDS = [_bound(row) for row in rows("quotas.txt")[1:]]
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def things(accounts: Accounts) -> Things:
     """The means to ask, with things that may be filled to the brim."""
     return Things(accounts)

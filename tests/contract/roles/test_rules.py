@@ -47,7 +47,9 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> dict[str, set[str]]:
 def test_an_operation_asks_for_the_rules_of_its_row(things: Things, asked: dict[str, set[str]], op: AnyOp) -> None:
     lines = [line.operation for line in table("compute").values() if line.row == named(op)]
     for line in lines:
-        things.ask(EXAMPLES, op, line, "member")
-        things.ask(EXAMPLES, op, line, "admin")
+        for role in ("member", "admin"):
+            if op.action and op.also:  # a server that is busy with an earlier action is refused before the last rule
+                things.renew(EXAMPLES, "server")
+            things.ask(EXAMPLES, op, line, role)
     declared = {rule for rule in (op.policy, *op.also) if rule}
     assert declared - ELSEWHERE.keys() <= asked[named(op)] <= declared

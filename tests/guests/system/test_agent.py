@@ -22,7 +22,7 @@ from tests.guests.system.machines import QEMU_USER, Machine, connect_by_ssh, two
 from tests.rabbitmq import broker
 from tests.scenario.stage import becomes, create, delete
 
-pytestmark = [pytest.mark.root, pytest.mark.long]
+pytestmark = [pytest.mark.root, pytest.mark.full]
 
 EXAMPLE = ROOT / "docs/operate/examples/libvirt-agent.conf"
 IMAGE, HOST = "/image/v2", "OS-EXT-SRV-ATTR:host"

@@ -16,7 +16,7 @@ from tests.guests.cloud import eventually
 from tests.guests.pairs import SLOW_LINK, LiveMove, paired
 from tests.guests.system.benches import SystemHosts, system_hosts
 
-pytestmark = [pytest.mark.root, pytest.mark.long]
+pytestmark = [pytest.mark.root, pytest.mark.full]
 
 THIN_CABLE = """tc qdisc add dev management root tbf rate 800kbit burst 32k latency 500ms
 sysctl net.ipv4.tcp_wmem='4096 16384 32768'"""

@@ -24,13 +24,13 @@ pytestmark = pytest.mark.root
 
 IN_CI = (Inventory, Devices, RemoteConsoles, LiveMigration)
 RULES = [
-    pytest.param(rule, id=rule.name, marks=() if rule.protocol in IN_CI else pytest.mark.long)
+    pytest.param(rule, id=rule.name, marks=() if rule.protocol in IN_CI else pytest.mark.full)
     for rule in conformance.RULES
     if rule.protocol != Shares  # they need an NFS server
 ]
 
 
-@pytest.fixture(scope="module", params=["copied", pytest.param("shared", marks=pytest.mark.long)])
+@pytest.fixture(scope="module", params=["copied", pytest.param("shared", marks=pytest.mark.full)])
 def hosts(request: pytest.FixtureRequest, qemu_cache: Path) -> Iterator[SystemHosts]:
     with system_hosts(qemu_cache, shared=request.param == "shared") as made:
         yield made

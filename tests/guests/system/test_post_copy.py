@@ -13,7 +13,7 @@ from tests.guests.pairs import SLOW_LINK, LiveMove, paired
 from tests.guests.system.benches import system_hosts
 from tests.guests.system.machines import QEMU_USER
 
-pytestmark = [pytest.mark.root, pytest.mark.long]
+pytestmark = [pytest.mark.root, pytest.mark.full]
 
 
 @pytest.mark.parametrize("shared", [True, False], ids=["shared", "copied"])

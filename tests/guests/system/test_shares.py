@@ -17,7 +17,7 @@ from kilonova.virt.libvirt.hypervisor import run_here
 from tests.guests.conformance_bench import bench_for
 from tests.guests.system.benches import system_hosts
 
-pytestmark = [pytest.mark.root, pytest.mark.long]
+pytestmark = [pytest.mark.root, pytest.mark.full]
 SHARE = Share("share", "tag", "NFS", "filer:/export")
 
 

@@ -76,7 +76,7 @@ def settled(client: Client) -> Counter[str]:
         found = Counter(server["status"] for server in client.get("/servers/detail")["servers"])
         return None if found["BUILD"] else found
 
-    result: Counter[str] = until(look, 30)
+    result: Counter[str] = until(look)
     return result
 
 
@@ -138,6 +138,7 @@ def test_creates_at_once_never_pass_the_capacity(
         assert used <= (stock["total"] - stock["reserved"]) * stock["allocation_ratio"]
 
 
+@pytest.mark.integration
 @pytest.mark.usefixtures("nothing_left")
 def test_one_address_asked_for_by_all_is_given_to_one(crowd: Client, quota: Callable[..., None]) -> None:
     quota(instances=CROWD, cores=CROWD, ram=-1)

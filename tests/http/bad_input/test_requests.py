@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from kilonova.core import clock
 from tests.http.bad_input.services import BY_NAME, TARGETS, UNKNOWN, Target
 from tests.http.compute.cloud import BASE, Client, boot, remove
 
@@ -187,8 +186,7 @@ def test_an_odd_version_header_breaks_nothing(header: str, demo: Client) -> None
 @pytest.mark.parametrize("pattern", ["(a%2B)%2B$", "^(a|a)*$", "(.*)*(.*)*(.*)*b"])
 def test_no_expression_in_a_filter_holds_up_the_cloud(pattern: str, demo: Client, admin: Client) -> None:
     made = boot(demo, name="a" * 254 + "!")["id"]
-    begin = clock.monotonic()
+    # With backtracking, these would take longer than the timeout of the test.
     demo.ok("GET", f"/servers?name={pattern}")
     admin.at("2.102").ok("GET", f"/flavors?name={pattern}")
-    assert clock.monotonic() - begin < 2
     remove(demo, made)

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any
 
 from kilonova.clients.rest import Transport
-from kilonova.core import clock, json
+from kilonova.core import json
 from tests.http.compute import declared
+from tests.support.waiting import until
 
 BASE = "http://127.0.0.1:8774"
+
 PASSWORD = "opensesame"
 COMPUTE = "/compute/v2.1"
 
@@ -93,15 +94,6 @@ def login(transport: Transport, user: str, project: str, password: str = PASSWOR
     assert answer.status == 201, answer.body
     token = answer.body["token"]
     return Client(transport, answer.headers["x-subject-token"], token["project"]["id"], token["user"]["id"])
-
-
-def until(what: Callable[[], Any], seconds: float = 10.0) -> Any:
-    """The first true value, looked for often; AssertionError when there is none in time."""
-    end = clock.monotonic() + seconds
-    while not (found := what()):
-        assert clock.monotonic() < end, "it did not come to be in time"
-        clock.sleep(0.01)
-    return found
 
 
 def boot(client: Client, **values: Any) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""One whole cloud in this process for all tests of the Compute API; what a test makes it takes away, or names its own.
+"""A cloud in this process for each module of tests of the Compute API. A test removes what it creates.
 
 Accounts: `admin` and `demo` of a new deployment, `alt` (another project's member) and `reader` (of demo's project).
 """
@@ -17,13 +17,13 @@ from kilonova.wiring import Cloud, all_in_one
 from tests.http.compute.cloud import PASSWORD, Client, boot, login, remove
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def state_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The state directory of the cloud."""
     return tmp_path_factory.mktemp("cloud")
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def cloud(state_dir: Path) -> Iterator[Cloud]:
     """Five simulated hypervisors (sim-0001 …; a test takes the fifth away), no socket; networks inside 127.0.0.0/8."""
     secrets = Secrets(PASSWORD, PASSWORD, PASSWORD, "service-secret")
@@ -43,7 +43,7 @@ def cloud(state_dir: Path) -> Iterator[Cloud]:
     cloud.stop()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def cell(cloud: Cloud, state_dir: Path) -> Iterator[Database]:
     """The database of the cloud's cell, for records that no request can make."""
     database = Database(f"sqlite:///{state_dir}/databases/cell1.db")
@@ -51,30 +51,30 @@ def cell(cloud: Cloud, state_dir: Path) -> Iterator[Database]:
     database.dispose()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def transport(cloud: Cloud) -> WsgiTransport:
     return WsgiTransport(cloud.app)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def admin(transport: WsgiTransport) -> Client:
     """An administrator, in the project admin."""
     return login(transport, "admin", "admin")
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def demo(transport: WsgiTransport) -> Client:
     """A member of the project demo."""
     return login(transport, "demo", "demo")
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def alt(transport: WsgiTransport) -> Client:
     """A member of another project."""
     return login(transport, "alt_demo", "alt_demo")
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def reader(transport: WsgiTransport, admin: Client, demo: Client) -> Client:
     """Somebody who may look at the project demo."""
     user = {"user": {"name": "reader", "domain_id": "default", "password": PASSWORD}}

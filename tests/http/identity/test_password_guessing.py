@@ -48,6 +48,7 @@ def test_a_name_that_nobody_has_is_answered_like_one_that_somebody_has(nobody: C
     assert unknown[-1].status == 429
 
 
+@pytest.mark.integration
 def test_one_user_is_one_however_user_and_domain_are_named(nobody: Client, admin: Client) -> None:
     named: list[dict[str, Any]] = [
         {"id": id_of(admin, "users", "demo")},

@@ -82,7 +82,7 @@ class Place:
         return Guest(WsgiTransport(come), guest.server, guest.project, prefix="", headers={"X-Who": "nobody"})
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
     directory = tmp_path_factory.mktemp("metadata")
     vendor, config = directory / "vendor.json", directory / "kilonova.conf"
@@ -117,7 +117,7 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
     cloud.stop()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def guest(place: Place) -> Guest:
     """A server with a key, user data, a file, metadata and an address."""
     place.demo.ok("POST", "/os-keypairs", {"keypair": {"name": "mine", "public_key": KEY}})

@@ -30,7 +30,7 @@ class VendorService:
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         self.asked.append(json.loads(environ["wsgi.input"].read()) | {"path": environ["REQUEST_URI"]})
         self.tokens.append(environ.get("HTTP_X_AUTH_TOKEN"))
-        assert self.open.wait(10)
+        assert self.open.wait(60)
         status, body = self.answer
         start_response(status, [("Content-Length", str(len(body)))])
         return [body]

@@ -7,6 +7,8 @@ from typing import Any
 
 import pytest
 
+from tests.support.waiting import until
+
 SERVER = "5d1dd49e-5b6c-4d7b-9ad4-5d1dd49e5b6c"
 
 
@@ -212,10 +214,7 @@ def test_events_that_compute_does_not_take_are_sent_again(app: Any, notifier: An
         device_owner="compute:nova",
         binding__host_id="h",
     )
-    waited = threading.Event()
-    for _ in range(100):
-        if notifier.batches or waited.wait(0.02):
-            break
+    until(lambda: notifier.batches)
     app.stop()
     assert notifier.names == ["network-vif-plugged"]
 

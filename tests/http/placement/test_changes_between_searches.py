@@ -272,6 +272,7 @@ def _has_room(facts: ProviderRecord, wanted: dict[int, int]) -> bool:
     return True
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("reused", [False, True], ids=["new ids", "ids that come again"])
 def test_answers_equal_those_of_trying_everything_after_any_changes(reused: bool, tmp_path: Path) -> None:
     template = tmp_path / "template.db"

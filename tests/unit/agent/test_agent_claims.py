@@ -156,7 +156,7 @@ def test_builds_at_the_same_time_get_different_cpus(driver: SimulatedDriver, cla
     def build() -> None:
         with claims.made(HOST, guest(3, cpu_policy="dedicated"), {}) as one:
             made.append(one)
-            meet.wait(10)  # all four are under way, and none is with the driver yet
+            meet.wait(60)  # all four are under way, and none is with the driver yet
             driver.start(HOST, one)
 
     threads = [threading.Thread(target=build) for _ in range(4)]

@@ -24,6 +24,7 @@ from kilonova.core import states
 from kilonova.virt.simulated import SimulatedDriver
 from kilonova.virt.simulated_faults import parse
 from kilonova.virt.simulated_settings import SimulatedSettings
+from tests.support.waiting import until
 from tests.unit.agent.fakes import spawn, ticket
 
 
@@ -163,7 +164,7 @@ class Slow:
             self.now += 1
             self.most = max(self.most, self.now)
         self.begun.release()
-        assert self.go.wait(5)
+        assert self.go.wait(60)
         with self.lock:
             self.now -= 1
         return {}
@@ -184,12 +185,7 @@ def slow(bus: LocalBus, directory: Path) -> Iterator[tuple[Slow, Desk]]:
 
 def finish(work: Slow, desk: Desk, reports: int) -> None:
     work.go.set()
-    deadline = threading.Event()
-    for _ in range(500):
-        if len(desk.reports) >= reports:
-            return
-        deadline.wait(0.01)
-    raise AssertionError(f"{len(desk.reports)} reports of {reports}")
+    until(lambda: len(desk.reports) >= reports)
 
 
 def test_commands_of_one_server_run_one_after_the_other_in_their_order(slow: tuple[Slow, Desk]) -> None:
@@ -197,7 +193,7 @@ def test_commands_of_one_server_run_one_after_the_other_in_their_order(slow: tup
     desk.send(guest_commands.guest_spawn, spawn("s1"))
     for step in ("b", "c", "d"):
         desk.send(guest_commands.guest_power, Power(ticket(step=step), "running"))
-    assert work.begun.acquire(timeout=5)
+    assert work.begun.acquire(timeout=60)
     assert set(desk.dispatch.in_hand()) == {"w1/spawn/1", "w1/b/1", "w1/c/1", "w1/d/1"}
     finish(work, desk, 4)
     assert work.order == ["w1/spawn/1", "w1/b/1", "w1/c/1", "w1/d/1"]
@@ -209,7 +205,7 @@ def test_a_command_in_hand_that_comes_again_is_ignored_but_reported_under_the_ne
 ) -> None:
     work, desk = slow
     desk.send(guest_commands.guest_spawn, spawn("s1", epoch=1))
-    assert work.begun.acquire(timeout=5)
+    assert work.begun.acquire(timeout=60)
     desk.send(guest_commands.guest_spawn, spawn("s1", epoch=2))
     finish(work, desk, 1)
     desk.dispatch.stop()
@@ -221,7 +217,7 @@ def test_a_command_that_waits_behind_another_is_dropped_when_a_newer_epoch_comes
     work, desk = slow
     desk.send(guest_commands.guest_spawn, spawn("s1", epoch=1))
     desk.send(guest_commands.guest_power, Power(ticket(step="old", epoch=1), "paused"))
-    assert work.begun.acquire(timeout=5)
+    assert work.begun.acquire(timeout=60)
     desk.send(guest_commands.guest_power, Power(ticket(step="new", epoch=2), "running"))
     finish(work, desk, 2)
     assert "w1/old/1" not in work.order
@@ -231,7 +227,7 @@ def test_a_command_that_waits_and_comes_again_under_a_newer_epoch_is_done(slow: 
     work, desk = slow
     desk.send(guest_commands.guest_power, Power(ticket(step="first", workflow="w0"), "running"))
     desk.send(guest_commands.guest_power, Power(ticket(step="behind", epoch=1), "paused"))
-    assert work.begun.acquire(timeout=5)
+    assert work.begun.acquire(timeout=60)
     desk.send(guest_commands.guest_power, Power(ticket(step="behind", epoch=2), "paused"))
     finish(work, desk, 2)
     assert [(r.ticket.step, r.ticket.epoch) for r in desk.reports][1] == ("behind", 2)
@@ -253,11 +249,11 @@ def test_an_urgent_command_passes_the_one_that_runs_and_is_followed_by_those_of_
 ) -> None:
     work, desk = slow
     desk.send(guest_commands.guest_power, Power(ticket(step="stuck", workflow="w0"), "reboot-soft"))
-    assert work.begun.acquire(timeout=5)
+    assert work.begun.acquire(timeout=60)
     desk.send(guest_commands.guest_power, Power(ticket(step="given-up"), "paused"))
     desk.send(guest_commands.guest_power, Power(ticket(step="behind", workflow="w2"), "paused"))
     desk.send(guest_commands.guest_reboot, Reboot(ticket(step="now"), spawn("s1").guest))
-    assert work.begun.acquire(timeout=5)
+    assert work.begun.acquire(timeout=60)
     assert work.order == ["w0/stuck/1", "w1/now/1"]
     finish(work, desk, 3)
     assert work.order == ["w0/stuck/1", "w1/now/1", "w2/behind/1"]
@@ -269,7 +265,7 @@ def test_a_guest_that_a_passed_build_makes_after_its_removal_is_removed_again(bu
 
     def build(driver: Any, _claims: Any, asked: Any) -> dict[str, Any]:
         made.set()
-        assert go.wait(5)
+        assert go.wait(60)
         driver.start(asked.ticket.host, asked.guest)
         return {}
 
@@ -286,11 +282,11 @@ def test_a_guest_that_a_passed_build_makes_after_its_removal_is_removed_again(bu
     desk.driver.quick = False
     desk.restart()
     desk.send(guest_commands.guest_spawn, spawn("s1"))
-    assert made.wait(5)
+    assert made.wait(60)
     desk.send(guest_commands.guest_destroy, Destroy(ticket(step="undo")))
-    assert removed.acquire(timeout=5)
+    assert removed.acquire(timeout=60)
     go.set()
-    assert removed.acquire(timeout=5)
+    assert removed.acquire(timeout=60)
     desk.dispatch.stop()
     assert desk.driver.guests("sim-0001") == []
 
@@ -350,10 +346,10 @@ def test_builds_at_once_are_bounded_and_do_not_hold_up_other_commands(slow: tupl
     for number in range(12):
         desk.send(guest_commands.guest_spawn, spawn(f"s{number}", workflow=f"w{number}"))
     for _ in range(10):
-        assert work.begun.acquire(timeout=5)
+        assert work.begun.acquire(timeout=60)
     assert not work.begun.acquire(timeout=0.05)
     desk.send(guest_commands.guest_power, Power(ticket("other", workflow="w99"), "running"))
-    assert work.begun.acquire(timeout=5)
+    assert work.begun.acquire(timeout=60)
     finish(work, desk, 13)
 
 
@@ -361,7 +357,7 @@ def test_guests_that_ignore_a_shutdown_do_not_hold_up_the_commands_of_others(slo
     work, desk = slow
     for number in range(40):
         desk.send(guest_commands.guest_power, Power(ticket(f"s{number}", workflow=f"w{number}"), "shutdown"))
-        assert work.begun.acquire(timeout=2)
+        assert work.begun.acquire(timeout=60)
     finish(work, desk, 40)
 
 

@@ -17,13 +17,13 @@ from kilonova.bus.calls import ConsoleOutput, HostReports, Refresh
 from kilonova.bus.guest_commands import Destroy
 from kilonova.bus.local import LocalBus
 from kilonova.conductor.reports import AgentReports
-from kilonova.core import clock
 from kilonova.core.errors import NotFound
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import compute_nodes, hosts, services
 from kilonova.sql.engine import Database
 from kilonova.virt.driver import GuestUnharmed
 from kilonova.virt.simulated import SimulatedDriver
+from tests.support.waiting import until
 from tests.unit.agent.fakes import Placement, spawn, ticket
 from tests.unit.conftest import CELL
 
@@ -90,14 +90,6 @@ def agent(cloud: Cloud) -> Iterator[Agent]:
     assert made.wait_ready(5)
     yield made
     made.stop()
-
-
-def until(condition: Any) -> None:
-    for _ in range(500):
-        if condition():
-            return
-        clock.sleep(0.01)
-    raise AssertionError("it did not come true")
 
 
 def traits(cloud: Cloud, host: str) -> list[str]:

@@ -9,8 +9,8 @@ import pytest
 from kilonova.agent.settings import AgentSettings
 from kilonova.agent.state import AgentState
 from kilonova.agent.tracker import FIRST, Tracker
-from kilonova.core import clock
 from kilonova.virt.simulated import SimulatedDriver
+from tests.support.waiting import until
 from tests.unit.agent.fakes import Placement
 
 
@@ -23,15 +23,11 @@ class Rig:
         self.hosts = list(self.driver.hosts())
 
     def settle(self) -> None:
-        for _ in range(500):
-            if self.tracker.idle:
-                return
-            clock.sleep(0.01)
-        raise AssertionError("the tracker does not come to rest")
+        until(lambda: self.tracker.idle)
 
     def start(self) -> None:
         self.tracker.start(self.hosts)
-        assert self.tracker.first_done.wait(5)
+        assert self.tracker.first_done.wait(60)
         self.tracker.update(self.hosts)
         self.settle()
 
@@ -125,7 +121,7 @@ def test_placement_may_come_later(rig: Rig) -> None:
     rig.tracker.start(rig.hosts)
     assert not rig.tracker.first_done.wait(0.05)
     rig.placement.down = False
-    assert rig.tracker.first_done.wait(5)
+    assert rig.tracker.first_done.wait(60)
     rig.settle()
     assert len(rig.placement.providers) == 3
 
@@ -150,8 +146,4 @@ def test_the_first_hosts_are_done_first(placement: Placement, directory: Path) -
 
 def test_no_thread_stays_when_there_is_nothing_to_do(rig: Rig) -> None:
     rig.start()
-    for _ in range(100):
-        if not rig.tracker._threads:
-            break
-        clock.sleep(0.01)
-    assert rig.tracker._threads == set()
+    until(lambda: not rig.tracker._threads)

@@ -13,13 +13,14 @@ from kilonova.agent.state import AgentState
 from kilonova.agent.tracker import Tracker
 from kilonova.clients.placement import HttpPlacement
 from kilonova.clients.rest import FixedToken, RestClient
-from kilonova.core import clock, ids
+from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.http.transport import WsgiTransport
 from kilonova.placement.app import make_app
 from kilonova.placement.store.prepare import prepare
 from kilonova.sql.engine import Database
 from kilonova.virt.simulated import SimulatedDriver
+from tests.support.waiting import until
 
 
 class Counting:
@@ -56,10 +57,7 @@ def bring(app: Counting, directory: Path, count: int = 3, disabled: tuple[str, .
     tracker.set_disabled(driver.hosts(), disabled)
     tracker.start(driver.hosts())
     tracker.update(driver.hosts())
-    for _ in range(500):
-        if tracker.idle:
-            break
-        clock.sleep(0.01)
+    until(lambda: tracker.idle)
     tracker.stop()
     assert tracker.idle
     return driver

@@ -32,7 +32,7 @@ class Sent:
         self.go.set()
 
     def send(self, notification: Notification) -> None:
-        self.go.wait(10)
+        self.go.wait(60)
         if self.fails:
             raise OSError("away")
         self.seen.append(notification)
@@ -166,6 +166,7 @@ def broker() -> Iterator[str]:
         yield url
 
 
+@pytest.mark.integration
 def test_over_a_broker_each_format_comes_to_its_topic(tmp_path: Path, broker: str) -> None:
     text = f"""
 [oslo_messaging_notifications]

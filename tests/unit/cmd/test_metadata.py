@@ -33,7 +33,7 @@ def test_it_serves_what_needs_no_server_and_warns_of_an_empty_secret(tmp_path: P
             assert process.stdout is not None
             line = process.stdout.readline()
             port = _port(process.pid)
-            send = SocketTransport(timeout=10).send
+            send = SocketTransport(timeout=60).send
             assert line.startswith("ready: kilonova metadata")
             assert send("GET", f"http://127.0.0.1:{port}/", {}, None)[2].startswith(b"1.0\n")
             assert send("GET", f"http://127.0.0.1:{port}/latest/meta-data/", {}, None)[0] == 400

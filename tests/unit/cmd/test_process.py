@@ -104,6 +104,7 @@ def test_an_address_that_is_taken_is_named_and_the_service_stopped() -> None:
     assert service.state == "stopped"
 
 
+@pytest.mark.background_errors
 def test_a_service_that_can_reads_again_each_time_it_is_asked_to(caplog: pytest.LogCaptureFixture) -> None:
     asked, done = threading.Event(), threading.Semaphore(0)
     fails = [True, False]

@@ -69,13 +69,13 @@ def test_data_of_any_size_passes_in_both_directions(port: int) -> None:
             console.send(sent)
         received = b""
         while len(received) < 20 * len(sent):
-            received += console.recv(timeout=10)  # type: ignore[operator]
+            received += console.recv(timeout=60)  # type: ignore[operator]
         assert received == 20 * sent
 
 
 def test_a_connection_can_end_with_its_token(port: int) -> None:
     with websocket(port, "brief") as console, pytest.raises(ConnectionClosed):
-        console.recv(timeout=10)
+        console.recv(timeout=60)
 
 
 @pytest.mark.parametrize("token", ["", "unknown", "gone"])

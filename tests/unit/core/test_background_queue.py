@@ -20,7 +20,7 @@ def test_a_rest_bounds_how_much_is_taken_at_a_time_and_ends_with_the_end() -> No
     for number in range(5):
         queue.add(number)
     queue.start()
-    assert begun.wait(5)
+    assert begun.wait(60)
     assert batches == [[0, 1, 2]]
     queue.stop()
     assert batches == [[0, 1, 2], [3, 4]]

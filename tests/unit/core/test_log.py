@@ -11,8 +11,9 @@ from typing import Any
 import pytest
 
 from kilonova.conf.load import load
-from kilonova.core import clock, log
+from kilonova.core import log
 from kilonova.core.context import Context, preserved
+from tests.support.waiting import until
 
 
 @pytest.fixture(autouse=True)
@@ -50,10 +51,7 @@ def text_of(path: Path) -> str:
 def test_lines_are_written_by_themselves_and_errors_at_once(tmp_path: Path) -> None:
     path = written(tmp_path)
     logging.getLogger("some.room").info("first")
-    for _ in range(100):
-        if path.read_text():
-            break
-        clock.sleep(0.02)
+    until(path.read_text)
     assert path.read_text().endswith("first\n")
     logging.getLogger("some.room").error("second")
     assert path.read_text().endswith("second\n")

@@ -71,14 +71,14 @@ def test_threads_lose_nothing_whenever_the_first_look_comes() -> None:
     meters, begin = Meters(ROWS), threading.Barrier(5)
 
     def lay() -> None:
-        begin.wait(10)
+        begin.wait(60)
         for _ in range(2000):
             meters.record(EGGS, 1, "white")
 
     threads = [threading.Thread(target=lay) for _ in range(4)]
     for thread in threads:
         thread.start()
-    begin.wait(10)
+    begin.wait(60)
     look(meters)
     for thread in threads:
         thread.join()

@@ -37,6 +37,7 @@ def test_an_idle_thread_is_used_before_another_is_made() -> None:
     pool.close()
 
 
+@pytest.mark.background_errors
 def test_an_error_stops_neither_the_thread_nor_what_follows_and_no_context_leaks() -> None:
     pool, seen, done = Pool("failing", 1), [], threading.Event()
 
@@ -59,6 +60,7 @@ def test_a_closed_pool_takes_nothing() -> None:
         pool.submit(print)
 
 
+@pytest.mark.background_errors
 def test_work_that_raises_system_exit_does_not_end_the_thread() -> None:
     pool, done = Pool("exiting", 1), threading.Event()
     pool.submit(sys.exit)
@@ -82,6 +84,7 @@ def test_work_waits_for_the_threads_there_are_when_the_system_has_no_more(monkey
     pool.close()
 
 
+@pytest.mark.background_errors
 def test_tasks_that_end_with_an_exception_are_counted() -> None:
     pool = Pool("counted", 1)
     for task in (sys.exit, list, lambda: 1 / 0):

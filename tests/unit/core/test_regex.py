@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 import sqlalchemy as sa
 
-from kilonova.core import clock
 from kilonova.core.regex import holds, is_regex, matcher
 from kilonova.sql.engine import Database
 
@@ -58,10 +57,8 @@ def test_null_and_no_expression_hold_nothing() -> None:
 @pytest.mark.parametrize("pattern", ["(a+)+$", "^(a|a)*$", "(.*)*(.*)*(.*)*b", "^(([a-z])+.)+[A-Z]$"])
 def test_no_expression_takes_long_even_in_a_database(pattern: str, tmp_path: Path) -> None:
     database = Database(f"sqlite:///{tmp_path / 'd.db'}")
-    begin = clock.monotonic()
     with database.read() as connection:
-        text = "a" * 255 + "!"
+        text = "a" * 255 + "!"  # with backtracking, this would take longer than the timeout of the test
         found = connection.execute(sa.select(sa.literal(text).regexp_match(pattern))).scalar()
     database.dispose()
     assert not found
-    assert clock.monotonic() - begin < 1

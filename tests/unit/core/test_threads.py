@@ -11,6 +11,7 @@ import pytest
 from kilonova.core import threads
 
 
+@pytest.mark.background_errors
 @pytest.mark.parametrize("error", [ValueError, MemoryError, SystemExit])
 def test_a_thread_that_ends_by_an_exception_runs_again_and_is_counted(error: type[BaseException]) -> None:
     before, runs, done = threads.restarts["hen"], [], threading.Event()

@@ -60,11 +60,12 @@ def test_one_thread_at_a_time_has_a_turn(monkeypatch: pytest.MonkeyPatch) -> Non
 
 def test_a_thread_that_takes_long_delays_the_others_once() -> None:
     holder = Holder()
-    started = clock.monotonic()
-    for _ in range(100):
+    with turns.turn():
+        pass
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(turns, "PATIENCE", 86400)
         with turns.turn():
-            pass
-    assert clock.monotonic() - started < 50 * turns.PATIENCE
+            assert holder.thread.is_alive()
     holder.end.set()
     holder.thread.join()
     with turns.turn():  # the late end of the other's turn does no harm

@@ -45,6 +45,7 @@ def patched(offset: int, value: bytes) -> Callable[[bytes], bytes]:
     return lambda content: content[:offset] + value + content[offset + len(value) :]
 
 
+@pytest.mark.integration
 @needs_qemu
 @pytest.mark.parametrize("how", FORMATS)
 def test_an_image_becomes_a_raw_file_if_it_is_whole_and_fits(tmp_path: Path, how: str) -> None:
@@ -57,6 +58,7 @@ def test_an_image_becomes_a_raw_file_if_it_is_whole_and_fits(tmp_path: Path, how
         assert "The image cannot be used" in refusal(tmp_path, image(content[:length], disk_format)), length
 
 
+@pytest.mark.integration
 @needs_qemu
 @pytest.mark.parametrize(
     ("how", "change", "declared", "why"),

@@ -105,6 +105,7 @@ def test_pages_follow_each_other_without_gap_or_overlap() -> None:
         page(ROWS, sort=(("id", "asc"),), marker="z")
 
 
+@pytest.mark.integration
 def test_a_value_that_the_database_cannot_keep_is_refused(shared: Shared) -> None:
     database = shared.empty("postgresql", "things", metadata)
     with pytest.raises(Unstorable, match="A value is too long"), database.write() as connection:

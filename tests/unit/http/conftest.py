@@ -43,3 +43,9 @@ class Echo:
 @pytest.fixture
 def echo() -> Echo:
     return Echo()
+
+
+@pytest.fixture
+def stop_waits_forever(monkeypatch):
+    """Take away the timeout of `HttpServer.stop`, so that a test hangs if a connection holds it up."""
+    monkeypatch.setattr("kilonova.http.server._ENDS_WITHIN", 86400)

@@ -26,7 +26,7 @@ def listening(app: Any, settings: ServerSettings | None = None, **more: Any) -> 
 
 def client(port: int, data: bytes = b"", source: str = "127.0.0.1") -> socket.socket:
     """A connection on which this much was sent."""
-    made = socket.create_connection(("127.0.0.1", port), timeout=5, source_address=(source, 0))
+    made = socket.create_connection(("127.0.0.1", port), timeout=60, source_address=(source, 0))
     made.sendall(data)
     return made
 

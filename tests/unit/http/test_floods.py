@@ -52,14 +52,14 @@ def occupied(app: App, **limits: Any) -> Iterator[Callable[..., socket.socket]]:
 
     def queue(path: str, source: str = "127.0.0.1") -> socket.socket:
         made = held.enter_context(client(port, get(path), source))
-        assert arrived.acquire(timeout=10)
+        assert arrived.acquire(timeout=60)
         return made
 
     settings = ServerSettings(workers=1, most_workers=1, **limits)
     with listening(app, settings, waits_for_others=note) as port, ExitStack() as held:
         held.callback(app.go_on.set)
         queue("/slow")
-        assert app.called.acquire(timeout=10)
+        assert app.called.acquire(timeout=60)
         yield queue
 
 
@@ -80,7 +80,7 @@ def test_a_client_that_asks_ahead_and_takes_no_answers_gives_way() -> None:
     app = App()
     ahead = get("/large", "keep-alive") + get("/", "keep-alive")
     with listening(app, ServerSettings(connections=1)) as port, client(port, ahead):
-        assert all(app.called.acquire(timeout=10) for _ in range(2))
+        assert all(app.called.acquire(timeout=60) for _ in range(2))
         assert ask(port, get("/")).endswith(b"kk")
 
 

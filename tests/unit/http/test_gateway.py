@@ -10,10 +10,11 @@ from typing import Any
 
 import pytest
 
-from kilonova.core import clock, json
+from kilonova.core import json
 from kilonova.http.op import Op
 from kilonova.http.router import Router
 from kilonova.http.server_settings import ServerSettings
+from tests.support.waiting import until
 from tests.unit.http.listening import ask, client, listening, until_closed
 
 STREAMED = Router((Op("PUT", "/files/{id}", lambda _: None, stream=True),))
@@ -127,9 +128,7 @@ def test_a_client_that_expects_to_be_told_sends_its_body_only_when_somebody_read
 
 def test_an_upload_is_read_while_it_comes(app: App, port: int) -> None:
     sending = client(port, b"PUT /files/1 HTTP/1.1\r\n" + CHUNKED + b"3\r\nabc\r\n")
-    deadline = clock.monotonic() + 5
-    while not app.read and clock.monotonic() < deadline:
-        clock.sleep(0.01)
+    until(lambda: app.read)
     assert app.read == [b"abc"]
     sending.sendall(b"10000\r\n" + b"x" * 65536 + b"\r\n0\r\n\r\n")
     assert until_closed(sending).endswith(b"ok")
@@ -141,7 +140,7 @@ def test_an_answer_in_pieces_is_given_up_when_its_client_leaves(app: App, port: 
     assert reading.recv(65536).startswith(b"HTTP/1.1 200 OK\r\n")
     assert not app.closed.is_set()
     reading.close()
-    assert app.closed.wait(5)
+    assert app.closed.wait(60)
 
 
 def test_an_answer_in_pieces_arrives_whole(port: int) -> None:
@@ -200,7 +199,7 @@ def test_what_a_client_sends_ahead_is_answered_in_order_and_not_without_end(app:
 
 
 async def asgi(scope: Any, receive: Any, send: Any) -> None:
-    """Answers what it is sent, after a second where the path says so."""
+    """Answers what it is sent."""
     if scope["type"] == "websocket":
         await receive()
         await send({"type": "websocket.accept"})
@@ -212,8 +211,6 @@ async def asgi(scope: Any, receive: Any, send: Any) -> None:
             await send({"type": "http.response.body", "body": b"data: 1\n\n", "more_body": True})
             await asyncio.sleep(0.05)
     body = (await receive()).get("body", b"")
-    if scope["path"].endswith("/wait"):
-        await asyncio.sleep(1)
     document = json.dumps({"root": scope["root_path"], "path": scope["path"], "body": body.decode()})
     await send({"type": "http.response.start", "status": 200, "headers": []})
     await send({"type": "http.response.body", "body": document})
@@ -239,14 +236,24 @@ def test_an_asgi_application_gets_no_body_that_is_too_long(mixed: int) -> None:
     assert ask(mixed, b"POST /events HTTP/1.1\r\n" + CHUNKED + chunk).startswith(b"HTTP/1.1 413 ")
 
 
-def test_requests_that_wait_hold_no_worker(mixed: int) -> None:
-    began = clock.monotonic()
-    waiting = [client(mixed, b"GET /events/wait HTTP/1.1\r\n" + END) for _ in range(100)]
-    assert ask(mixed, b"GET / HTTP/1.1\r\n" + END).endswith(b"ok")
-    assert all(until_closed(one).startswith(b"HTTP/1.1 200 ") for one in waiting)
-    assert clock.monotonic() - began < 20  # one after the other they take a hundred seconds
+def test_requests_that_wait_hold_no_worker(app: App) -> None:
+    arrived, release = [], threading.Event()
+
+    async def waits(scope: Any, receive: Any, send: Any) -> None:
+        arrived.append(scope)
+        while not release.is_set():
+            await asyncio.sleep(0.02)
+        await asgi(scope, receive, send)
+
+    with listening(app, mounted={"/events": waits}) as port:
+        waiting = [client(port, b"GET /events/wait HTTP/1.1\r\n" + END) for _ in range(100)]
+        until(lambda: len(arrived) == 100)
+        assert ask(port, b"GET / HTTP/1.1\r\n" + END).endswith(b"ok")
+        release.set()
+        assert all(until_closed(one).startswith(b"HTTP/1.1 200 ") for one in waiting)
 
 
+@pytest.mark.usefixtures("stop_waits_forever")
 def test_a_stream_of_events_ends_with_its_client_and_with_the_server(app: App) -> None:
     with listening(app, mounted={"/events": asgi}) as port:
         streams = [client(port, b"GET /events/stream HTTP/1.1\r\n" + END) for _ in range(2)]
@@ -255,8 +262,6 @@ def test_a_stream_of_events_ends_with_its_client_and_with_the_server(app: App) -
             while received.count(b"data: 1") < 2:
                 received += one.recv(1000)
         streams[0].close()
-        began = clock.monotonic()
-    assert clock.monotonic() - began < 4
     until_closed(streams[1])
 
 
@@ -272,17 +277,18 @@ def test_a_websocket_speaks_to_an_asgi_application(mixed: int) -> None:
 
 
 def test_short_requests_do_not_wait_for_those_that_take_much_work() -> None:
+    finished = []
+
     def app(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         if environ["PATH_INFO"] == "/list":
             sum(number * number for number in range(400_000))
+        finished.append(environ["PATH_INFO"])
         start_response("200 OK", [("Content-Length", "2")])
         return [b"ok"]
 
     with listening(app) as port:
         ask(port, b"GET /list HTTP/1.1\r\n" + END)
         lists = [client(port, b"GET /list HTTP/1.1\r\n" + END) for _ in range(20)]
-        began = clock.monotonic()
         assert ask(port, b"GET / HTTP/1.1\r\n" + END).endswith(b"ok")
-        first = clock.monotonic() - began
         assert all(until_closed(one).endswith(b"ok") for one in lists)
-        assert first < (clock.monotonic() - began) / 2
+        assert finished.index("/") < len(finished) - 1

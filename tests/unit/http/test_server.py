@@ -12,6 +12,7 @@ import pytest
 
 from kilonova.core import clock
 from kilonova.http.server import HttpServer
+from tests.support.waiting import until
 
 
 class App:
@@ -23,7 +24,7 @@ class App:
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         if environ["PATH_INFO"] == "/slow":
             self.begun.set()
-            assert self.go_on.wait(5)
+            assert self.go_on.wait(60)
         start_response("200 OK", [("Content-Length", "4")])
         return [b"done"]
 
@@ -49,41 +50,42 @@ def server(app: App, port: int) -> Iterator[HttpServer]:
 
 @pytest.fixture
 def connection(server: HttpServer, port: int) -> Iterator[http.client.HTTPConnection]:
-    made = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
+    made = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
     yield made
     made.close()
 
 
+@pytest.mark.usefixtures("stop_waits_forever")
 def test_a_connection_that_a_client_keeps_open_does_not_hold_up_the_end(
     server: HttpServer, connection: http.client.HTTPConnection
 ) -> None:
     connection.request("GET", "/")
     assert connection.getresponse().read() == b"done"
-    began = clock.monotonic()
     server.stop()
-    assert clock.monotonic() - began < 4
+    assert connection.sock.recv(1) == b""
 
 
+@pytest.mark.usefixtures("stop_waits_forever")
 def test_half_a_request_does_not_hold_up_the_end(server: HttpServer, port: int) -> None:
     with socket.create_connection(("127.0.0.1", port)) as client:
         client.sendall(b"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n")
         clock.sleep(0.1)
-        began = clock.monotonic()
         server.stop()
-        assert clock.monotonic() - began < 4
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection(("127.0.0.1", port))
 
 
 def test_a_request_that_runs_gets_its_answer_before_the_end(
     server: HttpServer, app: App, connection: http.client.HTTPConnection
 ) -> None:
     connection.request("GET", "/slow")
-    assert app.begun.wait(5)
+    assert app.begun.wait(60)
     stopping = threading.Thread(target=server.stop)
     stopping.start()
     clock.sleep(0.3)
     app.go_on.set()
     assert connection.getresponse().read() == b"done"
-    stopping.join(7)
+    stopping.join(60)
     assert not stopping.is_alive()
 
 
@@ -91,16 +93,11 @@ def test_the_address_is_free_afterwards_and_no_thread_is_left(server: HttpServer
     server.stop()
     again = HttpServer(app, "127.0.0.1", port)
     again.start()
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=5)
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
     connection.request("GET", "/")
     assert connection.getresponse().read() == b"done"
     again.stop()
-    deadline = clock.monotonic() + 10
-    while (left := [thread for thread in threading.enumerate() if thread.name.startswith("http")]) and (
-        clock.monotonic() < deadline
-    ):
-        clock.sleep(0.01)
-    assert left == []
+    until(lambda: not any(thread.name.startswith("http") for thread in threading.enumerate()))
 
 
 def test_a_port_that_is_taken_is_an_error_at_once(server: HttpServer, app: App, port: int) -> None:
@@ -108,6 +105,7 @@ def test_a_port_that_is_taken_is_an_error_at_once(server: HttpServer, app: App, 
         HttpServer(app, "127.0.0.1", port).start()
 
 
+@pytest.mark.usefixtures("stop_waits_forever")
 def test_a_name_with_several_addresses_is_served_at_each_and_stops_as_quickly(
     app: App, port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -117,12 +115,10 @@ def test_a_name_with_several_addresses_is_served_at_each_and_stops_as_quickly(
         server = HttpServer(app, "twice", port)
         server.start()
     for last in (1, 2):
-        connection = http.client.HTTPConnection(f"127.0.0.{last}", port, timeout=5)
+        connection = http.client.HTTPConnection(f"127.0.0.{last}", port, timeout=60)
         connection.request("GET", "/")
         assert connection.getresponse().read() == b"done"
-    began = clock.monotonic()
     server.stop()
-    assert clock.monotonic() - began < 4
     with pytest.raises(ConnectionRefusedError):
         socket.create_connection(("127.0.0.2", port), timeout=1)
 
@@ -132,7 +128,7 @@ def test_a_socket_that_listens_already_is_served(app: App) -> None:
     port = given.getsockname()[1]
     server = HttpServer(app, "elsewhere.invalid", 1, sockets=[given])
     server.start()
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=5)
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
     connection.request("GET", "/")
     assert connection.getresponse().read() == b"done"
     server.stop()

@@ -71,7 +71,7 @@ def service(request: pytest.FixtureRequest, application: Application) -> Iterato
     server = make_server("127.0.0.1", 0, application, handler_class=Quiet)
     thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}, daemon=True)
     thread.start()
-    yield SocketTransport(timeout=5), f"http://127.0.0.1:{server.server_port}"
+    yield SocketTransport(timeout=60), f"http://127.0.0.1:{server.server_port}"
     server.shutdown()
     server.server_close()
     thread.join()

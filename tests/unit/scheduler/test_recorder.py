@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from kilonova.core import clock, ids
+from kilonova.core import ids
 from kilonova.db import api_schema
 from kilonova.db.queries import decisions
 from kilonova.db.queries.decisions import DecisionFilter
@@ -18,17 +17,11 @@ from kilonova.scheduler import recorder as recorders
 from kilonova.scheduler.recorder import Recorder, Retention
 from kilonova.scheduler.trace import Trace
 from kilonova.sql.engine import Database
+from tests.support.waiting import until
 
 
 def trace() -> Trace:
     return Trace("req-1", (ids.new_uuid(),), None, seconds={"filters": 0.001})
-
-
-def until(what: Callable[[], Any]) -> None:
-    end = clock.monotonic() + 10
-    while not what():
-        assert clock.monotonic() < end, "it did not come to be in time"
-        clock.sleep(0.01)
 
 
 @pytest.fixture

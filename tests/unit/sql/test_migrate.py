@@ -164,6 +164,7 @@ def test_several_may_prepare_one_database_at_once(scripts: Path, database: Datab
     assert seeds == [1]
 
 
+@pytest.mark.integration
 def test_a_database_that_another_process_prepares_is_waited_for_and_then_named(
     shared: Shared, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -28,7 +28,7 @@ def test_a_deadlock_says_nothing_of_the_database(shared: Shared, kind: str) -> N
         try:
             with database.write() as connection:
                 connection.execute(_HOLD, {"b": names[0]})
-                both.wait(10)
+                both.wait(60)
                 connection.execute(_HOLD, {"b": names[1]})
         except sa.exc.SQLAlchemyError as error:
             wrong.append(error)
@@ -50,6 +50,7 @@ def test_a_database_that_nobody_made_is_not_there(shared: Shared, kind: str, dat
     assert unreachable(refused.value)
 
 
+@pytest.mark.integration
 def test_a_connection_that_is_cut_is_a_database_that_is_not_there(shared: Shared) -> None:
     database = shared.empty("postgresql", "api", api_schema.metadata)
     with pytest.raises(sa.exc.SQLAlchemyError) as cut, database.read() as connection:

@@ -31,6 +31,7 @@ def repository(folder: Path, changelog: str = CHANGELOG) -> Path:
     return folder
 
 
+@pytest.mark.full
 def test_a_release_is_tagged_and_its_wheel_has_every_tracked_file_of_the_package(tmp_path: Path) -> None:
     copy_tracked(ROOT, tmp_path)
     run(repository(tmp_path), sys.executable, "-m", "tools.release", "1.10.0")

@@ -47,6 +47,7 @@ def stamp(path: Path, revision: str) -> None:
     database.dispose()
 
 
+@pytest.mark.integration
 def test_each_step_of_a_first_set_up_is_waited_for(conf: Path) -> None:
     with pytest.raises(DatabaseEmpty, match=r"api.db has no tables yet"):
         start(conf)

@@ -20,6 +20,7 @@ from kilonova.workflows.engine import Engine
 from kilonova.workflows.engine_context import AgentAddress, SilentRecorder
 from kilonova.workflows.engine_settings import EngineSettings
 from kilonova.workflows.step import NOTHING, Done, Parked, Run, Step
+from tests.support.waiting import until
 from tests.workflows.toy import untyped
 
 PARKED = 3_000
@@ -52,13 +53,6 @@ class World:
             return int(connection.driver.execute(text).fetchone()[0] or 0)
 
 
-def until(condition: Callable[[], bool], seconds: float = 60.0) -> None:
-    end = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < end, "it did not come to that"
-        time.sleep(0.01)
-
-
 @pytest.fixture
 def api(tmp_path: Path) -> Iterator[World]:
     made = World(tmp_path)
@@ -71,6 +65,7 @@ def wait_for(name: str, seconds: float = 600) -> Callable[[Any, Run], Any]:
     return lambda api, run: Done() if run.expired or run.event(name) else Parked(((name, ""),), seconds)
 
 
+@pytest.mark.integration
 def test_thousands_of_parked_workflows_hold_no_thread_connection_or_transaction(api: World) -> None:
     api.insert(PARKED)
     before = threading.active_count()
@@ -131,20 +126,21 @@ def test_one_thread_at_most_has_a_workflow_and_no_wake_up_is_lost(api: World) ->
     engine.close()
 
 
+@pytest.mark.integration
 def test_a_conductor_serves_its_rows_keeps_its_lease_and_finds_what_nobody_told_it(api: World) -> None:
-    settings = EngineSettings(lease_s=0.4, renew_s=0.1, poll_s=0.05, sweep_s=60, prune_s=60, unjournaled_s=0)
+    settings = EngineSettings(lease_s=3, renew_s=0.1, poll_s=0.05, sweep_s=60, prune_s=60, unjournaled_s=0)
     conductor = Conductor(
         api, [untyped("w", (Step("s", wait_for("go"), undo=NOTHING),))], SilentRecorder(), me="a", settings=settings
     )
     conductor.start(api.bus)
     api.insert(2)
     api.bus.cast(wake_workflow, Wake("cell", "w0"))
-    until(lambda: api.count("parked") == 2, 5)  # one told, one found
-    time.sleep(0.5)  # longer than the lease
+    until(lambda: api.count("parked") == 2)  # one told, one found
+    time.sleep(3.2)  # longer than the lease
     other = Engine(api, [], SilentRecorder(), me="b")
     assert other.poll() == 0
     api.bus.cast(deliver_events, Events((Event("cell", "s0", "go"), Event("cell", "s1", "go"))))
-    until(lambda: api.count("done") == 2, 5)
+    until(lambda: api.count("done") == 2)
     conductor.close()
     other.close()
 
@@ -153,7 +149,7 @@ def test_deadlines_fire_by_themselves(api: World) -> None:
     api.insert(1)
     engine = Engine(api, [untyped("w", (Step("s", wait_for("never", 0.05), undo=NOTHING),))], SilentRecorder(), me="a")
     engine.wake("cell", "w0")
-    until(lambda: api.count("done") == 1, 5)
+    until(lambda: api.count("done") == 1)
     engine.close()
 
 
@@ -162,22 +158,22 @@ def test_closing_lets_the_running_step_end_and_the_next_process_goes_on(api: Wor
 
     def slow(_world: Any, _run: Run) -> None:
         began.set()
-        go.wait(5)
+        go.wait(60)
         seen.append("slow")
 
     steps = (Step("s", slow, undo=NOTHING), Step("t", lambda w, r: seen.append("t"), undo=NOTHING))
     engine = Engine(api, [untyped("w", steps)], SilentRecorder(), me="a")
     api.insert(1)
     engine.wake("cell", "w0")
-    assert began.wait(5)
+    assert began.wait(60)
     closing = threading.Thread(target=engine.close)
     closing.start()
-    until(lambda: engine._stopped, 5)
+    until(lambda: engine._stopped)
     go.set()
-    closing.join(5)
+    closing.join(60)
     assert seen == ["slow"]
     again = Engine(api, [untyped("w", steps)], SilentRecorder(), me="a")
     again.recover()
-    until(lambda: api.count("done") == 1, 5)
+    until(lambda: api.count("done") == 1)
     assert seen == ["slow", "t"]
     again.close()

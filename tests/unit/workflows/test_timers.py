@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import threading
 
+import pytest
+
 from kilonova.workflows.timers import Heap, TimerThread
 
 
@@ -11,17 +13,18 @@ def test_timers_fire_in_order_of_their_deadline_and_an_earlier_one_overtakes() -
     timers, seen, last = TimerThread(), [], threading.Event()
     timers.after(0.05, lambda: (seen.append("late"), last.set()))
     timers.after(0.01, seen.append, "early")
-    assert last.wait(2)
+    assert last.wait(60)
     timers.close()
     assert seen == ["early", "late"]
 
 
+@pytest.mark.background_errors
 def test_a_cancelled_timer_never_fires_and_a_failing_one_stops_nothing() -> None:
     timers, seen, last = TimerThread(), list[str](), threading.Event()
     timers.after(0.005, seen.append, "cancelled").cancel()
     timers.after(0.01, lambda: 1 / 0)
     timers.after(0.02, last.set)
-    assert last.wait(2)
+    assert last.wait(60)
     timers.close()
     assert seen == []
 

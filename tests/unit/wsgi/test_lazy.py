@@ -120,6 +120,7 @@ print(ThreadPoolExecutor(1).submit(ask, "GET", "http://h/healthz", {{}}, None).r
 """
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", ["compute", "metadata"])
 def test_a_worker_whose_threads_serve_ends_when_it_is_told_to(name: str, config: Path, tmp_path: Path) -> None:
     pytest.importorskip("oslo_messaging")

@@ -160,6 +160,7 @@ def bounded_memory() -> Iterator[None]:
         tracemalloc.stop()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", EXPLOSIVE)
 def test_an_explosive_request_is_cut_and_what_it_answers_is_right(name: str, steps: list[int]) -> None:
     api, query = EXPLOSIVE[name]
@@ -172,6 +173,7 @@ def test_an_explosive_request_is_cut_and_what_it_answers_is_right(name: str, ste
     assert _checked(snapshot, api, query, answers) > 0
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("name", ["64 groups, 64 children", "8 groups, 8 children, no limit"])
 @pytest.mark.parametrize("write", ["encoded", "_as_before"])
 def test_the_longest_answers_are_written_in_bounded_memory(name: str, write: str) -> None:
@@ -197,6 +199,7 @@ def test_a_request_that_fits_nowhere_is_seen_to_without_trying_everything(name: 
     assert steps[0] <= query.steps // 4
 
 
+@pytest.mark.integration
 def test_trees_that_take_long_for_nothing_do_not_keep_others_from_answering(steps: list[int]) -> None:
     api, query = _uneven(50)
     snapshot = snapshot_update.build(api)
@@ -206,6 +209,7 @@ def test_trees_that_take_long_for_nothing_do_not_keep_others_from_answering(step
     assert steps[0] <= 3 * query.steps
 
 
+@pytest.mark.integration
 def test_what_is_known_to_lead_to_nothing_takes_bounded_memory() -> None:
     hard = tuple(RequestGroup(f"_{n}", ((1, 7 + n % 5),)) for n in range(40))
     snapshot = snapshot_update.build(_tree(1, 20, 20))

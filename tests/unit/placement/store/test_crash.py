@@ -224,6 +224,7 @@ def _trees_are_whole(store: Store) -> None:
         assert row[root] == top[0]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", WRITES)
 def test_a_write_that_dies_at_a_statement_leaves_nothing_and_at_the_end_all(store: Store, name: str) -> None:
     _world(store)

@@ -115,11 +115,11 @@ def test_a_claim_on_a_provider_that_another_open_transaction_changed_waits_and_b
             row = providers.increment_generation(transaction, host, None, kind=ChangeKind.USAGE)
             changes.append(connection, {row.id: ChangeKind.USAGE})
             held.set()
-            assert go_on.wait(20)
+            assert go_on.wait(60)
 
     holding = threading.Thread(target=first)
     holding.start()
-    assert held.wait(20)
+    assert held.wait(60)
     claiming = threading.Thread(target=two.claim, args=(ids.new_uuid(), {host: {"VCPU": 3}}))
     claiming.start()
     assert two.used(host) == {"VCPU": 0}
