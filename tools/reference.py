@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import importlib
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -21,7 +21,9 @@ from kilonova.bus import calls
 from kilonova.compute.servers.actions import ACTIONS, ANY, NONE, Action
 from kilonova.conf.load import APPLICATIONS
 from kilonova.core import states
+from kilonova.core.aliases import ALIASES
 from kilonova.core.metrics import Metric
+from kilonova.core.public_api import AREAS
 from kilonova.http.op import AnyOp
 from kilonova.http.policy import RELOAD_SECONDS, Rule, compute_rules
 from kilonova.http.versions import ALWAYS, Since, Versions, show
@@ -33,6 +35,7 @@ from kilonova.wiring.metrics import TABLES
 from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.plan import flatten
 from kilonova.workflows.step import DECLARATIONS, NOTHING, Step
+from tools.interfaces.describe import public_names
 
 FOLDER = Path(__file__).parents[1] / "docs/reference"
 NOTICE = "<!-- Made by `make docs` from the declared rows. Changes made here are lost. -->"
@@ -65,6 +68,7 @@ def pages() -> dict[str, str]:
         "metrics.md": numbers,
         "faults.md": fault_kinds,
         "guest-hardware.md": guest_hardware,
+        "python-api.md": python_api,
     }
     return {name: "\n".join((NOTICE, "", *make())).rstrip() + "\n" for name, make in made.items()}
 
@@ -379,6 +383,31 @@ def guest_hardware() -> Iterator[str]:
 def _guest_property(row: properties.Property, below: str) -> Row:
     names = ", ".join(f"`{name}`" for name in row.names.split())
     return names, row.values.description, row.default or "", row.meaning, f"`{below}{row.becomes}`"
+
+
+def python_api() -> Iterator[str]:
+    """The public Python names."""
+    yield "# Public Python API"
+    yield ""
+    yield "These names, with their public fields, methods and parameters, keep working in later releases. All other"
+    yield "Python names in `kilonova` are internal. Their docstrings describe them: `python -m pydoc MODULE`."
+    for area in AREAS:
+        yield from ("", f"## {area.title}", "", f"[Manual](../{area.manual}).")
+        if area.entry_point_groups:
+            yield f"Entry-point groups: {_quoted(area.entry_point_groups)}."
+        yield ""
+        names = {name: public_names(importlib.import_module(name), only) for name, only in area.modules.items()}
+        yield from table(("Module", "Names"), ((f"`{name}`", _quoted(found)) for name, found in names.items()))
+    yield from ("", "## Former names", "", "These still work. Use the names above in new code.", "")
+    yield from table(("Module", "Former names"), ((f"`{name}`", _former(found)) for name, found in ALIASES.items()))
+
+
+def _quoted(names: Iterable[str]) -> str:
+    return ", ".join(f"`{name}`" for name in names)
+
+
+def _former(aliases: Mapping[str, str]) -> str:
+    return ", ".join(f"`{name}`" if ":" in now else f"`{name}` (now `{now}`)" for name, now in aliases.items())
 
 
 def table(head: Iterable[str], rows: Iterable[Row]) -> Iterator[str]:

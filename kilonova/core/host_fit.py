@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from kilonova.core import aliases
 from kilonova.core.numa import fit as numa
 from kilonova.core.numa.fit import Misfit
 from kilonova.core.numa.guest_topology import guest_topology
@@ -125,3 +126,6 @@ def _near_networks(host: HostTopology, chosen: Sequence[HostCell], guest: Hardwa
             return False
     tunnel_has_cell = guest.tunneled and any(cell.tunneled for cell in host.cells)
     return not tunnel_has_cell or any(cell.tunneled for cell in chosen)
+
+
+aliases.install(globals())

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 
+from kilonova.core import aliases
 from kilonova.db.queries.host_states import AggregateRow
 from kilonova.scheduler.host_state import HostState
 from kilonova.scheduler.plugins import Check
@@ -42,3 +43,6 @@ def aggregate_override(state: HostState, key: str, default: float, parse: Callab
     except ValueError:
         LOG.warning("Could not read %s of the aggregates of %s: %s", key, state.host, sorted(values))
         return default
+
+
+aliases.install(globals())

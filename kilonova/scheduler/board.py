@@ -21,7 +21,7 @@ from kilonova.scheduler import shortage
 from kilonova.scheduler.candidate_hosts import candidate_hosts
 from kilonova.scheduler.capacity import with_all_hosts
 from kilonova.scheduler.grouping import grouped
-from kilonova.scheduler.host_state import HostActivity, HostState, Snapshot, states_of
+from kilonova.scheduler.host_state import HostActivity, HostState, Snapshot, build_states
 from kilonova.scheduler.parts import Pipeline
 from kilonova.scheduler.plugins import Additions
 from kilonova.scheduler.request import Request
@@ -94,7 +94,9 @@ def rejected_hosts(pipeline: Pipeline, request: Request, activity: HostActivity)
         if trace.shortage is None:
             raise
     snapshot, names = request.snapshot, {state.host for state in offered}
-    others = states_of(snapshot, {uuid: {} for uuid, row in snapshot.hosts.items() if row.host not in names}, activity)
+    others = build_states(
+        snapshot, {uuid: {} for uuid, row in snapshot.hosts.items() if row.host not in names}, activity
+    )
     states = [*offered, *others]
     trace.dropped_by = bytearray(len(states))
     alive = run_filters(pipeline.filters, request, states, list(range(len(states))), trace)

@@ -15,7 +15,7 @@ from kilonova.scheduler.candidate_query import query_candidates
 from kilonova.scheduler.candidates import VERSION, Candidates
 from kilonova.scheduler.host_list import HostList
 from kilonova.scheduler.host_lists import HostLists
-from kilonova.scheduler.host_state import HostActivity, HostState, states_of
+from kilonova.scheduler.host_state import HostActivity, HostState, build_states
 from kilonova.scheduler.parts import Pipeline, plugin_names
 from kilonova.scheduler.plugin_errors import as_no_valid_host
 from kilonova.scheduler.plugins import Additions
@@ -128,7 +128,7 @@ def _queries_devices(request: Request) -> bool:
 
 
 def _host_states(request: Request, candidates: Candidates, activity: HostActivity, trace: Trace) -> list[HostState]:
-    states = states_of(request.snapshot, candidates.usages, activity)
+    states = build_states(request.snapshot, candidates.usages, activity)
     if cell := destination_cell(request.spec):
         states = [state for state in states if state.cell_uuid == cell]
     if _queries_devices(request):
@@ -197,7 +197,7 @@ def _made(
     with trace.timed("candidates"):
         request, candidates = _read(pipeline, request, answer, trace)
     with trace.timed("host states"):
-        states = states_of(request.snapshot, candidates.usages, activity)
+        states = build_states(request.snapshot, candidates.usages, activity)
     position = None if answer is None else answer.position
     with trace.timed("filters"):
         made = host_list.make(

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
+from kilonova.core import aliases
 from kilonova.core.numa.guest_topology import guest_topology
 from kilonova.core.request_spec import RequestSpec
 
@@ -146,3 +147,6 @@ _FEATURES: tuple[Callable[[RequestSpec], Need], ...] = (
     _address_space,
     _stateless_firmware,
 )
+
+
+aliases.install(globals())

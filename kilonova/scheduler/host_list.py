@@ -19,7 +19,7 @@ from msgspec.structs import replace as change
 from kilonova.clients import placement
 from kilonova.core import clock
 from kilonova.scheduler.candidates import Candidates
-from kilonova.scheduler.host_state import HostActivity, HostState, Snapshot, liveness, states_of
+from kilonova.scheduler.host_state import HostActivity, HostState, Snapshot, build_states, liveness
 from kilonova.scheduler.plugin_errors import as_no_valid_host
 from kilonova.scheduler.plugins import Check, Filter, Weigher
 from kilonova.scheduler.request import Request, SchedulingContext
@@ -127,7 +127,7 @@ class HostList:
     ) -> HostList | None:
         """The list after these providers were looked at again; None if it has to be made anew."""
         usages = {uuid: usage for uuid in changed if (usage := self.candidates.usages.get(uuid)) is not None}
-        now = {state.uuid: state for state in states_of(self.snapshot, usages, self.activity)}
+        now = {state.uuid: state for state in build_states(self.snapshot, usages, self.activity)}
         states, refusals, ranking = list(self.states), dict(self.refusals), self.ranking.copy()
         checks = prepare(filters, request)
         for uuid in changed:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import threading
 from collections import OrderedDict
-from collections.abc import Iterable
+from collections.abc import Collection
 from typing import Protocol
 
 import msgspec
@@ -22,6 +22,7 @@ from kilonova.scheduler import registry
 from kilonova.scheduler.claim import PlacementClient
 from kilonova.scheduler.guest_features import pins_all_cpus
 from kilonova.scheduler.host_list import LASTS, HostList
+from kilonova.scheduler.plugins import Filter, Weigher
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.resource_request import UNLIMITED_HINTS
 from kilonova.scheduler.topology import requested_hardware
@@ -53,12 +54,13 @@ class UpdatingPlacement(PlacementClient, Protocol):
 
 
 class HostLists:
-    """Keeps the most recently used lists. Safe from any thread. plugins: names of the enabled filters and weighers."""
+    """Keeps the most recently used lists. Safe from any thread. plugins: the enabled filters and weighers."""
 
-    def __init__(self, client: UpdatingPlacement, plugins: Iterable[str]) -> None:
-        names = frozenset(plugins)
+    def __init__(self, client: UpdatingPlacement, plugins: Collection[Filter | Weigher]) -> None:
+        names = {row.name for row in plugins}
         self.client = client
-        self._built_in = names <= registry.FILTERS.keys() | registry.WEIGHERS.keys()
+        built_in = (*registry.FILTERS.values(), *registry.WEIGHERS.values())
+        self._built_in = all(row in built_in for row in plugins)  # a changed copy may have kept the name
         self._by_project, self._by_image = bool(names & BY_PROJECT), bool(names & BY_IMAGE)
         self._lock = threading.Lock()
         self._lists: OrderedDict[Kind, HostList] = OrderedDict()

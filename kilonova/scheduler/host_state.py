@@ -13,6 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kilonova.clients.placement import ProviderUsage
+from kilonova.core import aliases
 from kilonova.core.host_fit import NO_HARDWARE, Fitted, HardwareRequest, Room, fit
 from kilonova.core.numa.fit import Misfit
 from kilonova.core.numa.topology import Limits
@@ -189,7 +190,7 @@ class Snapshot:
         return [row for row in found if not cell or row.cell_uuid == cell]
 
 
-def states_of(
+def build_states(
     snapshot: Snapshot, usages: Mapping[str, Mapping[str, ProviderUsage]], activity: HostActivity
 ) -> list[HostState]:
     """Host states for those providers in `usages` that are known compute nodes, in that order.
@@ -338,3 +339,6 @@ def host_names(states: Iterable[HostState], limit: int = 20) -> str:
 
 def _disk_mb(flavor: FlavorSpec) -> int:
     return (flavor.root_gb + flavor.ephemeral_gb) * 1024
+
+
+aliases.install(globals())

@@ -16,7 +16,7 @@ from kilonova.scheduler.candidate_hosts import candidate_hosts, listed_hosts
 from kilonova.scheduler.claim import Claims
 from kilonova.scheduler.host_list import HostList
 from kilonova.scheduler.host_lists import has_list
-from kilonova.scheduler.host_state import HostActivity, states_of
+from kilonova.scheduler.host_state import HostActivity, build_states
 from kilonova.scheduler.in_flight_claims import DecisionClaims, InFlightClaims
 from kilonova.scheduler.parts import Pipeline
 from kilonova.scheduler.placing import Placing, Selections
@@ -83,7 +83,7 @@ def check_rebuild(
     """
     nodes = target_nodes(request.spec, request.snapshot)
     with trace.timed("host states"):
-        states = states_of(request.snapshot, {node.uuid: {} for node in nodes}, activity)
+        states = build_states(request.snapshot, {node.uuid: {} for node in nodes}, activity)
         trace.hosts, trace.dropped_by = tuple(state.host for state in states), bytearray(len(states))
     trace.next_round(server)
     trace.candidates = len(states)

@@ -1,7 +1,7 @@
 """The built-in filters, weighers and request filters under Nova's names, and the look-up of those that are enabled.
 
-Other packages add plug-ins by entry points of the groups `kilonova.scheduler.filters`, `….weighers` and
-`….request_filters`. The entry point's name goes into the configuration; its object is a row of `plugins`.
+Other packages add plug-ins by entry points of the groups in `core.public_api`. The entry point's name goes into the
+configuration; its object is a row of `plugins`.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from importlib.metadata import entry_points
 from typing import TypeVar
 
+from kilonova.core import public_api
 from kilonova.core.scheduling import PluginBroken, UnknownPlugin
 from kilonova.scheduler.filters import (
     affinity_filter,
@@ -144,14 +145,13 @@ def enabled_filters(settings: SchedulerSettings) -> tuple[Filter, ...]:
             if name not in offered:
                 raise UnknownPlugin(option="enabled_filters", name=name, known=", ".join(sorted(offered)))
     return tuple(
-        _lookup(name, FILTERS, "kilonova.scheduler.filters", "enabled_filters", Filter)
-        for name in settings.enabled_filters
+        _lookup(name, FILTERS, public_api.FILTERS, "enabled_filters", Filter) for name in settings.enabled_filters
     )
 
 
 def enabled_request_filters(settings: SchedulerSettings) -> tuple[RequestFilter, ...]:
     """The built-in request filters, then those of other packages that `request_filters` names. UnknownPlugin."""
-    group = "kilonova.scheduler.request_filters"
+    group = public_api.REQUEST_FILTERS
     others = (_lookup(name, {}, group, "request_filters", RequestFilter) for name in settings.request_filters)
     return (*REQUEST_FILTERS, *others)
 
@@ -163,7 +163,7 @@ def enabled_weighers(settings: SchedulerSettings) -> tuple[Weigher, ...]:
         rows = (
             WEIGHERS.values()
             if name in _ALL_WEIGHERS
-            else (_lookup(name, WEIGHERS, "kilonova.scheduler.weighers", "weight_classes", Weigher),)
+            else (_lookup(name, WEIGHERS, public_api.WEIGHERS, "weight_classes", Weigher),)
         )
         found.update({row.name: row for row in rows})
     return tuple(found.values())

@@ -10,7 +10,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from kilonova.core import aliases
 from kilonova.core.request_spec import RequestSpec
+from kilonova.scheduler.group_members import PlacedMembers
 from kilonova.scheduler.host_state import Snapshot
 from kilonova.scheduler.settings import SchedulerSettings
 
@@ -27,8 +29,8 @@ _OLD_NAMES = {
 class GroupState:
     """The server group of the request.
 
-    placed: pairs of member and host; a member that is moving has two hosts. count: number of members by host, without
-    hosts that have none.
+    placed: pairs of member and host; a member that is moving has two hosts. `placed.get(member)` gives one of them.
+    count: number of members by host, without hosts that have none. hosts: those that have a member.
     """
 
     uuid: str
@@ -36,6 +38,15 @@ class GroupState:
     max_server_per_host: int
     placed: frozenset[tuple[str, str]]
     count: Mapping[str, int]
+    hosts: frozenset[str] = field(init=False)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "hosts", frozenset(self.count))
+        object.__setattr__(self, "placed", PlacedMembers(self.placed))
+
+    def members_on(self, host: str) -> int:
+        """The number of members on a host."""
+        return self.count.get(host, 0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,15 +102,18 @@ class Request:
         return replace(self, group=group_of(self.spec, self.group.placed | {(server, host)}))
 
 
-def group_of(spec: RequestSpec, placed: Iterable[tuple[str, str]]) -> GroupState | None:
-    """The state of the spec's server group, None without one. placed: pairs of member and host."""
+def group_of(spec: RequestSpec, placed: Iterable[tuple[str, str]] | Mapping[str, str]) -> GroupState | None:
+    """The state of the spec's server group, None without one. placed: pairs of member and host, or a mapping."""
     if spec.group is None:
         return None
-    placed = frozenset(placed)
+    pairs = frozenset(placed.items() if isinstance(placed, Mapping) else placed)
     return GroupState(
         uuid=spec.group.uuid,
         policy=spec.group.policy,
         max_server_per_host=int(spec.group.rules.get("max_server_per_host", 1)),
-        placed=placed,
-        count=Counter(host for _, host in placed),
+        placed=pairs,
+        count=Counter(host for _, host in pairs),
     )
+
+
+aliases.install(globals())

@@ -79,7 +79,7 @@ class Scheduler:
         self._in_flight = InFlightClaims()
         built = parts.build(settings, placement_client, self._hosts.find_hosts, partial(group_hosts.take, databases))
         plugins = parts.plugin_names(built)
-        self._pipeline = replace(built, lists=HostLists(placement_client, plugins))
+        self._pipeline = replace(built, lists=HostLists(placement_client, (*built.filters, *built.weighers)))
         self._context = ContextLoader(databases, services, settings, plugins)
         self._services, self._board_rows = services, board.BoardRows()
         self._down = liveness.down_after(settings.report_interval, settings.service_down_time)

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from kilonova.core import aliases
 from kilonova.core.host_fit import HardwareRequest, hardware_request
 from kilonova.core.pci.placement import groups, providers_of
 from kilonova.core.request_spec import RequestSpec
@@ -44,3 +45,6 @@ def limits_for(state: HostState, guest: HardwareRequest) -> dict[str, float]:
         "cpu_allocation_ratio": state.limits.cpu_allocation_ratio,
         "ram_allocation_ratio": state.limits.ram_allocation_ratio,
     }
+
+
+aliases.install(globals())

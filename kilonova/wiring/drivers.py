@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from kilonova.conf.load import ConfigError
+from kilonova.core import public_api
 from kilonova.core.errors import KilonovaError
 from kilonova.virt.driver import Driver, HypervisorSilent, Sources
 
@@ -21,7 +22,7 @@ Factory = Callable[[Any, Path, Sources], Driver]
 
 LOG = logging.getLogger(__name__)
 
-ENTRY_POINTS: Final = "kilonova.drivers"
+ENTRY_POINTS: Final = public_api.DRIVERS
 
 
 def _simulated(conf: Any, directory: Path, sources: Sources) -> Driver:

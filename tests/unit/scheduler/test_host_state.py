@@ -16,9 +16,9 @@ from kilonova.scheduler.host_state import (
     HostState,
     Snapshot,
     UnreportedClaims,
+    build_states,
     consume,
     host_names,
-    states_of,
 )
 from tests.scheduler.states import SMALL, WHEN, aggregate, row, state
 
@@ -31,7 +31,7 @@ def loaded(
     values: dict[str, Any], used: dict[str, Any] | None = None, unreported: UnreportedClaims | None = None
 ) -> HostState:
     host = row("h", **values)
-    found = states_of(
+    found = build_states(
         Snapshot({host.uuid: host}, {"agent": WHEN}, Aggregates()),
         {host.uuid: used or {}},
         HostActivity({host.uuid: unreported} if unreported else {}, lambda last: last == WHEN),
@@ -109,7 +109,7 @@ def test_a_host_lives_while_its_agent_beats_and_nobody_forces_it_down(values: di
 
 def test_providers_that_are_no_hypervisors_of_ours_have_no_state() -> None:
     snapshot = Snapshot({}, {}, Aggregates())
-    assert states_of(snapshot, {"pool": {}}, HostActivity({}, lambda _last: True)) == []
+    assert build_states(snapshot, {"pool": {}}, HostActivity({}, lambda _last: True)) == []
 
 
 def test_consumption_takes_the_flavor_off_and_may_go_below_zero() -> None:

@@ -23,8 +23,8 @@ from kilonova.scheduler.host_state import (
     HostState,
     Snapshot,
     UnreportedClaims,
+    build_states,
     consume,
-    states_of,
 )
 from kilonova.scheduler.topology import limits_for, requested_hardware
 from kilonova.scheduler.verdict import PASS, Verdict
@@ -178,7 +178,7 @@ def test_what_was_claimed_counts_until_the_row_shows_it() -> None:
     claimed = UnreportedClaims(WHEN).plus(asked, WHEN, requested_hardware(request(flavor=asked).spec))
     for at, free in ((WHEN, 6), (WHEN - timedelta(seconds=1), 12)):
         unreported = {known.uuid: replace(claimed, at=at)}
-        (there,) = states_of(snapshot, {known.uuid: {}}, HostActivity(unreported, lambda _seen: True))
+        (there,) = build_states(snapshot, {known.uuid: {}}, HostActivity(unreported, lambda _seen: True))
         assert there.room.topology is not None
         assert sum(cell.free_pcpus.bit_count() for cell in there.room.topology.cells) == free
 

@@ -1,0 +1,56 @@
+"""Former names of the plug-in API whose successors take other arguments. Plug-ins reach them through `core.aliases`."""
+
+from __future__ import annotations
+
+from abc import ABCMeta
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+
+from kilonova.clients.placement import ProviderUsage
+from kilonova.scheduler.aggregate_values import aggregate_override
+from kilonova.scheduler.group_members import PlacedMembers
+from kilonova.scheduler.host_state import HostActivity, HostState, Snapshot, UnreportedClaims, build_states
+from kilonova.scheduler.request import GroupState
+
+
+@dataclass(frozen=True)
+class Group(metaclass=ABCMeta):
+    """`GroupState` with the constructor of release 66f92a6, for the tests of plug-ins."""
+
+    uuid: str
+    policy: str
+    max_server_per_host: int
+    placed: Mapping[str, str]
+    hosts: frozenset[str]
+    count: Mapping[str, int] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "placed", PlacedMembers(self.placed.items()))
+        object.__setattr__(self, "count", {**dict.fromkeys(self.hosts, 1), **self.count})
+
+    members_on = GroupState.members_on
+
+
+Group.register(GroupState)
+
+
+def states_of(
+    snapshot: Snapshot,
+    usages: Mapping[str, Mapping[str, ProviderUsage]],
+    activity: HostActivity | Mapping[str, UnreportedClaims] | None = None,
+    is_fresh: Callable[[datetime | None], bool] | None = None,
+    *,
+    consumed: Mapping[str, UnreportedClaims] | None = None,
+) -> list[HostState]:
+    """Call `build_states`. Release 66f92a6 passed the two fields of `activity` as `consumed` and `is_fresh`."""
+    if not isinstance(activity, HostActivity):
+        if is_fresh is None:
+            raise TypeError("states_of() needs either activity, or consumed and is_fresh")
+        activity = HostActivity(activity or consumed or {}, is_fresh)
+    return build_states(snapshot, usages, activity)
+
+
+def override(state: HostState, key: str, default: float, read: Callable[[str], float] = float) -> float:
+    """Call `aggregate_override`, whose last parameter has another name."""
+    return aggregate_override(state, key, default, read)

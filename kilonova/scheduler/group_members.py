@@ -1,0 +1,63 @@
+"""The type of `GroupState.placed`: a set of pairs of member and host that can also be read as a mapping.
+
+Plug-ins for release 66f92a6 read a mapping from member to host there, later ones a set of pairs. Both must work.
+"""
+
+from __future__ import annotations
+
+from collections.abc import ItemsView, Iterator, KeysView, Mapping, ValuesView
+from functools import cached_property
+
+
+class PlacedMember(tuple[str, str]):
+    """A pair of member and host, which is also equal to the member: iterating a mapping gives its keys."""
+
+    __slots__ = ()
+    __hash__ = tuple.__hash__
+
+    def __eq__(self, other: object) -> bool:
+        return self[0] == other if isinstance(other, str) else super().__eq__(other)
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+
+class PlacedMembers(frozenset[tuple[str, str]]):
+    """Pairs of member and host. As a mapping it gives a member that is moving the first of its two hosts by name."""
+
+    __hash__ = frozenset.__hash__
+
+    @cached_property
+    def _host_of(self) -> dict[str, str]:
+        return dict(sorted(super().__iter__(), reverse=True))
+
+    def __eq__(self, other: object) -> bool:
+        return self._host_of == other if isinstance(other, Mapping) else super().__eq__(other)
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    def __iter__(self) -> Iterator[tuple[str, str]]:
+        return map(PlacedMember, super().__iter__())
+
+    def __contains__(self, item: object) -> bool:
+        return item in self._host_of if isinstance(item, str) else super().__contains__(item)
+
+    def __getitem__(self, member: str | PlacedMember) -> str:
+        return member[1] if isinstance(member, PlacedMember) else self._host_of[member]
+
+    def get(self, member: str | PlacedMember, default: str | None = None) -> str | None:
+        """The host of a member, or `default` if it has none."""
+        return member[1] if isinstance(member, PlacedMember) else self._host_of.get(member, default)
+
+    def keys(self) -> KeysView[str]:
+        """The members that have a host."""
+        return self._host_of.keys()
+
+    def values(self) -> ValuesView[str]:
+        """One host for each member."""
+        return self._host_of.values()
+
+    def items(self) -> ItemsView[str, str]:
+        """Each member with one host."""
+        return self._host_of.items()

@@ -1,0 +1,51 @@
+"""Records the interfaces of a release in tests/upgrade/releases/NAME/interfaces.json, from that release's own code.
+
+python -m tools.interfaces            the working tree, under its version (`make release` runs this)
+python -m tools.interfaces COMMIT     an earlier commit, under that name
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from kilonova import __version__
+from kilonova.core.public_api import AREAS
+from tools.distribution import ROOT, Failure
+from tools.released import RELEASES, export
+
+
+def describe_tree(tree: Path) -> str:
+    """The interfaces of the code in a directory, as JSON with one line for each entry. Raises Failure."""
+    command = [sys.executable, "-P", str(Path(__file__).with_name("describe.py"))]
+    environment = os.environ | {"PYTHONPATH": str(tree)}
+    done = subprocess.run(command, input=json.dumps(AREAS), cwd=tree, env=environment, capture_output=True, text=True)
+    if done.returncode:
+        raise Failure(f"The interfaces cannot be read:\n{done.stderr}")
+    kinds = (
+        f"{json.dumps(kind)}: {{\n"
+        + ",\n".join(f"{json.dumps(name)}: {json.dumps(facts)}" for name, facts in sorted(entries.items()))
+        + "\n}"
+        for kind, entries in json.loads(done.stdout).items()
+    )
+    return "{\n" + ",\n".join(kinds) + "\n}\n"
+
+
+def main(commit: str | None = None) -> None:
+    """Write the record."""
+    try:
+        with tempfile.TemporaryDirectory() as folder:
+            text = describe_tree(export(commit, Path(folder).resolve()) if commit else ROOT)
+    except Failure as failure:
+        sys.exit(str(failure))
+    record = RELEASES / (commit or __version__) / "interfaces.json"
+    record.parent.mkdir(parents=True, exist_ok=True)
+    record.write_text(text, encoding="utf-8")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:2])

@@ -1,0 +1,34 @@
+"""The earlier releases: where their records are, and how to get their code from git."""
+
+from __future__ import annotations
+
+import io
+import subprocess
+import tarfile
+from pathlib import Path
+from typing import Final
+
+from tools.distribution import ROOT, Failure
+
+RELEASES: Final = ROOT / "tests/upgrade/releases"
+"""A folder for each release, named by its version. The two that called themselves 0.1.0 are named by their commits."""
+
+
+def release_names() -> list[str]:
+    """The names of all recorded releases."""
+    return sorted(folder.name for folder in RELEASES.iterdir() if folder.is_dir())
+
+
+def export(release: str, directory: Path) -> Path:
+    """Write the code of a release into a directory, and return that. Raises Failure if git does not have it."""
+    revision = f"v{release}" if "." in release else release
+    command = ["git", "archive", revision, "kilonova", "tools", "pyproject.toml"]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True)
+    if done.returncode:
+        raise Failure(
+            f"The code of release {release} is needed, but git does not have {revision}. Use a full clone, or run"
+            f" `git fetch --unshallow --tags`. git says: {done.stderr.decode().strip()}"
+        )
+    with tarfile.open(fileobj=io.BytesIO(done.stdout)) as archive:
+        archive.extractall(directory, filter="data")
+    return directory
