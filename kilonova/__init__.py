@@ -1,3 +1,3 @@
 """Kilonova: an OpenStack-compatible compute control plane."""
 
-__version__ = "0.1.0"
+__version__ = "0.2.0"

@@ -1,4 +1,4 @@
-"""Makes a release: sets the version, dates the changelog, commits, tags, and writes the files to dist/.
+"""Makes a release: sets the version, dates the changelog, records it for tests, commits, tags, and builds dist/.
 
 It publishes nothing. The work is done in a temporary clone, so the repository changes only after the build has
 succeeded. See docs/howto/release.md.
@@ -28,8 +28,8 @@ def release(root: Path, version: str) -> list[Path]:
         clone = Path(folder)
         run(root, "git", "clone", "--quiet", "--shared", root, clone)
         _write_version(clone, version)
-        if not (clone / f"tests/upgrade/{version}.tar.xz").exists():
-            run(clone, sys.executable, "-m", "tests.upgrade.keep")
+        for recorder in ("tests.upgrade.keep", "tools.interfaces"):
+            run(clone, sys.executable, "-m", recorder)
         for option in ("user.name", "user.email"):  # a clone does not inherit them
             run(clone, "git", "config", option, run(root, "git", "config", option))
         run(clone, "git", "add", "--all")

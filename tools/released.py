@@ -32,3 +32,8 @@ def export(release: str, directory: Path) -> Path:
     with tarfile.open(fileobj=io.BytesIO(done.stdout)) as archive:
         archive.extractall(directory, filter="data")
     return directory
+
+
+def environment_of(directory: Path) -> dict[str, str]:
+    """The environment variables with which Python imports the code in a directory, and not that of this checkout."""
+    return {"PYTHONPATH": str(directory), "PYTHONSAFEPATH": "1"}

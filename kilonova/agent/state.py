@@ -20,6 +20,7 @@ from kilonova.sql.own_file import OwnFile
 
 KEPT_COMMANDS = 20_000  # results and fencing epochs kept; a workflow that may still ask is far younger than the oldest
 
+FORMAT = 1  # of agent.db; raise it with a change that earlier releases would misread
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS facts (name TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS fences (number INTEGER PRIMARY KEY AUTOINCREMENT, server TEXT NOT NULL,
@@ -47,7 +48,7 @@ class AgentState:
     def __init__(self, directory: str | Path, synchronous: str = "normal") -> None:
         path = Path(directory) / "agent.db"
         path.parent.mkdir(parents=True, exist_ok=True)
-        self._file = OwnFile(path, _SCHEMA, synchronous)
+        self._file = OwnFile(path, _SCHEMA, synchronous, version=FORMAT)
 
     def begin(self) -> int:
         """The epoch of this start: higher than that of every start before, also when the file was lost."""

@@ -16,6 +16,7 @@ from kilonova.core import clock
 from kilonova.sql.own_file import OwnFile
 from kilonova.virt.host import Held, Usage
 
+FORMAT = 1  # of guests.db; raise it with a change that earlier releases would misread
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS guests (
     server TEXT NOT NULL, host TEXT NOT NULL, power_state INTEGER NOT NULL, boots INTEGER NOT NULL,
@@ -81,7 +82,7 @@ class GuestStore:
     """Raises what `sql.own_file.OwnFile` raises. created_at: of the file, in ISO 8601."""
 
     def __init__(self, path: str, synchronous: str = "normal") -> None:
-        self._file = OwnFile(path, _SCHEMA, synchronous)
+        self._file = OwnFile(path, _SCHEMA, synchronous, version=FORMAT)
         with self._file.connection() as db:
             db.execute("INSERT OR IGNORE INTO first_start VALUES (1, ?)", (clock.iso_z(clock.utcnow()),))
             self.created_at: str = db.execute("SELECT moment FROM first_start").fetchone()[0]

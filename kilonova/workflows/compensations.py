@@ -67,7 +67,12 @@ class Compensations:
                 self._waiting.remove(one)
             elif row.state in sql.ENDED:
                 self._waiting.remove(one)
-                one.run.checkpoint = machine.result(Checkpoint(row.state, row.step, machine.decode(row.log)))
+                try:
+                    log = machine.decode(row.log)
+                except machine.JournalNewer as error:
+                    LOG.error("The result of workflow %s is unknown, so nothing is compensated: %s", row.id, error)
+                    continue
+                one.run.checkpoint = machine.result(Checkpoint(row.state, row.step, log))
                 self._pool.submit(self._call, one)
                 called += 1
         return called

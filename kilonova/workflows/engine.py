@@ -355,12 +355,15 @@ class Engine:
         return claim(journal, entry, lambda row: self._new_failed_run(entry, row, cause), self._recorder)
 
     def _new_run(self, entry: Entry, row: sql.Row) -> ActiveRun | None:
-        plan = self._plans.get(row.name)
-        if plan is None:
-            LOG.error("%s", UnknownWorkflow(name=row.name))
+        try:
+            log = machine.decode(row.log)
+            if row.name not in self._plans:
+                raise UnknownWorkflow(name=row.name)
+        except (machine.JournalNewer, UnknownWorkflow) as error:
+            LOG.error("Workflow %s is left to other conductors: %s", row.id, error)
             self._without_plan.add(entry.key)
             return None
-        return ActiveRun(entry, row, plan, Checkpoint(row.state, row.step, machine.decode(row.log)), self._callbacks)
+        return ActiveRun(entry, row, self._plans[row.name], Checkpoint(row.state, row.step, log), self._callbacks)
 
     def _new_failed_run(self, entry: Entry, row: sql.Row, error: Exception) -> ActiveRun | None:
         run = self._new_run(entry, row)

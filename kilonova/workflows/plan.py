@@ -12,7 +12,8 @@ from typing import Any, Literal
 
 import msgspec
 
-from kilonova.core.errors import KilonovaError
+from kilonova.core.errors import Conflict, KilonovaError
+from kilonova.db.queries.journal import FORMAT
 from kilonova.workflows.step import NOTHING, Alternates, Failure, Step, Workflow
 from kilonova.workflows.timeline import MAX_PERIODS, POLLING, Activity, Period, brief, waiting
 
@@ -48,6 +49,21 @@ class Log(msgspec.Struct, frozen=True, omit_defaults=True):
     end: Literal["", "undone", "failed"] = ""
     timeline: tuple[Period, ...] = ()
     activity: Activity = _IDLE
+    format: int = 0  # only in the stored text, so that it is never omitted as a default
+
+
+class _Header(msgspec.Struct):
+    """What the logs of all formats have in common."""
+
+    format: int = 1
+
+
+class JournalNewer(Conflict):
+    code = "journal_newer"
+    message = (
+        "The workflow's journal entry has format {found}, and this version of Kilonova reads formats up to {known}:"
+        " a newer version wrote it, and a conductor of that version must finish it."
+    )
 
 
 class Checkpoint(msgspec.Struct, frozen=True):
@@ -90,15 +106,20 @@ class Plan:
 
 
 _ENCODER = msgspec.json.Encoder()
-_DECODER = msgspec.json.Decoder(Log)
+_DECODER, _HEADER_DECODER = msgspec.json.Decoder(Log), msgspec.json.Decoder(_Header)
 
 
 def encode(log: Log) -> str:
-    return _ENCODER.encode(log).decode()
+    """Encode a log in the current format."""
+    return _ENCODER.encode(msgspec.structs.replace(log, format=FORMAT)).decode()
 
 
 def decode(text: str) -> Log:
-    return _DECODER.decode(text)
+    """Decode a log. Raises JournalNewer."""
+    found = _HEADER_DECODER.decode(text).format
+    if found > FORMAT:
+        raise JournalNewer(found=found, known=FORMAT)
+    return msgspec.structs.replace(_DECODER.decode(text), format=0)
 
 
 def flatten(workflow: Workflow[Any, Any]) -> Plan:

@@ -86,7 +86,10 @@ def _workflows(api: ApiContext, found: FoundServer, first_of_request: str) -> li
 
 
 def _add_workflow(story: ActionStory, row: journal_history.Stored) -> None:
-    log = plan.decode(row.log)
+    try:
+        log = plan.decode(row.log)
+    except plan.JournalNewer:  # the action is shown without its steps
+        log = plan.Log()
     story.start = min(story.start, milliseconds(row.created_at))
     story.end = max(story.end, milliseconds(row.updated_at))
     story.periods += log.timeline

@@ -1,14 +1,17 @@
-"""Makes the archive of a state directory that a release leaves behind, for the test that later releases open it.
+"""Records the stored data that a release leaves behind, in tests/upgrade/releases/NAME/state.tar.xz.
 
-    python -m tests.upgrade.keep        (`make release` runs it)
+    python -m tests.upgrade.keep            the working tree, under its version (`make release` runs this)
+    python -m tests.upgrade.keep COMMIT     an earlier commit, under that name
 
 A cloud of `kilonova up` is filled, stopped, started again with slow hypervisors, and killed in the middle of work. The
-archive holds the state directory and `expected.json`: what its users saw, and what was under way.
+archive has its state directory with a snapshot, a backup, recordings of API calls and of scheduling requests, and
+`expected.json`: what its users saw, and what was under way.
 """
 
 from __future__ import annotations
 
 import json
+import os
 import signal
 import subprocess
 import sys
@@ -31,13 +34,15 @@ from tests.scenario.stage import (
     becomes,
     boot,
     create,
+    delete,
     image,
     network,
     volume,
     volume_becomes,
 )
+from tools.released import RELEASES, environment_of, export
 
-HERE = Path(__file__).parent
+SNAPSHOT = "kept"
 HOST = "laptop"  # the name of the machine in the databases
 LATEST = "2.96"
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIyn7mIiAi91woU2cHSUtBxy4rLmPST7Nod1p51X0tMQ someone"
@@ -177,48 +182,85 @@ def without_links(value: Any) -> Any:
 
 
 def begin_work(demo: Client) -> dict[str, str]:
-    """Workflows that the kill interrupts: builds, a delete, an attachment and a stop; ids by what is done."""
-    doomed, given = boot(demo, name="doomed")["id"], boot(demo, name="given")["id"]
-    halting, spare = boot(demo, name="halting")["id"], volume(demo, name="spare")
-    return {"doomed": doomed, "given": given, "halting": halting, "spare": spare}
+    """What the interrupted workflows act on; ids by what is done to them."""
+    names = ("doomed", "given", "halting", "resized", "unconfirmed", "shelved", "rebuilt", "imaged", "migrated")
+    work = {name: boot(demo, name=name)["id"] for name in names} | {"spare": volume(demo, name="spare")}
+    act(demo, work["unconfirmed"], "resize", {"flavorRef": "84"})
+    becomes(demo, work["unconfirmed"], "VERIFY_RESIZE")
+    return work
 
 
-def interrupt(demo: Client, work: dict[str, str]) -> dict[str, str]:
+def interrupt(admin: Client, demo: Client, work: dict[str, str]) -> dict[str, str]:
     """Order all of it; nothing is done when this returns, since every hypervisor is slow now."""
     work["built"] = create(demo, name="built")
     attachment = {"volumeAttachment": {"volumeId": work["spare"]}}
     demo.ok("POST", f"/servers/{work['given']}/os-volume_attachments", attachment)
     act(demo, work["halting"], "os-stop")
     demo.ok("DELETE", f"/servers/{work['doomed']}", status=204)
+    act(demo, work["resized"], "resize", {"flavorRef": "84"})
+    act(demo, work["shelved"], "shelve")
+    act(demo, work["rebuilt"], "rebuild", {"imageRef": image(demo)})
+    act(admin, work["migrated"], "os-migrateLive", {"host": None, "block_migration": "auto"})
+    body = {"createImage": {"name": "copy"}}
+    work["copy"] = demo.ok("POST", f"/servers/{work['imaged']}/action", body, status=202)["image_id"]
     until(lambda: demo.get(f"/servers/{work['built']}")["server"]["OS-EXT-STS:task_state"] == "spawning")
+    busy = ("halting", "doomed", "resized", "shelved", "rebuilt", "migrated", "imaged")
+    idle = [name for name in busy if not demo.get(f"/servers/{work[name]}")["server"]["OS-EXT-STS:task_state"]]
+    assert idle == [], f"these workflows have ended already: {idle}"
     return work
+
+
+def save_files(place: Path, demo: Client) -> None:
+    """Make a backup, a snapshot and both kinds of recordings with the commands of the release."""
+
+    def run(*words: str | Path) -> None:
+        subprocess.run([sys.executable, "-c", _UP, *words, "--state-dir", place / "state"], check=True)
+
+    run("backup", place / "backup")
+    run("snapshot", "save", SNAPSHOT)
+    run("record", place / "scheduling.json")
+    run("calls", "start")
+    delete(people(place / "state")[1], boot(demo, name="recorded")["id"])
+    run("calls", "save", place / "calls.json")
 
 
 def keep(archive: Path) -> None:
     """Make the archive."""
-    with tempfile.TemporaryDirectory() as place:
-        state, slow = Path(place) / "state", Path(place) / "slow.conf"
+    with tempfile.TemporaryDirectory(prefix="kilonova-", dir="/tmp") as folder:  # the cell registry has this path
+        place = Path(folder)
+        state, slow = place / "state", place / "slow.conf"
         networks = ("--private-cidr", "127.100.0.0/16", "--public-cidr", "127.101.0.0/24")
-        delays = "".join(f"{name}_delay = 60\n" for name in ("spawn", "destroy", "power", "disk"))
-        slow.write_text(f"[simulated]\n{delays}")
+        delays = "".join(f"{name}_delay = 60\n" for name in ("spawn", "destroy", "power", "disk", "snapshot"))
+        slow.write_text(f"[simulated]\n{delays}migration_speed = 1\n")
         with up(state, signal.SIGTERM, *networks):
             admin, demo = people(state)
             made = furnish(admin, demo)
             work = begin_work(demo)
             expected: dict[str, Any] = {"made": made, "seen": seen(demo)}
+            save_files(place, demo)
         with up(state, signal.SIGKILL, "--config-file", str(slow)):
-            expected["work"] = interrupt(people(state)[1], work)
-        (Path(place) / "expected.json").write_text(json.dumps(expected, indent=1))
-        with tarfile.open(archive, "w:xz") as file:
-            file.add(state, "state", filter=lambda info: None if Path(info.name).name in _LEFT_OUT else _plain(info))
-            file.add(Path(place) / "expected.json", "expected.json", filter=_plain)
+            expected["work"] = interrupt(*people(state), work)
+        slow.unlink()
+        (place / "expected.json").write_text(json.dumps(expected, indent=1))
+        archive.parent.mkdir(parents=True, exist_ok=True)
+        with tarfile.open(archive, "w:xz", preset=9) as file:
+            for path in sorted(place.iterdir()):
+                file.add(path, path.name, filter=_plain)
 
 
-def _plain(info: tarfile.TarInfo) -> tarfile.TarInfo:
+def _plain(info: tarfile.TarInfo) -> tarfile.TarInfo | None:
     info.uid = info.gid = 0
     info.uname = info.gname = ""
-    return info
+    return None if info.name.removeprefix("state/") in _LEFT_OUT else info
+
+
+def main(commit: str | None = None) -> None:
+    """Record the working tree, or a commit."""
+    with tempfile.TemporaryDirectory() as folder:
+        if commit:
+            os.environ.update(environment_of(export(commit, Path(folder))))
+        keep(RELEASES / (commit or __version__) / "state.tar.xz")
 
 
 if __name__ == "__main__":
-    keep(HERE / f"{__version__}.tar.xz")
+    main(*sys.argv[1:2])

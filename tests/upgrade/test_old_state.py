@@ -3,20 +3,39 @@
 from __future__ import annotations
 
 import json
+import lzma
+import re
 import signal
 import tarfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from kilonova.cmd.main import main
 from tests.http.compute.cloud import Client, until
 from tests.scenario.stage import IMAGE, NETWORK, VOLUME, act, becomes, delete, image, volume_becomes
-from tests.upgrade.keep import people, seen, up
+from tests.upgrade.keep import SNAPSHOT, people, seen, up
+from tools.released import RELEASES, release_names
 
-ARCHIVES = sorted(Path(__file__).parent.glob("*.tar.xz"))
+WITH_ALL_FILES = [name for name in release_names() if name != "66f92a6"]
+"""66f92a6 had no backups, snapshots, recordings of calls, or moves of servers."""
+OUTCOMES = {
+    "resized": "VERIFY_RESIZE",
+    "shelved": "SHELVED_OFFLOADED",
+    "rebuilt": "ACTIVE",
+    "imaged": "ACTIVE",
+    "migrated": "ACTIVE",
+}
+
+
+def unpack(release: str, place: Path) -> dict[str, Any]:
+    """Extract the archive of a release, and return what is expected of it."""
+    with tarfile.open(RELEASES / release / "state.tar.xz") as archive:
+        archive.extractall(place, filter="data")
+    return json.loads((place / "expected.json").read_text())
 
 
 @dataclass(frozen=True)
@@ -28,14 +47,13 @@ class Opened:
     expected: dict[str, Any]
 
 
-@pytest.fixture(scope="module", params=ARCHIVES, ids=lambda path: path.name.removesuffix(".tar.xz"))
+@pytest.fixture(scope="module", params=release_names())
 def old(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Opened]:
     place = tmp_path_factory.mktemp("old")
-    with tarfile.open(request.param) as archive:
-        archive.extractall(place, filter="data")
+    expected = unpack(request.param, place)
     with up(place / "state", signal.SIGTERM):
         admin, demo = people(place / "state")
-        yield Opened(demo, admin, json.loads((place / "expected.json").read_text()))
+        yield Opened(demo, admin, expected)
 
 
 def test_work_that_was_under_way_is_finished(old: Opened) -> None:
@@ -44,11 +62,23 @@ def test_work_that_was_under_way_is_finished(old: Opened) -> None:
     becomes(old.demo, work["halting"], "SHUTOFF", 60)
     volume_becomes(old.demo, work["spare"], "in-use")
     until(lambda: old.demo.status("GET", f"/servers/{work['doomed']}") == 404, 60)
+    for name in OUTCOMES.keys() & work.keys():
+        becomes(old.demo, work[name], OUTCOMES[name], 60)
+    if "resized" in work:
+        until(lambda: old.demo.get(f"/images/{work['copy']}", service=IMAGE)["status"] == "active", 60)
+        (move,) = old.admin.get(f"/os-migrations?instance_uuid={work['migrated']}")["migrations"]
+        assert move["status"] == "completed"
+        act(old.demo, work["unconfirmed"], "revertResize")
+        assert becomes(old.demo, work["unconfirmed"], "ACTIVE", 60)["flavor"]["original_name"] == "m1.nano"
 
 
 def test_users_see_what_they_had(old: Opened) -> None:
-    now, changed = seen(old.demo), set(old.expected["work"].values())
-    for kind, before in old.expected["seen"].items():
+    assert_seen(old.demo, old.expected, changed=set(old.expected["work"].values()))
+
+
+def assert_seen(demo: Client, expected: dict[str, Any], changed: Set[str] = frozenset()) -> None:
+    now = seen(demo)
+    for kind, before in expected["seen"].items():
         found = {_key(row): row for row in now[kind]}
         for row in before:
             if changed.isdisjoint((row.get("id"), row.get("device_id"))):
@@ -93,7 +123,7 @@ def test_members_of_a_server_group_are_still_kept_apart(old: Opened) -> None:
 
 
 def test_everything_can_be_used_and_deleted(old: Opened) -> None:
-    made, work, demo = old.expected["made"], old.expected["work"], old.demo
+    made, demo = old.expected["made"], old.demo
     status, _, data = demo.transport.send(
         "GET", f"http://127.0.0.1:8774{IMAGE}/images/{made['uploaded']}/file", {"X-Auth-Token": demo.token}, None
     )
@@ -102,8 +132,39 @@ def test_everything_can_be_used_and_deleted(old: Opened) -> None:
     becomes(demo, made["off"], "ACTIVE")
     demo.ok("DELETE", f"/servers/{made['running']}/os-volume_attachments/{made['disk']}", status=202)
     volume_becomes(demo, made["disk"], "available")
-    servers = [made[name] for name in ("one", "two", "running", "off", "nowhere")]
-    delete(demo, *servers, work["built"], work["given"], work["halting"])
+    delete(demo, *(server["id"] for server in demo.get("/servers")["servers"]))
     demo.ok("DELETE", f"/snapshots/{made['snapshot']}", service=VOLUME)
     ports = old.admin.get("/ports", service=NETWORK)["ports"]
     assert [port for port in ports if port["device_owner"].startswith("compute:")] == []
+
+
+@pytest.mark.parametrize("release", WITH_ALL_FILES)
+def test_a_snapshot_is_restored_and_recordings_are_replayed(release, tmp_path, capsys):
+    expected, state = unpack(release, tmp_path), tmp_path / "state"
+    with up(state, signal.SIGTERM):
+        assert main(["snapshot", "restore", SNAPSHOT, "--state-dir", str(state)]) == 0
+        assert_seen(people(state)[1], expected)
+        assert main(["calls", "replay", str(tmp_path / "calls.json"), "--state-dir", str(state)]) == 0
+    capsys.readouterr()
+    assert main(["replay", str(tmp_path / "scheduling.json")]) == 0
+    assert re.search(r"both runs placed [1-9]\d* of", capsys.readouterr().out)
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("release", WITH_ALL_FILES)
+def test_a_backup_is_restored(release, tmp_path):
+    expected, state = unpack(release, tmp_path), tmp_path / "restored"
+    assert main(["restore", str(tmp_path / "backup"), "--state-dir", str(state)]) == 0
+    with up(state, signal.SIGTERM):
+        demo = people(state)[1]
+        assert_seen(demo, expected)
+        act(demo, expected["made"]["off"], "os-start")
+        becomes(demo, expected["made"]["off"], "ACTIVE", 60)
+
+
+@pytest.mark.parametrize("release", release_names())
+def test_an_archive_is_small_and_names_no_directory_but_its_temporary_one(release):
+    content = (RELEASES / release / "state.tar.xz").read_bytes()
+    assert len(content) < 300_000
+    paths = re.findall(rb"/(?:home|root|tmp|usr|work)/[\w.-]+", lzma.decompress(content))
+    assert [path for path in paths if not re.match(rb"/tmp/(kilonova-|tmp)", path)] == []

@@ -16,13 +16,13 @@ from pathlib import Path
 from kilonova import __version__
 from kilonova.core.public_api import AREAS
 from tools.distribution import ROOT, Failure
-from tools.released import RELEASES, export
+from tools.released import RELEASES, environment_of, export
 
 
 def describe_tree(tree: Path) -> str:
     """The interfaces of the code in a directory, as JSON with one line for each entry. Raises Failure."""
-    command = [sys.executable, "-P", str(Path(__file__).with_name("describe.py"))]
-    environment = os.environ | {"PYTHONPATH": str(tree)}
+    command = [sys.executable, str(Path(__file__).with_name("describe.py"))]
+    environment = os.environ | environment_of(tree)
     done = subprocess.run(command, input=json.dumps(AREAS), cwd=tree, env=environment, capture_output=True, text=True)
     if done.returncode:
         raise Failure(f"The interfaces cannot be read:\n{done.stderr}")

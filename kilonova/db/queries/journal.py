@@ -21,6 +21,12 @@ from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
+FORMAT = 1
+"""The format of an entry's parameters, step numbers and log. The log has it as `format`; one without has format 1.
+
+Raise it with a change that earlier releases would misread. They leave entries of a newer format to newer conductors.
+"""
+_NEW_LOG = json.dump_str({"format": FORMAT})
 LIVE = ("running", "undoing", "parked")
 """The states of unfinished workflows, which a conductor has to run or watch."""
 HELD = "held"
@@ -108,7 +114,7 @@ def insert(connection: Connection, tables: JournalTables, new: NewWorkflow, *, h
         "context": json.dump_str(new.context),
         "state": HELD if held else "running",
         "step": 0,
-        "log": "{}",
+        "log": _NEW_LOG,
         "owner": None,
         "epoch": 0,
         "wake_at": None,

@@ -38,7 +38,8 @@ def test_a_release_is_tagged_and_its_wheel_has_every_tracked_file_of_the_package
 
     assert run(tmp_path, "git", "describe", "--dirty") == "v1.10.0"
     changed = run(tmp_path, "git", "diff", "--name-only", "HEAD~").split()
-    assert changed == ["CHANGELOG.md", "kilonova/__init__.py", "tests/upgrade/1.10.0.tar.xz"]
+    records = [f"tests/upgrade/releases/1.10.0/{name}" for name in ("interfaces.json", "state.tar.xz")]
+    assert changed == ["CHANGELOG.md", "kilonova/__init__.py", *records]
     assert re.search(r"Not released\n\n## 1.10.0 \([\d-]{10}\)\n\n- New", (tmp_path / "CHANGELOG.md").read_text())
 
     sums, wheel, bill, archive = sorted((tmp_path / "dist").iterdir())

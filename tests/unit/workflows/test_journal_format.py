@@ -1,0 +1,51 @@
+"""Journal entries state their format. Those without one are run, and newer ones are left to newer conductors."""
+
+import json
+
+import sqlalchemy as sa
+
+from kilonova.workflows import plan
+from tests.unit.workflows.lab import steps
+from tests.workflows.toy import CELL, begin, untyped
+
+
+def begin_with_log(lab, log):
+    begin(lab.api, ["host-1"], id_="w1", name="w")
+    database, tables = lab.api.database(CELL)
+    with database.write() as connection:
+        connection.execute(sa.update(tables.workflows), {"log": log})
+
+
+def run(lab):
+    lab.engine.wake(CELL, "w1")
+    lab.pool.run()
+
+
+def test_a_new_entry_and_each_checkpoint_state_the_format(lab):
+    lab.open(untyped("w", steps([], "a")))
+    begin(lab.api, ["host-1"], id_="w1", name="w")
+    assert json.loads(lab.row().log) == {"format": 1}
+    run(lab)
+    assert (lab.row().state, json.loads(lab.row().log)["format"]) == ("done", 1)
+
+
+def test_an_entry_without_a_format_is_run(lab):
+    seen = []
+    lab.open(untyped("w", steps(seen, "a")))
+    begin_with_log(lab, "{}")
+    run(lab)
+    assert (seen, lab.row().state) == (["a"], "done")
+
+
+def test_an_entry_of_a_newer_format_is_left_unchanged(lab, caplog):
+    seen = []
+    lab.open(untyped("w", steps(seen, "a")))
+    begin_with_log(lab, '{"format": 2, "attempt": "of another type"}')
+    before = lab.row()
+    run(lab)
+    assert (seen, lab.row(), lab.engine.live, lab.engine.poll()) == ([], before, 0, 0)
+    assert "has format 2, and this version of Kilonova reads formats up to 1" in caplog.text
+
+
+def test_the_format_is_no_part_of_a_decoded_log():
+    assert plan.decode(plan.encode(plan.Log(attempt=2))) == plan.Log(attempt=2)

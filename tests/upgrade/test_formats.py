@@ -1,0 +1,40 @@
+"""`agent.db` and `guests.db` state their format. Files without one are opened, and newer ones are left as they are."""
+
+import sqlite3
+from contextlib import closing
+
+import pytest
+
+from kilonova.agent.state import AgentState
+from kilonova.sql.own_file import FileNewer
+from kilonova.virt.simulated_store import GuestStore
+from tests.upgrade.test_old_state import unpack
+from tools.released import release_names
+
+FILES = {"agent.db": lambda path: AgentState(path.parent), "guests.db": lambda path: GuestStore(str(path))}
+
+
+def query(path, statement):
+    with closing(sqlite3.connect(path, isolation_level=None)) as db:
+        return db.execute(statement).fetchall()
+
+
+@pytest.mark.parametrize("release", release_names())
+@pytest.mark.parametrize(("name", "table"), [("agent.db", "verbs"), ("guests.db", "guests")])
+def test_a_file_of_a_release_keeps_its_rows_and_gets_the_format(release, name, table, tmp_path):
+    unpack(release, tmp_path)
+    path = tmp_path / "state" / name
+    rows = query(path, f"SELECT * FROM {table}")
+    FILES[name](path).close()
+    assert query(path, "SELECT version FROM file_format") == [(1,)]
+    assert query(path, f"SELECT * FROM {table}") == rows != []
+
+
+@pytest.mark.parametrize("name", FILES)
+def test_a_file_of_a_newer_format_is_refused_and_unchanged(name, tmp_path):
+    path = tmp_path / name
+    query(path, "CREATE TABLE file_format AS SELECT 1 AS one, 2 AS version")
+    content = path.read_bytes()
+    with pytest.raises(FileNewer, match=f"{name} has format 2, and this version of Kilonova reads formats up to 1"):
+        FILES[name](path)
+    assert (path.read_bytes(), list(tmp_path.iterdir())) == (content, [path])
