@@ -7,12 +7,13 @@ record. A member that moves has two hosts.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
+from typing import NamedTuple
 
-from kilonova.cells.cells import CELL0, Databases
+from kilonova.cells.cells import CELL0, Cells, Databases
 from kilonova.core.errors import Unavailable
 from kilonova.core.group_policy import HostRefused, objection
-from kilonova.db.queries import cell_mappings, servers
+from kilonova.db.queries import cell_mappings, leftovers, servers
 from kilonova.db.queries import group_hosts as queries
 from kilonova.db.queries.group_hosts import GroupRow, Held
 from kilonova.sql.engine import Database, unreachable
@@ -73,6 +74,64 @@ def correct(api: Database, group: str, server: str, hosts: Collection[str]) -> N
         queries.release(connection, [server])
         if row is not None:
             queries.add(connection, row.id, [(server, host) for host in hosts])
+
+
+class Difference(NamedTuple):
+    """A member whose records are wrong. recorded: the hosts in them. actual: the hosts on which it is."""
+
+    group: str
+    server: str
+    recorded: frozenset[str]
+    actual: frozenset[str]
+
+
+def differences(cells: Cells) -> list[Difference]:
+    """The members of all groups whose records are wrong."""
+    found: list[Difference] = []
+    after = 0
+    while True:
+        with cells.api.read() as connection:
+            batch = queries.next_members(connection, after)
+        if not batch:
+            return found
+        after = batch[-1][0]
+        found += compare(cells, {server: group for _, server, group in batch})
+
+
+def compare(cells: Cells, members: Mapping[str, str]) -> list[Difference]:
+    """Compare the records of members (server to group) with the cells.
+
+    Servers that are being created or moved, or that have a workflow, are left out.
+    """
+    uuids = list(members)
+    with cells.api.read() as connection:
+        recorded = queries.held_by(connection, uuids)
+        busy = leftovers.pending(connection, uuids)
+    actual: set[Held] = set()
+    for cell in cells.every():
+        with cell.database.read() as connection:
+            known = leftovers.standing(connection, uuids)
+            busy |= leftovers.moving(connection, uuids)
+        busy |= {server for server, row in known.items() if row.attended}
+        actual |= {(server, row.host) for server, row in known.items() if row.host is not None and not row.deleted}
+    return [
+        Difference(members[server], server, _hosts_of(server, recorded), _hosts_of(server, actual))
+        for server in sorted({server for server, _ in recorded ^ actual} - busy)
+    ]
+
+
+def apply(api: Database, found: Iterable[Difference]) -> None:
+    """Correct records, without checking the policy. Those that have changed since the comparison are kept."""
+    for group, server, recorded, actual in found:
+        with api.write() as connection:
+            row = queries.group(connection, group, lock=True)
+            if row is not None and _hosts_of(server, queries.held_by(connection, [server])) == recorded:
+                queries.release(connection, [server])
+                queries.add(connection, row.id, [(server, host) for host in actual])
+
+
+def _hosts_of(server: str, pairs: Iterable[Held]) -> frozenset[str]:
+    return frozenset(host for member, host in pairs if member == server)
 
 
 def _in_cells(databases: Databases, group: str, row: GroupRow) -> set[Held]:

@@ -10,30 +10,35 @@ import argparse
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd import configuration, db_archive, tables
 from kilonova.core.errors import KilonovaError
 
 if TYPE_CHECKING:
+    from kilonova.sql.derived import TableCheck
     from kilonova.sql.engine import Database
 
 GROUPS: Final = {"api": "api_database", "cell": "database", "placement": "placement_database"}
 LOCAL: Final = "local"
 ACTIONS: Final = {
-    "sync": "create or upgrade the tables; safe to repeat",
+    "sync": "create or upgrade the tables, and correct derived ones; safe to repeat",
     "version": "show the schema revision of each database",
 }
 
 
 @dataclass(frozen=True)
 class DatabaseTarget:
-    """A database. revisions: the package with its migrations."""
+    """A database. revisions: the package with its migrations. check: compares its derived tables with their sources,
+    and corrects them if its second argument is true.
+    """
 
     name: str
     database: Database
     prepare: Callable[[Database], None]
     revisions: str
+    check: Callable[[Database, bool], list[TableCheck]]
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -65,6 +70,7 @@ def sync(arguments: argparse.Namespace) -> int:
     for target in targets(arguments):
         try:
             print(f"{target.name}: {_synced(target, arguments.wait)}", flush=True)
+            _correct(target)
         except KilonovaError as error:
             failed = True
             print(f"kilonova: {target.name}: {error.text}", file=sys.stderr, flush=True)
@@ -86,6 +92,8 @@ def version(arguments: argparse.Namespace) -> int:
             with connectivity.translated_errors(target.database):
                 revision = migrate.stamp(target.database)
             state = _state(revision, known)
+            if revision == known[-1]:
+                state = _derived_state(target) or state
         except KilonovaError as error:
             revision, state = None, error.text
         rows.append((target.name, masked(target.database.url), revision, known[-1], state))
@@ -105,21 +113,19 @@ def targets(arguments: argparse.Namespace) -> Iterator[DatabaseTarget]:
     of = {kind: place if kind == "placement" else conf for kind in GROUPS}
     named = {kind for kind, group in GROUPS.items() if databases.is_named(of[kind], group)}
     chosen = set(arguments.kinds or named or GROUPS)
+    cell = (compute.prepare_cell, compute.CELL_REVISIONS, _check_cell)
     if "api" in chosen:
-        yield DatabaseTarget(
-            "api", databases.open_database(conf, "api_database"), compute.prepare_api, compute.API_REVISIONS
-        )
+        database = databases.open_database(conf, "api_database")
+        yield DatabaseTarget("api", database, compute.prepare_api, compute.API_REVISIONS, partial(_check_api, conf))
     if "placement" in chosen:
         database = databases.open_database(place, "placement_database")
-        yield DatabaseTarget("placement", database, placement.prepare, placement.REVISIONS)
+        yield DatabaseTarget("placement", database, placement.prepare, placement.REVISIONS, _check_placement)
     if LOCAL in chosen:
-        yield DatabaseTarget(
-            "cell", databases.open_database(conf, "database"), compute.prepare_cell, compute.CELL_REVISIONS
-        )
+        yield DatabaseTarget("cell", databases.open_database(conf, "database"), *cell)
     elif "cell" in chosen:
         registry = "api" in chosen or "api" in named or not named
         for name, database in _cells(conf, arguments.wait if registry else None):
-            yield DatabaseTarget(name, database, compute.prepare_cell, compute.CELL_REVISIONS)
+            yield DatabaseTarget(name, database, *cell)
 
 
 def _cells(conf: Any, patience: float | None) -> Iterator[tuple[str, Database]]:
@@ -169,6 +175,52 @@ def _synced(target: DatabaseTarget, patience: float) -> str:
     if before in (None, migrate.INCOMPLETE):
         return f"{where} created at revision {after}"
     return f"{where} upgraded from revision {before} to {after}"
+
+
+def _correct(target: DatabaseTarget) -> None:
+    """Correct the derived tables. A failed check is only a warning, because it may need another database."""
+    for name, wrong, error in target.check(target.database, True):
+        if error:
+            print(f"kilonova: {target.name}: table {name} could not be checked: {error}", file=sys.stderr, flush=True)
+        else:
+            print(f"{target.name}: corrected {wrong} entries of table {name}", flush=True)
+
+
+def _derived_state(target: DatabaseTarget) -> str:
+    """Name the derived tables that are wrong or cannot be checked; empty if there are none."""
+    return "; ".join(
+        f"{name} could not be checked: {error}" if error else f"{name} is out of date: run `kilonova db sync`"
+        for name, _, error in target.check(target.database, False)
+    )
+
+
+def _check_api(conf: Any, api: Database, repair: bool) -> list[TableCheck]:
+    from kilonova.cells import derived_tables
+    from kilonova.cells.cells import Cells
+    from kilonova.conf import databases
+    from kilonova.sql import connectivity, derived
+
+    with connectivity.translated_errors(api):
+        cells = Cells(api, databases.opener(conf))
+    try:
+        return derived.check(derived_tables.of_api(cells), repair=repair)
+    finally:
+        for cell in cells.every():
+            cell.database.dispose()
+
+
+def _check_cell(database: Database, repair: bool) -> list[TableCheck]:
+    from kilonova.cells import derived_tables
+    from kilonova.sql import derived
+
+    return derived.check(derived_tables.of_cell(database), repair=repair)
+
+
+def _check_placement(database: Database, repair: bool) -> list[TableCheck]:
+    from kilonova.placement.store import project_usages
+    from kilonova.sql import derived
+
+    return derived.check(project_usages.derived_tables(database), repair=repair)
 
 
 def _state(revision: str | None, known: list[str]) -> str:

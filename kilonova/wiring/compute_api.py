@@ -9,6 +9,7 @@ from typing import Any
 from kilonova.api.compute.app import make_app as compute_app
 from kilonova.api.scheduler import app as scheduler_api
 from kilonova.api.scheduler.policy import make_policy
+from kilonova.cells import derived_tables
 from kilonova.conf.http_server import url
 from kilonova.http import middleware
 from kilonova.http.auth import Auth
@@ -16,6 +17,7 @@ from kilonova.http.policy import Policy, compute_rules
 from kilonova.http.request_log import with_request_log
 from kilonova.http.server import HttpServer
 from kilonova.http.server_settings import server_settings
+from kilonova.sql import derived
 from kilonova.wiring.page import with_page_beside_keystone
 from kilonova.wiring.parts import Cloud, Part, WsgiApp, mounted
 from kilonova.wiring.region import Region, region
@@ -43,6 +45,7 @@ def api(conf: Any, host: str, port: int) -> Cloud:
 def api_app(conf: Any, shared: Region | None = None) -> WsgiApp:
     """The WSGI application: the Compute API at `/` and `/compute`, the scheduler's API at `/scheduler`."""
     shared = shared or region(conf, for_clients=True)
+    derived.correct_at_start(derived_tables.of_region(shared.cells))
     policy, scheduler_policy = Policy(compute_rules(), conf), make_policy(scheduler_api.OPS, conf)
     auth, api = Auth(conf), shared.api()
     shared.notifier.start()  # here, because other WSGI servers start no parts

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from kilonova.cells import derived_tables
 from kilonova.cells.cells import API, CELL0
 from kilonova.conductor.heartbeat import CONDUCTOR, Heartbeat
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
@@ -16,6 +17,7 @@ from kilonova.core.errors import Unavailable
 from kilonova.db.prepare import require_cell
 from kilonova.metadata import config_drive
 from kilonova.metadata import settings as metadata_settings
+from kilonova.sql import derived
 from kilonova.wiring.parts import Cloud, Part, process
 from kilonova.wiring.region import Region, own_cell, region
 from kilonova.workflows.action_notifications import ActionNotifications
@@ -39,6 +41,8 @@ def conductor(conf: Any, instance: int = 1) -> Cloud:
     try:
         cell = own_cell(conf, shared.cells)
         journals = [*(_region_journals(shared) if shared.of_region else []), *([cell] if cell else [])]
+        derived.correct_at_start(derived_tables.of_api(shared.cells))
+        derived.correct_at_start(derived_tables.of_cell(shared.cells.database(cell)) if cell else [])
     except BaseException:
         shared.close()
         raise

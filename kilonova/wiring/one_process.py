@@ -18,6 +18,7 @@ from kilonova.api.compute.app import make_app as compute_app
 from kilonova.api.scheduler import app as scheduler_api
 from kilonova.bus import notifications
 from kilonova.bus.local import LocalBus
+from kilonova.cells import derived_tables
 from kilonova.cells.cells import Cells
 from kilonova.clients.auth import rest_client
 from kilonova.compute import journaled_call
@@ -51,10 +52,11 @@ from kilonova.metadata import settings as metadata_settings
 from kilonova.metadata.app import MetadataApp
 from kilonova.placement import app as placement
 from kilonova.placement.placement_context import settings as placement_settings
+from kilonova.placement.store import project_usages
 from kilonova.placement.store.prepare import prepare as prepare_placement
 from kilonova.scheduler.request_context import ExternalServices
 from kilonova.scheduler.resource_request import resource_amounts
-from kilonova.sql import connectivity
+from kilonova.sql import connectivity, derived
 from kilonova.sql.migrate import prepare
 from kilonova.virt.driver import Driver
 from kilonova.virt.simulated import SimulatedDriver
@@ -209,6 +211,7 @@ def _placement(dbs: Databases, embedded: Embedded, auth_uri: str, policy: Policy
     if conf.api.auth_strategy == NOAUTH:
         raise ConfigError(f"[api] auth_strategy = {NOAUTH} is for a Placement of its own: compute's calls have tokens.")
     prepare_placement(database)
+    derived.correct_at_start(project_usages.derived_tables(database))
     app = placement.make_app(
         database, placement_settings(conf.placement), policy=policy, auth_uri=auth_uri, meters=embedded.settings.meters
     )
@@ -320,4 +323,5 @@ def _cells(dbs: Databases) -> tuple[Cells, str]:
     for cell in cells.every():
         connectivity.wait(cell.database)
         prepare(cell.database, cell_schema.metadata, "kilonova.db.migrations.cell")
+    derived.correct_at_start(derived_tables.of_region(cells))
     return cells, cell1

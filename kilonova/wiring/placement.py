@@ -14,7 +14,9 @@ from kilonova.http.server_settings import server_settings
 from kilonova.placement import app as placement
 from kilonova.placement.placement_context import settings as placement_settings
 from kilonova.placement.policy import make_policy
+from kilonova.placement.store import project_usages
 from kilonova.placement.store.prepare import prepare as prepare_placement
+from kilonova.sql import derived
 from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import SharedClock
 from kilonova.wiring.broker import NeedsSetting
@@ -57,4 +59,5 @@ def placement_service(conf: Any, host: str, port: int) -> Cloud:
 def _prepared(conf: Any) -> Database:
     database = databases.open_database(conf, "placement_database")
     prepare_placement(database)
+    derived.correct_at_start(project_usages.derived_tables(database))
     return database

@@ -14,7 +14,8 @@ from kilonova.core import clock
 from kilonova.core.errors import TryAgain
 from kilonova.core.server import Fault, Server, ServerExtra
 from kilonova.core.states import CHANGING_CELL
-from kilonova.db.cell_schema import instance_addresses, instance_extra, instance_faults, instances, tags
+from kilonova.db.cell_schema import instance_extra, instance_faults, instances, tags
+from kilonova.db.queries import server_addresses
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
@@ -103,7 +104,7 @@ def insert(connection: Connection, server: Server, extra: ServerExtra, server_ta
     rows = [{"resource_id": server.uuid, "tag": tag} for tag in dict.fromkeys(server_tags)]
     if rows:
         connection.execute(_INSERT_TAG, rows)
-    _insert_addresses(connection, server.uuid, server.network_info)
+    server_addresses.add(connection, server.uuid, server.network_info)
 
 
 def taken(error: Exception) -> bool:
@@ -180,20 +181,9 @@ def change(
     if "task_state" in values and values["task_state"] is None:
         connection.announce(uuid)
     if "network_info" in values:
-        connection.execute(_DELETE_ADDRESSES, {"b_uuid": uuid})
-        _insert_addresses(connection, uuid, values["network_info"])
+        server_addresses.remove(connection, uuid)
+        server_addresses.add(connection, uuid, values["network_info"])
     return True
-
-
-_DELETE_ADDRESSES = sa.delete(instance_addresses).where(instance_addresses.c.instance_uuid == sa.bindparam("b_uuid"))
-_INSERT_ADDRESS = sa.insert(instance_addresses)
-
-
-def _insert_addresses(connection: Connection, uuid: str, vifs: Iterable[dict[str, Any]]) -> None:
-    versions = {fixed["address"]: fixed["version"] for vif in vifs for fixed in vif.get("fixed_ips", ())}
-    if versions:
-        rows = [{"instance_uuid": uuid, "address": one, "version": version} for one, version in versions.items()]
-        connection.execute(_INSERT_ADDRESS, rows)
 
 
 def extras(database: Database, uuids: Sequence[str]) -> dict[str, ServerExtra]:
@@ -290,7 +280,7 @@ def mark_deleted(connection: Connection, uuid: str, now: datetime) -> bool:
     if connection.execute(_DELETE, {"b_uuid": uuid, "v_now": now}).rowcount != 1:
         return False
     connection.announce(uuid)
-    connection.execute(_DELETE_ADDRESSES, {"b_uuid": uuid})
+    server_addresses.remove(connection, uuid)
     return True
 
 

@@ -15,6 +15,8 @@ import sqlalchemy as sa
 from kilonova.placement.store.schema import allocations, change_heads, consumers, project_usages
 from kilonova.sql.adding import adding
 from kilonova.sql.connection import Connection
+from kilonova.sql.derived import DerivedTable
+from kilonova.sql.engine import Database
 
 CONSUMERS: Final = 0
 """Stands for a resource class: the number of consumers with allocations is kept like an amount."""
@@ -87,3 +89,17 @@ def recompute(connection: Connection) -> None:
     connection.execute(_LOCK)
     connection.execute(_DELETE)
     connection.execute(_FILL)
+
+
+def derived_tables(database: Database) -> list[DerivedTable]:
+    """The table of sums, for `sql.derived`."""
+
+    def find() -> list[Any]:
+        with database.read() as connection:
+            return differences(connection)
+
+    def repair(_wrong: object) -> None:
+        with database.write() as connection:
+            recompute(connection)
+
+    return [DerivedTable(project_usages.name, find, repair)]

@@ -1,0 +1,54 @@
+"""The derived tables of the API database and of cell databases; see `sql.derived`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from functools import partial
+
+from kilonova.cells import group_hosts
+from kilonova.cells.cells import Cells
+from kilonova.db.queries import quota_usage, server_addresses
+from kilonova.sql.connection import Connection
+from kilonova.sql.derived import DerivedTable
+from kilonova.sql.engine import Database
+
+
+def of_api(cells: Cells) -> list[DerivedTable]:
+    """The derived tables of the API database. The hosts of group members are derived from the cells."""
+    return [
+        _by_key("quota_usages", cells.api, _projects_with_wrong_usage, quota_usage.correct),
+        DerivedTable(
+            "instance_group_host", partial(group_hosts.differences, cells), partial(group_hosts.apply, cells.api)
+        ),
+    ]
+
+
+def of_cell(database: Database) -> list[DerivedTable]:
+    """The derived tables of a cell's database."""
+    return [_by_key("instance_addresses", database, server_addresses.differences, server_addresses.correct)]
+
+
+def of_region(cells: Cells) -> list[DerivedTable]:
+    """The derived tables of the API database and of all cells."""
+    return [*of_api(cells), *(table for cell in cells for table in of_cell(cell.database))]
+
+
+def _projects_with_wrong_usage(connection: Connection) -> list[str]:
+    return sorted({row.project_id for row in quota_usage.differences(connection)})
+
+
+def _by_key(
+    name: str, database: Database, find: Callable[[Connection], list[str]], correct: Callable[[Connection, str], object]
+) -> DerivedTable:
+    """A table that is corrected with one short transaction for each wrong key."""
+
+    def find_keys() -> list[str]:
+        with database.read() as connection:
+            return find(connection)
+
+    def repair(keys: Collection[str]) -> None:
+        for key in keys:
+            with database.write() as connection:
+                correct(connection, key)
+
+    return DerivedTable(name, find_keys, repair)

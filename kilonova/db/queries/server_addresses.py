@@ -1,0 +1,56 @@
+"""Queries of `instance_addresses`, the index of the fixed addresses in the `network_info` of living servers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+import sqlalchemy as sa
+
+from kilonova.db.cell_schema import instance_addresses, instances
+from kilonova.sql.connection import Connection
+
+_PAGE: Final = 1000
+_I, _A = instances.c, instance_addresses.c
+_DELETE = sa.delete(instance_addresses).where(_A.instance_uuid == sa.bindparam("b_uuid"))
+_INSERT = sa.insert(instance_addresses)
+_LIVING = sa.select(_I.id, _I.uuid, _I.network_info).where(_I.deleted == sa.false())
+_NEXT = _LIVING.where(_I.id > sa.bindparam("b_after")).order_by(_I.id).limit(_PAGE)
+_LOCKED = _LIVING.where(_I.uuid == sa.bindparam("b_uuid")).with_for_update()
+_ALL = sa.select(_A.instance_uuid, _A.address, _A.version)
+
+
+def add(connection: Connection, uuid: str, vifs: Iterable[dict[str, Any]]) -> None:
+    """Insert the addresses of a server that has none in the table."""
+    rows = [{"instance_uuid": uuid, "address": one, "version": version} for one, version in _versions(vifs).items()]
+    if rows:
+        connection.execute(_INSERT, rows)
+
+
+def remove(connection: Connection, uuid: str) -> None:
+    """Delete the addresses of a server."""
+    connection.execute(_DELETE, {"b_uuid": uuid})
+
+
+def differences(connection: Connection) -> list[str]:
+    """The servers whose rows do not agree with their `network_info`. May include some that are changing just now."""
+    stored: dict[str, dict[str, int]] = {}
+    for uuid, address, version in connection.execute(_ALL):
+        stored.setdefault(uuid, {})[address] = version
+    wrong, after = [], 0
+    while rows := connection.execute(_NEXT, {"b_after": after}).all():
+        after = rows[-1].id
+        wrong += [row.uuid for row in rows if stored.pop(row.uuid, {}) != _versions(row.network_info)]
+    return [*wrong, *stored]  # those that are left belong to deleted servers
+
+
+def correct(connection: Connection, uuid: str) -> None:
+    """Make the rows of a server agree with its `network_info`, under a lock on the server."""
+    server = connection.execute(_LOCKED, {"b_uuid": uuid}).first()
+    remove(connection, uuid)
+    if server is not None:
+        add(connection, uuid, server.network_info)
+
+
+def _versions(vifs: Iterable[dict[str, Any]]) -> dict[str, int]:
+    return {fixed["address"]: fixed["version"] for vif in vifs for fixed in vif.get("fixed_ips", ())}
