@@ -29,6 +29,7 @@ class Group(metaclass=ABCMeta):
         object.__setattr__(self, "placed", PlacedMembers(self.placed.items()))
         object.__setattr__(self, "count", {**dict.fromkeys(self.hosts, 1), **self.count})
 
+    hosts_of = GroupState.hosts_of
     members_on = GroupState.members_on
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from operator import itemgetter
 from typing import Any
 
 from kilonova.core import aliases
@@ -43,6 +44,10 @@ class GroupState:
     def __post_init__(self) -> None:
         object.__setattr__(self, "hosts", frozenset(self.count))
         object.__setattr__(self, "placed", PlacedMembers(self.placed))
+
+    def hosts_of(self, member: str) -> set[str]:
+        """The hosts of a member: none before it is placed, and two while it is moving."""
+        return {host for server, host in frozenset.__iter__(self.placed) if server == member}  # plain pairs are faster
 
     def members_on(self, host: str) -> int:
         """The number of members on a host."""
@@ -112,7 +117,7 @@ def group_of(spec: RequestSpec, placed: Iterable[tuple[str, str]] | Mapping[str,
         policy=spec.group.policy,
         max_server_per_host=int(spec.group.rules.get("max_server_per_host", 1)),
         placed=pairs,
-        count=Counter(host for _, host in pairs),
+        count=Counter(map(itemgetter(1), pairs)),
     )
 
 

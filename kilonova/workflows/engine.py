@@ -34,10 +34,10 @@ from kilonova.workflows.compensations import Compensations
 from kilonova.workflows.engine_context import EngineContext, Recorder
 from kilonova.workflows.engine_settings import EngineSettings
 from kilonova.workflows.housekeeping import Housekeeper
-from kilonova.workflows.journal import WriteFailed, claim, commit, reload
+from kilonova.workflows.journal import WriteFailed, claim, commit, read_entry, reload
 from kilonova.workflows.plan import Checkpoint, Plan
 from kilonova.workflows.run import ActiveRun, EngineCallbacks, Entry
-from kilonova.workflows.step import CANCEL, COMMAND, CommandFailed, Delivered, UnknownWorkflow, Workflow
+from kilonova.workflows.step import CANCEL, COMMAND, CommandFailed, Delivered, Workflow
 from kilonova.workflows.timers import Timers, TimerThread
 
 LOG = logging.getLogger(__name__)
@@ -355,15 +355,10 @@ class Engine:
         return claim(journal, entry, lambda row: self._new_failed_run(entry, row, cause), self._recorder)
 
     def _new_run(self, entry: Entry, row: sql.Row) -> ActiveRun | None:
-        try:
-            log = machine.decode(row.log)
-            if row.name not in self._plans:
-                raise UnknownWorkflow(name=row.name)
-        except (machine.JournalNewer, UnknownWorkflow) as error:
-            LOG.error("Workflow %s is left to other conductors: %s", row.id, error)
+        found = read_entry(row, self._plans)
+        if found is None:
             self._without_plan.add(entry.key)
-            return None
-        return ActiveRun(entry, row, self._plans[row.name], Checkpoint(row.state, row.step, log), self._callbacks)
+        return None if found is None else ActiveRun(entry, row, *found, self._callbacks)
 
     def _new_failed_run(self, entry: Entry, row: sql.Row, error: Exception) -> ActiveRun | None:
         run = self._new_run(entry, row)

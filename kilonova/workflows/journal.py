@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import logging
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from kilonova.db.queries import journal as sql
 from kilonova.sql.connection import Connection
 from kilonova.workflows import plan as machine
 from kilonova.workflows.engine_context import Recorder
-from kilonova.workflows.plan import Checkpoint
+from kilonova.workflows.plan import Checkpoint, Plan
 from kilonova.workflows.run import ActiveRun, Entry, now_ms
-from kilonova.workflows.step import ENDED, Step, Write
+from kilonova.workflows.step import ENDED, Step, UnknownWorkflow, Write
+
+LOG = logging.getLogger(__name__)
 
 
 class WriteFailed(Exception):
@@ -90,6 +93,18 @@ def reload(journal: sql.Journal, entry: Entry, new_run: Callable[[sql.Row], Acti
     if row is None or row.owner != journal.me or row.epoch != entry.epoch or row.state not in sql.LIVE:
         raise sql.LostWorkflow(id=entry.id, epoch=entry.epoch)
     return new_run(row)
+
+
+def read_entry(row: sql.Row, plans: Mapping[str, Plan]) -> tuple[Plan, Checkpoint] | None:
+    """Read the plan and checkpoint of an entry. Logs an error and returns None if only another release can run it."""
+    try:
+        log = machine.decode(row.log)
+        if row.name not in plans:
+            raise UnknownWorkflow(name=row.name)
+    except (machine.JournalNewer, UnknownWorkflow) as error:
+        LOG.error("Workflow %s is left to other conductors: %s", row.id, error)
+        return None
+    return plans[row.name], Checkpoint(row.state, row.step, log)
 
 
 def attempt_started(recorder: Recorder, run: ActiveRun, first: Step[Any, Any]) -> Write:

@@ -8,7 +8,6 @@ import signal
 import sqlite3
 import subprocess
 import sys
-import tarfile
 import threading
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -19,7 +18,7 @@ import pytest
 from tests.http.compute.cloud import BASE, Client, until
 from tests.scenario.stage import IMAGE, NETWORK, VOLUME, create
 from tests.upgrade.keep import people, up
-from tests.upgrade.test_old_state import ARCHIVES
+from tests.upgrade.test_old_state import unpack
 
 NETWORKS = ("--private-cidr", "127.100.0.0/16", "--public-cidr", "127.101.0.0/24")
 
@@ -140,8 +139,7 @@ def test_a_backup_holds_the_cloud_and_nothing_that_others_may_read(backups: list
 @pytest.fixture
 def stopped(tmp_path: Path) -> Path:
     """The state directory of a cloud that does not run."""
-    with tarfile.open(ARCHIVES[0]) as archive:
-        archive.extractall(tmp_path, filter="data")
+    unpack("66f92a6", tmp_path)
     return tmp_path / "state"
 
 

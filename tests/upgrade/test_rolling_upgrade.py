@@ -104,7 +104,9 @@ class Users:
     """Work that goes on during an upgrade. Three servers in a group with anti-affinity are replaced in turn."""
 
     def __init__(self, cloud):
-        self.cloud, self.demo = cloud, cloud.demo
+        self.demo = cloud.demo
+        lifted = {"quota_set": {"server_group_members": -1}}  # 66f92a6 counts deleted members too
+        cloud.admin.ok("PUT", f"/os-quota-sets/{self.demo.project}", lifted)
         body = {"server_group": {"name": "apart", "policy": "anti-affinity"}}
         self.group = self.demo.ok("POST", "/os-server-groups", body)["server_group"]["id"]
         self.members = [self.add_member() for _ in range(3)]

@@ -14,7 +14,7 @@ def _prepare(request: Request) -> Check | None:
     if group is None or group.policy != ANTI_AFFINITY:
         return None
     count, most = group.count, group.max_server_per_host
-    own = {host for server, host in group.placed if server == request.server}
+    own = group.hosts_of(request.server)
     if not count and most > 0:
         return None
 
