@@ -1,6 +1,9 @@
 """`agent.db` and `guests.db` state their format. Files without one are opened, and newer ones are left as they are."""
 
+import os
 import sqlite3
+import subprocess
+import sys
 from contextlib import closing
 
 import pytest
@@ -9,7 +12,7 @@ from kilonova.agent.state import AgentState
 from kilonova.sql.own_file import FileNewer
 from kilonova.virt.simulated_store import GuestStore
 from tests.upgrade.test_old_state import unpack
-from tools.released import release_names
+from tools.released import environment_of, release_names
 
 FILES = {"agent.db": lambda path: AgentState(path.parent), "guests.db": lambda path: GuestStore(str(path))}
 
@@ -38,3 +41,17 @@ def test_a_file_of_a_newer_format_is_refused_and_unchanged(name, tmp_path):
     with pytest.raises(FileNewer, match=f"{name} has format 2, and this version of Kilonova reads formats up to 1"):
         FILES[name](path)
     assert (path.read_bytes(), list(tmp_path.iterdir())) == (content, [path])
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("release", release_names())
+def test_a_release_still_uses_files_that_state_their_format(release, code_of, tmp_path):
+    for name, open_file in FILES.items():
+        open_file(tmp_path / name).close()
+    program = (
+        "from kilonova.agent.state import AgentState; from kilonova.virt.simulated_store import GuestStore;"
+        "AgentState('.').keep_fact('by', 'release'); assert GuestStore('guests.db').on('host') == []"
+    )
+    environment = os.environ | environment_of(code_of(release))
+    subprocess.run([sys.executable, "-c", program], cwd=tmp_path, env=environment, check=True)
+    assert query(tmp_path / "agent.db", "SELECT value, version FROM facts, file_format") == [("release", 1)]

@@ -14,10 +14,19 @@ _PAGE: Final = 1000
 _I, _A = instances.c, instance_addresses.c
 _DELETE = sa.delete(instance_addresses).where(_A.instance_uuid == sa.bindparam("b_uuid"))
 _INSERT = sa.insert(instance_addresses)
-_LIVING = sa.select(_I.id, _I.uuid, _I.network_info).where(_I.deleted == sa.false())
-_NEXT = _LIVING.where(_I.id > sa.bindparam("b_after")).order_by(_I.id).limit(_PAGE)
-_LOCKED = _LIVING.where(_I.uuid == sa.bindparam("b_uuid")).with_for_update()
-_ALL = sa.select(_A.instance_uuid, _A.address, _A.version)
+_IS_LIVING = _I.deleted == sa.false()
+_LOCKED = sa.select(_I.network_info).where(_IS_LIVING, _I.uuid == sa.bindparam("b_uuid")).with_for_update()
+_NEXT = (
+    sa.select(_I.id, _I.uuid, _I.network_info)
+    .where(_IS_LIVING, _I.id > sa.bindparam("b_after"))
+    .order_by(_I.id)
+    .limit(_PAGE)
+    .subquery()
+)
+_NEXT_WITH_ADDRESSES = sa.select(*_NEXT.c, _A.address, _A.version).select_from(
+    _NEXT.outerjoin(instance_addresses, _A.instance_uuid == _NEXT.c.uuid)
+)
+_ORPHANED = sa.select(_A.instance_uuid).distinct().where(~sa.exists().where(_I.uuid == _A.instance_uuid, _IS_LIVING))
 
 
 def add(connection: Connection, uuid: str, vifs: Iterable[dict[str, Any]]) -> None:
@@ -33,15 +42,16 @@ def remove(connection: Connection, uuid: str) -> None:
 
 
 def differences(connection: Connection) -> list[str]:
-    """The servers whose rows do not agree with their `network_info`. May include some that are changing just now."""
-    stored: dict[str, dict[str, int]] = {}
-    for uuid, address, version in connection.execute(_ALL):
-        stored.setdefault(uuid, {})[address] = version
-    wrong, after = [], 0
-    while rows := connection.execute(_NEXT, {"b_after": after}).all():
-        after = rows[-1].id
-        wrong += [row.uuid for row in rows if stored.pop(row.uuid, {}) != _versions(row.network_info)]
-    return [*wrong, *stored]  # those that are left belong to deleted servers
+    """The servers whose rows do not agree with their `network_info`. One statement sees both at one moment."""
+    wrong, after = list(connection.execute(_ORPHANED).scalars()), 0
+    while rows := connection.execute(_NEXT_WITH_ADDRESSES, {"b_after": after}).all():
+        after = max(row.id for row in rows)
+        stored: dict[str, dict[str, int]] = {row.uuid: {} for row in rows}
+        for row in rows:
+            if row.address is not None:
+                stored[row.uuid][row.address] = row.version
+        wrong += {row.uuid for row in rows if stored[row.uuid] != _versions(row.network_info)}
+    return wrong
 
 
 def correct(connection: Connection, uuid: str) -> None:
