@@ -42,36 +42,35 @@ class PasswordUnreadable(KilonovaError):
 class PasswordSeal:
     """Encrypts with the first key and decrypts with any. Without keys, new servers get no password.
 
-    keys: 32 random bytes each, in base64. Raises KeyUnusable.
+    keys: 32 random bytes each, in standard or URL-safe base64. Raises KeyUnusable.
     """
 
     def __init__(self, keys: Sequence[str] = ()) -> None:
-        self._keys = tuple(keys)
-        for number, key in enumerate(self._keys, 1):
-            if not _is_key(key):
-                raise KeyUnusable(number=number)
+        self._ciphers = [_make_cipher(key, number) for number, key in enumerate(keys, 1)]
 
     def __bool__(self) -> bool:
-        return bool(self._keys)
+        return bool(self._ciphers)
 
     def seal(self, password: str) -> str:
         """Encrypt a password. Raises PasswordsUnsupported."""
-        if not self._keys:
+        if not self._ciphers:
             raise PasswordsUnsupported
-        return Fernet(self._keys[0]).encrypt(password.encode()).decode()
+        return self._ciphers[0].encrypt(password.encode()).decode()
 
     def open(self, sealed: str) -> str:
         """Decrypt a password. Raises PasswordUnreadable."""
-        for key in self._keys:
+        for cipher in self._ciphers:
             try:
-                return Fernet(key).decrypt(sealed).decode()
+                return cipher.decrypt(sealed).decode()
             except InvalidToken:
                 continue
         raise PasswordUnreadable
 
 
-def _is_key(text: str) -> bool:
+def _make_cipher(key: str, number: int) -> Fernet:
+    """Make the cipher of a key in either base64 alphabet. Raises KeyUnusable."""
     try:
-        return len(base64.urlsafe_b64decode(text)) == 32
+        secret = base64.b64decode(key.replace("-", "+").replace("_", "/"))
+        return Fernet(base64.urlsafe_b64encode(secret))  # from cryptography 51 on, it accepts only this alphabet
     except ValueError:
-        return False
+        raise KeyUnusable(number=number) from None

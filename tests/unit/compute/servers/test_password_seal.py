@@ -35,3 +35,15 @@ def test_a_wrong_key_is_refused_without_being_repeated(key: str) -> None:
 def test_without_keys_no_password_can_be_stored() -> None:
     with pytest.raises(PasswordsUnsupported, match="password_keys is not set"):
         PasswordSeal([]).seal("password")
+
+
+def test_both_alphabets_spell_the_same_key() -> None:
+    url_safe = OPENSSL.replace("+", "-").replace("/", "_")
+    assert PasswordSeal([url_safe]).open(PasswordSeal([OPENSSL]).seal("secret")) == "secret"
+
+
+def test_fernet_gets_keys_at_the_start_and_only_in_the_url_safe_alphabet(monkeypatch: pytest.MonkeyPatch) -> None:
+    given: list[bytes] = []
+    monkeypatch.setattr("kilonova.compute.servers.password_seal.Fernet", given.append)
+    PasswordSeal([OPENSSL])
+    assert given == [b"a-_Kg5s0rN3fO0o1wqW8Qm1m2m3m4m5m6m7m8m9m-A8="]
