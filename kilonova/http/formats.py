@@ -64,7 +64,7 @@ def is_base64(text: str) -> bool:
         base64.b64decode("".join(text.split()), validate=True)
     except (ValueError, binascii.Error):
         return False
-    return True
+    return text.isascii()  # `split` also drops Unicode's spaces, which fail when the text is decoded for the guest
 
 
 def date_time(text: str) -> bool:

@@ -25,3 +25,8 @@ def test_what_a_person_is_told_of_a_format_is_a_sentence(word: str) -> None:
 )
 def test_bounds_of_integers_are_told(word: str, said: str) -> None:
     assert formats.words(word) == said
+
+
+@pytest.mark.parametrize(("text", "valid"), [("YQ==", True), ("YQ\r\n== ", True), ("YQ\xa0==", False), ("Y-==", False)])
+def test_base64_is_accepted_only_if_it_can_be_decoded_for_the_guest(text: str, valid: bool) -> None:
+    assert formats.is_base64(text) is valid
