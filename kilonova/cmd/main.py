@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from typing import NoReturn
 
 from kilonova import __version__
+from kilonova.core import stack_dump
 from kilonova.core.errors import KilonovaError
 
 GROUPS: dict[str, dict[str, str]] = {
@@ -97,6 +98,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def script() -> NoReturn:
     """The console script."""
+    stack_dump.install()
     sys.exit(main())
 
 

@@ -18,6 +18,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NoReturn
 
 from kilonova.cmd import main
+from kilonova.core import stack_dump
 
 _VALUES: Final = ("--config-file", "--wait")
 _IGNORED: Final = ("--debug", "-d", "--verbose", "-v")
@@ -43,6 +44,7 @@ def run(arguments: Sequence[str]) -> int:
 
 def script() -> NoReturn:
     """The console script."""
+    stack_dump.install()
     sys.exit(run(sys.argv[1:]))
 
 

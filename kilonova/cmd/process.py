@@ -97,7 +97,8 @@ def reloading(reload: Callable[[], None], reload_requested: threading.Event) -> 
 def _started(name: str, conf: Any, build: Callable[[Any], Cloud], stopped: threading.Event) -> Cloud | None:
     """Start the service when everything that it needs is available. Returns None if a signal came first.
 
-    Raises BadConfiguration, AddressUnusable, and errors of databases and credentials that do not pass by waiting.
+    Raises BadConfiguration, AddressUnusable, errors of databases and credentials that do not pass by waiting, and the
+    error of a thread that fails during the start.
     """
     from kilonova.conf.load import ConfigError
     from kilonova.sql.connectivity import reason
@@ -105,7 +106,7 @@ def _started(name: str, conf: Any, build: Callable[[Any], Cloud], stopped: threa
 
     while not stopped.is_set():
         try:
-            return _start(build(conf))
+            return _start(threads.guard_start_up(partial(build, conf)))
         except errors.Unavailable as error:
             why = error.text
         except ConfigError as error:
@@ -114,6 +115,7 @@ def _started(name: str, conf: Any, build: Callable[[Any], Cloud], stopped: threa
             if not unreachable(error):
                 raise
             why = f"The database does not answer: {reason(error)}."
+        threads.check()  # the error of a thread is final, whatever its kind
         print(f"kilonova {name} waits: {why}", flush=True)
         LOG.warning("Waiting: %s", why)
         stopped.wait(_RETRY_SECONDS)
@@ -123,11 +125,17 @@ def _started(name: str, conf: Any, build: Callable[[Any], Cloud], stopped: threa
 def _start(service: Cloud) -> Cloud:
     """Start the service, or stop the parts that have started if another one fails. Raises AddressUnusable."""
     try:
-        service.start()
-    except BaseException as error:
+        threads.guard_start_up(partial(_start_parts, service))
+    except BaseException:
         service.stop()
-        if isinstance(error, OSError) and service.base_url:
-            reason = (error.strerror or str(error)).lower()
-            raise AddressUnusable(url=service.base_url, reason=reason) from error
         raise
     return service
+
+
+def _start_parts(service: Cloud) -> None:
+    try:
+        service.start()
+    except OSError as error:
+        if not service.base_url:
+            raise
+        raise AddressUnusable(url=service.base_url, reason=(error.strerror or str(error)).lower()) from error

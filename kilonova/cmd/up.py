@@ -168,12 +168,12 @@ def _serve(settings: AllInOne, directory: StateDir, become_ready: Callable[[], N
     stopped = _stop_on_signals()
     gc.disable()  # takes a tenth of the start, and finds hardly any garbage
     with deferred(*_RARELY_USED), _readable_errors(settings):
-        cloud = _build(settings)
+        cloud = threads.guard_start_up(lambda: _build(settings))
     if cloud.only_files:
         turns.enable()
     try:
         with _readable_errors(settings):
-            cloud.start()
+            threads.guard_start_up(cloud.start)
             _tune_garbage_collection()
             authority = settings.certificate.authority if settings.certificate else None
             write_client_files(directory.path, cloud.base_url, settings.secrets, authority)

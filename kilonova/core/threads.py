@@ -2,7 +2,7 @@
 
 All threads of Kilonova are started here (HACKING.md, rule 6). Functions still handle the errors that they expect. The
 supervisor is for the others, such as a lack of memory or a defect. A function raises ProcessMustEnd when the whole
-process cannot go on.
+process cannot go on. During `guard_start_up`, any uncaught exception ends the start-up.
 """
 
 from __future__ import annotations
@@ -15,13 +15,17 @@ from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 from contextvars import copy_context
-from typing import Final
+from typing import Final, TypeVar
 
 from kilonova.core import clock, seeds
 from kilonova.core.errors import Unavailable
 
 LOG = logging.getLogger(__name__)
 
+T = TypeVar("T")
+
+_INTERRUPT: Final = signal.SIGURG  # ignored by default, so one that arrives late does no harm
+_SIGNAL_INTERVAL: Final = 0.05  # seconds
 _FIRST_PAUSE: Final = 0.1  # seconds
 _LONGEST_PAUSE: Final = 5.0
 _RESET_AFTER: Final = 60.0  # seconds without failure after which the back-off begins anew
@@ -36,7 +40,12 @@ class ProcessMustEnd(Unavailable):
     code, message = "process_must_end", "Kilonova ends, because it cannot go on: {reason}."
 
 
-_fatal: list[ProcessMustEnd] = []
+class _StartUpInterrupt(BaseException):
+    """Raised in the main thread when another one fails. Like KeyboardInterrupt, it passes `except Exception`."""
+
+
+_fatal: list[Exception] = []
+_start_up_failures: list[Exception] | None = None  # None outside `guard_start_up`
 
 
 def start(name: str, run: Callable[[], object]) -> threading.Thread:
@@ -52,9 +61,62 @@ def start(name: str, run: Callable[[], object]) -> threading.Thread:
 
 
 def check() -> None:
-    """Raise the ProcessMustEnd of a thread, if there was one. Commands call this after an orderly shutdown."""
+    """Raise the ProcessMustEnd of a thread, or its error during start-up. Commands call this after a shutdown."""
     if _fatal:
         raise _fatal[0]
+
+
+def guard_start_up(start_up: Callable[[], T]) -> T:
+    """Call a function that starts the process, and return its result. Must be called in the main thread.
+
+    Raises the exception of any supervised thread that fails meanwhile. A signal interrupts the function for that,
+    because it may be waiting for this very thread.
+    """
+    global _start_up_failures
+    failures: list[Exception] = []
+    interruptible = True
+
+    def interrupt(*_: object) -> None:
+        nonlocal interruptible
+        if failures and interruptible:
+            interruptible = False
+            raise _StartUpInterrupt
+
+    previous = signal.signal(_INTERRUPT, interrupt)
+    try:
+        try:
+            _start_up_failures = failures
+            result = start_up()
+        finally:
+            interruptible = False
+    except BaseException:
+        if not failures:
+            raise
+    finally:
+        _start_up_failures = None
+        signal.signal(_INTERRUPT, previous)
+    if failures:
+        raise failures[0]
+    return result
+
+
+def _interrupt_start_up(name: str, error: BaseException) -> bool:
+    """Pass the error of a thread to `guard_start_up`. Returns False if that is not running."""
+    failures, main = _start_up_failures, threading.main_thread().ident
+    if failures is None or main is None:
+        return False
+    if not isinstance(error, Exception):  # a SystemExit would end the process silently, perhaps with exit code 0
+        cause, error = error, RuntimeError(repr(error))
+        error.__cause__ = cause
+    error.add_note(f"The thread {name} failed during start-up.")
+    _fatal.append(error)
+    failures.append(error)
+    with suppress(Exception):  # logging may be what has failed
+        LOG.critical("The thread %s failed during start-up: %r", name, error)
+    while _start_up_failures is failures:  # a signal that arrives just before a wait does not end that wait
+        signal.pthread_kill(main, _INTERRUPT)
+        threading.Event().wait(_SIGNAL_INTERVAL)
+    return True
 
 
 def _supervise(name: str, run: Callable[[], object]) -> None:
@@ -66,8 +128,12 @@ def _supervise(name: str, run: Callable[[], object]) -> None:
             return
         except ProcessMustEnd as error:
             _end(error)
+            _interrupt_start_up(name, error)
             return
         except BaseException as error:
+            with suppress(MemoryError):
+                if _interrupt_start_up(name, error):
+                    return
             restarts[name] += 1
             with suppress(Exception):  # logging may fail too, for lack of memory
                 pause = _FIRST_PAUSE if clock.monotonic() - started > _RESET_AFTER else pause

@@ -23,6 +23,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from kilonova.core import stack_dump
 from kilonova.yard import processes, uplink
 from kilonova.yard.daemons import Daemons, namespace_file
 from kilonova.yard.layout import MOUNTS, OUTER_NETWORK, PRIVATE, READY, Layout
@@ -144,6 +145,7 @@ class _Keeper(socketserver.ThreadingUnixStreamServer):
 
 def main(directory: str, runtime_dir: str, listener: str) -> None:
     layout = Layout(Path(directory), Path(runtime_dir))
+    stack_dump.install()
     os.umask(0o077)
     # systemd-tmpfiles removes no old files from a directory that is locked.
     fcntl.flock(os.open(runtime_dir, os.O_RDONLY), fcntl.LOCK_SH)

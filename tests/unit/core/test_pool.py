@@ -51,6 +51,7 @@ def test_an_error_stops_neither_the_thread_nor_what_follows_and_no_context_leaks
     assert done.wait(5)
     assert seen == [None]
     pool.close()
+    assert failures.pop("failing") == 1
 
 
 def test_a_closed_pool_takes_nothing() -> None:
@@ -68,6 +69,7 @@ def test_work_that_raises_system_exit_does_not_end_the_thread() -> None:
     assert done.wait(5)
     assert len(pool._threads) == 1
     pool.close()
+    assert failures.pop("exiting") == 1
 
 
 def test_work_waits_for_the_threads_there_are_when_the_system_has_no_more(monkeypatch: pytest.MonkeyPatch) -> None:

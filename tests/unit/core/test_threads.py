@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import signal
 import subprocess
 import sys
 import threading
+from contextlib import suppress
 
 import pytest
 
@@ -14,7 +16,7 @@ from kilonova.core import threads
 @pytest.mark.background_errors
 @pytest.mark.parametrize("error", [ValueError, MemoryError, SystemExit])
 def test_a_thread_that_ends_by_an_exception_runs_again_and_is_counted(error: type[BaseException]) -> None:
-    before, runs, done = threads.restarts["hen"], [], threading.Event()
+    runs, done = [], threading.Event()
 
     def run() -> None:
         runs.append(threading.current_thread())
@@ -26,7 +28,7 @@ def test_a_thread_that_ends_by_an_exception_runs_again_and_is_counted(error: typ
     assert done.wait(5)
     thread.join(5)
     assert not thread.is_alive()
-    assert threads.restarts["hen"] - before == 2
+    assert threads.restarts.pop("hen") == 2
 
 
 PROGRAM = """
@@ -48,3 +50,34 @@ except threads.ProcessMustEnd as error:
 def test_a_thread_that_cannot_go_on_ends_the_process_with_a_sentence() -> None:
     done = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, timeout=30, check=True)
     assert done.stdout == "Kilonova ends, because it cannot go on: the nest is gone.\n"
+
+
+@pytest.mark.parametrize(("error", "raised"), [(ValueError("no grain"), ValueError), (SystemExit(0), RuntimeError)])
+def test_a_thread_that_fails_interrupts_a_start_up_that_waits(error, raised, monkeypatch) -> None:
+    monkeypatch.setattr(threads, "_fatal", [])
+    started, waits_ended, waiting = [], [], threading.Event()
+
+    def run() -> None:
+        waiting.wait(60)
+        raise error
+
+    def start_up() -> None:
+        started.append(threads.start("chick", run))
+        with suppress(Exception):
+            waiting.set()
+            waits_ended.append(threading.Event().wait(60))
+
+    with pytest.raises(raised) as caught:
+        threads.guard_start_up(start_up)
+    started[0].join(60)
+    assert error in (caught.value, caught.value.__cause__)
+    assert caught.value.__notes__ == ["The thread chick failed during start-up."]
+    assert (waits_ended, started[0].is_alive()) == ([], False)
+
+
+def test_without_a_failing_thread_a_start_up_has_its_own_result_or_error() -> None:
+    before = signal.getsignal(signal.SIGURG)
+    assert threads.guard_start_up(lambda: signal.raise_signal(signal.SIGURG) or "started") == "started"
+    with pytest.raises(ZeroDivisionError):
+        threads.guard_start_up(lambda: 1 / 0)
+    assert signal.getsignal(signal.SIGURG) == before
