@@ -20,6 +20,8 @@ INTEGRATION_PARTS := servers first-minute browser guests guests-system tempest-s
 FULL_PARTS := lint test $(INTEGRATION_PARTS) slow proofs random-seeds coverage simulate chaos chaos-services attacks growth \
 	guests-long guests-system-long suites tempest tempest-guests interop examples installs container schemas openapi
 UV_COMPILE = uv pip compile -q --universal --python-version 3.11 --generate-hashes $(if $(UPGRADE),--upgrade)
+# oslo.service imports yappi only together with eventlet, and yappi has no wheel for Python 3.15.
+TEST_PACKAGES := --group build --group test --extra postgresql --extra mysql --extra pytest --extra rabbitmq --no-emit-package yappi
 export UV_CUSTOM_COMPILE_COMMAND := make lock
 # Many container images set this. Tests start hundreds of processes, and each would compile all modules again.
 unexport PYTHONDONTWRITEBYTECODE
@@ -40,7 +42,7 @@ client: $(CLIENT)/.done  ## Make .venv-client with the openstack command
 
 peers: $(PEERS)/.done  ## Make .venv-peers with the Keystone and the Placement of OpenStack, which some tests run against
 
-test: $(VENV)/.dev  ## Run the first tier of tests, which needs no server and no root (choose some with ARGS)
+test: $(VENV)/.test  ## Run the first tier of tests, which needs no server and no root (choose some with ARGS)
 	$(PYTEST) -n $(WORKERS) --tier fast $(OWN_TARGETS) $(ARGS)
 
 test-integration: $(VENV)/.dev  ## Run the second tier; as root: .ci/with-services make test-integration
@@ -167,7 +169,8 @@ release: $(VENV)/.dev  ## Commit and tag a version, and write its files to dist/
 
 lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also takes newer versions of what is there
 	$(UV_COMPILE) --group build pyproject.toml -o requirements.lock
-	$(UV_COMPILE) --group build --group dev --extra postgresql --extra mysql --extra pytest --extra rabbitmq -c requirements.lock pyproject.toml -o requirements-dev.lock
+	$(UV_COMPILE) $(TEST_PACKAGES) -c requirements.lock pyproject.toml -o requirements-test.lock
+	$(UV_COMPILE) $(TEST_PACKAGES) --group dev -c requirements-test.lock pyproject.toml -o requirements-dev.lock
 	$(UV_COMPILE) --extra libvirt -c requirements.lock pyproject.toml -o requirements-libvirt.lock
 	$(UV_COMPILE) --extra volumes -c requirements-dev.lock pyproject.toml -o requirements-volumes.lock
 	$(UV_COMPILE) --group client -o requirements-client.lock
@@ -179,11 +182,21 @@ lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also ta
 clean:  ## Remove virtual environments and caches (never a cloud's state)
 	rm -rf $(VENV) $(CLIENT) $(PEERS) $(SUITES) $(INTEROP) $(EXAMPLES) $(TOOLS) .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
 
-$(VENV)/.runtime: requirements.lock pyproject.toml tools/venv.sh
+# With PYTHON, the script always runs, and replaces an environment of another Python, together with its stamps.
+.PHONY: always
+$(VENV)/.python: $(if $(PYTHON),always)
+	@sh tools/venv.sh $(VENV)
+	@test -e $@ || touch $@
+
+$(VENV)/.runtime: $(VENV)/.python requirements.lock pyproject.toml tools/venv.sh
 	@sh tools/venv.sh $(VENV) requirements.lock editable
 	@touch $@
 
-$(VENV)/.dev: $(VENV)/.runtime requirements-dev.lock
+$(VENV)/.test: $(VENV)/.runtime requirements-test.lock
+	@sh tools/venv.sh $(VENV) requirements-test.lock
+	@touch $@
+
+$(VENV)/.dev: $(VENV)/.test requirements-dev.lock
 	@sh tools/venv.sh $(VENV) requirements-dev.lock
 	@touch $@
 

@@ -325,7 +325,7 @@ def _field(field: msgspec.structs.FieldInfo) -> Row:
     default = "" if field.required else f"`{field.default!r}`"
     if not field.required and field.default is msgspec.NODEFAULT:
         default = f"`{field.default_factory()!r}`" if callable(field.default_factory) else ""
-    kind = str(field.type)
+    kind = re.sub(r"^typing[.]Optional\[(.*)\]$", r"\1 | None", str(field.type))  # as Python 3.14 and newer write it
     if isinstance(field.type, type) and not getattr(field.type, "__args__", None):
         kind = field.type.__name__
     return f"`{field.name}`", f"`{re.sub(r'typing[.]|kilonova[.][a-z_.]+[.]', '', kind)}`", default

@@ -6,8 +6,8 @@ from websockets.sync.client import connect
 
 from tests.deploy.people import People
 from tests.http.compute.test_consoles import open_console, token_of
+from tests.ports import free_port
 from tests.scenario.stage import boot, delete
-from tests.suites.test_placement_gabbi import free_port
 
 
 def test_a_console_is_reached_through_the_proxy(people: People) -> None:

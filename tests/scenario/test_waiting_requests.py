@@ -14,8 +14,8 @@ from kilonova.http.task_waits import TaskWaits
 from kilonova.http.transport import SocketTransport
 from kilonova.wiring import all_in_one, up
 from tests.http.compute.cloud import BASE, Client, login
+from tests.ports import free_port
 from tests.scenario import stage as at
-from tests.suites.test_placement_gabbi import free_port
 
 _LONGEST = 30.0
 

@@ -17,9 +17,9 @@ from kilonova.virt.simulated_screen import CELL_HEIGHT, CELL_WIDTH, COLUMNS, HEI
 from kilonova.wiring import all_in_one
 from tests.http.compute.cloud import Client, login, until
 from tests.http.compute.test_consoles import open_console
+from tests.ports import free_port
 from tests.scenario.stage import boot, settings
 from tests.suites.chromium import Page, page
-from tests.suites.test_placement_gabbi import free_port
 
 SECONDS = 60  # a browser is slow on a busy machine
 REFUSED = "The console cannot be opened. Its address may have expired: get a new one."

@@ -14,9 +14,9 @@ import pytest
 import requests
 
 from tests.http.compute.cloud import PASSWORD, until
+from tests.ports import free_port
 from tests.scenario.stage import Stage, image, network, serving, stage
 from tests.suites.tempest.__main__ import PROGRAMS, ROOT
-from tests.suites.test_placement_gabbi import free_port
 
 PAGE = ROOT / "docs/operate/horizon.md"
 DJANGO = PROGRAMS / "django-admin"

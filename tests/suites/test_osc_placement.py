@@ -19,7 +19,7 @@ from kilonova.wiring.parts import WsgiApp
 from kilonova.wiring.placement import placement_app
 from tests.databases import Shared
 from tests.deploy.peers import ENVIRONMENT
-from tests.suites.test_placement_gabbi import free_port
+from tests.ports import free_port
 
 RUNNER = Path(__file__).with_name("osc_runner.py")
 PACKAGE = next(iter(ENVIRONMENT.glob("lib/python3*/site-packages/osc_placement/tests/functional")), None)

@@ -5,7 +5,6 @@ They come with the package in requirements-peers.lock (`make peers`) and are run
 
 from __future__ import annotations
 
-import socket
 import unittest
 from pathlib import Path
 from typing import Any, Final
@@ -18,6 +17,7 @@ from kilonova.placement.store.prepare import prepare
 from kilonova.placement.store.schema import metadata
 from tests.databases import KINDS, Shared
 from tests.deploy.peers import ENVIRONMENT
+from tests.ports import free_port
 from tests.suites.placement_stage import Stage, fixtures
 
 FILES: Final = sorted(ENVIRONMENT.glob("lib/python3*/site-packages/placement/tests/functional/gabbits/*.yaml"))
@@ -80,9 +80,3 @@ def _suite(file: Path, port: int, module: Any) -> unittest.TestSuite:
         test_loader_name=file.stem,
     )
     return made
-
-
-def free_port() -> int:
-    """A port that nobody listens at."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        return int(free.getsockname()[1])

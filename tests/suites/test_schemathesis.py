@@ -14,9 +14,9 @@ import pytest
 
 from kilonova.api.compute.versions import VERSIONS
 from kilonova.http.versions import show
+from tests.ports import free_port
 from tests.scenario.stage import serving, stage
 from tests.suites.tempest.__main__ import PROGRAMS
-from tests.suites.test_placement_gabbi import free_port
 
 SECONDS: Final = int(os.environ.get("KILONOVA_TEST_OPENAPI_SECONDS", "30"))
 CHECKS: Final = {

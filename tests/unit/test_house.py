@@ -244,7 +244,7 @@ LOCKS = {
     "runtime": "requirements.lock", "build": "requirements.lock", "client": "requirements-client.lock",
     "peers": "requirements-peers.lock", "suites": "requirements-suites.lock", "interop": "requirements-interop.lock",
     "examples": "requirements-examples.lock", "libvirt": "requirements-libvirt.lock",
-    "volumes": "requirements-volumes.lock",
+    "volumes": "requirements-volumes.lock", "test": "requirements-test.lock",
 }  # fmt: skip
 LOCK_FILES = sorted({*LOCKS.values(), "requirements-dev.lock"})
 

@@ -13,8 +13,8 @@ from kilonova.embedded.volumes import app as volumes
 from kilonova.http.versions import show
 from tests.http.compute.cloud import PASSWORD, Client
 from tests.http.compute.test_port_resources import guarantee
+from tests.ports import free_port
 from tests.scenario.stage import NETWORK, Stage, image, network, serving, stage
-from tests.suites.test_placement_gabbi import free_port
 
 HOSTS: Final = 4
 _TEMPLATE = Path(__file__).with_name("tempest.conf")

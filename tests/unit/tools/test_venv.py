@@ -15,6 +15,7 @@ PYTHON = """#!/bin/sh
 # A stand-in: $0's folder says which version it is and what it lacks.
 case "$*" in
     *version_info*) [ {new} = yes ] ;;
+    *base_prefix*) echo {name} ;;
     *ensurepip*) [ {venv} = yes ] ;;
     "-m venv"*) mkdir -p "$3/bin" && cp "$0" "$3/bin/python" && echo {name} > "$3/made-by" ;;
     "-m pip"*) [ {pip} = yes ] && echo "$@" >> pip-was-asked ;;
@@ -30,7 +31,9 @@ class Machine:
         self.path: list[Path] = []
         (root / "tools").mkdir()
         shutil.copy(SCRIPT, root / "tools")
-        (root / "some.lock").touch()
+        shutil.copy(SCRIPT.parents[1] / "Makefile", root)
+        for name in ("some.lock", "pyproject.toml", "requirements.lock", "requirements-test.lock"):
+            (root / name).touch()
 
     def add(self, name: str, *, new: bool = True, venv: bool = True, pip: bool = True) -> None:
         folder = self.root / f"path {len(self.path)}"
@@ -42,13 +45,23 @@ class Machine:
         self.path.append(folder)
 
     def run(self, *more: str, **environment: str) -> subprocess.CompletedProcess[str]:
+        return self._run(["/bin/sh", str(self.root / "tools/venv.sh"), "env", "some.lock", *more], environment)
+
+    def make(self, *arguments: str) -> list[str]:
+        """Run make with the environment in `env`, and return the lock files that it installed."""
+        asked = self.root / "pip-was-asked"
+        asked.write_text("")
+        done = self._run([str(shutil.which("make")), "-C", str(self.root), "VENV=env", *arguments], {})
+        assert done.returncode == 0, done.stderr
+        return [word for word in asked.read_text().split() if word.endswith(".lock")]
+
+    def _run(self, command: list[str], environment: dict[str, str]) -> subprocess.CompletedProcess[str]:
         tools = self.root / "bin"  # the few programs that the script calls, and no real Python
         if not tools.exists():
             tools.mkdir()
-            for name in ("mkdir", "cp", "rm", "dirname", "cat"):
+            for name in ("mkdir", "cp", "rm", "dirname", "cat", "sh", "touch"):
                 (tools / name).symlink_to(str(shutil.which(name)))
         path = os.pathsep.join(map(str, [*self.path, tools]))
-        command = ["/bin/sh", str(self.root / "tools/venv.sh"), "env", "some.lock", *more]
         return subprocess.run(command, env={"PATH": path} | environment, capture_output=True, text=True, check=False)
 
     def made_by(self) -> str:
@@ -120,3 +133,22 @@ def test_a_half_made_environment_is_made_anew_and_a_whole_one_is_kept(machine: M
     assert machine.run("editable").returncode == 0
     assert (machine.root / "env/kept").exists()
     assert "-e ." in (machine.root / "pip-was-asked").read_text()
+
+
+@pytest.mark.parametrize("name", ["python3.10", "missing", "/missing/python"])
+def test_a_named_python_that_is_unusable_is_refused_and_the_environment_is_kept(machine: Machine, name: str) -> None:
+    machine.add("python3")
+    machine.add("python3.10", new=False)
+    assert machine.run().returncode == 0
+    assert f"PYTHON={name} does not name" in sentence(machine.run(PYTHON=name))
+    assert machine.made_by() == "python3-0"
+
+
+def test_make_replaces_the_environment_only_if_another_python_is_named(machine: Machine) -> None:
+    machine.add("python3")
+    machine.add("python3.15")
+    locks = ["requirements.lock", "requirements-test.lock"]
+    assert (machine.make("env/.test"), machine.made_by()) == (locks, "python3-0")
+    assert (machine.make("env/.test", "PYTHON=python3.15"), machine.made_by()) == (locks, "python3.15-1")
+    assert machine.make("env/.test", "PYTHON=python3.15") == []
+    assert (machine.make("env/.test"), machine.made_by()) == ([], "python3.15-1")
