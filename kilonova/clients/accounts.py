@@ -10,7 +10,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from kilonova.clients.rest import Doc, query, segment
+from kilonova.clients import pagination
+from kilonova.clients.rest import Doc, segment
 from kilonova.core.errors import Forbidden, Invalid, Unavailable
 
 INTERFACES: Final = ("public", "internal", "admin")
@@ -207,8 +208,10 @@ class Accounts:
 
         Filters are applied here too, because a service ignores those that it does not know.
         """
-        answer = self._send("GET", f"/{nouns}{query(dict(where))}", what=f"listing {nouns}") or {}
-        return [row for row in answer[nouns] if all(row.get(name) == value for name, value in where.items())]
+        rows = pagination.read_all(
+            lambda path: self._send("GET", path, what=f"listing {nouns}") or {}, f"/{nouns}", nouns, where
+        )
+        return [row for row in rows if all(row.get(name) == value for name, value in where.items())]
 
     def _make(self, nouns: str, body: Mapping[str, Any]) -> Doc:
         noun = nouns[:-1]

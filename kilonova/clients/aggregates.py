@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from functools import partial
 
+from kilonova.clients import pagination
 from kilonova.clients.rest import Doc, RestClient, query
 
 VERSION = "2.61"
 """The first microversion that shows extra specs with flavors."""
-
-_PAGE = 1000
 
 
 class HttpAggregates:
@@ -29,19 +28,12 @@ class HttpAggregates:
 
     def nodes(self) -> dict[str, str]:
         """The host of each hypervisor, by the UUID of its resource provider."""
-        return {row["id"]: row["service"]["host"] for row in self._pages("os-hypervisors", "/os-hypervisors/detail")}
+        return {row["id"]: row["service"]["host"] for row in self._list("hypervisors", "/os-hypervisors/detail")}
 
     def flavors(self) -> dict[str, dict[str, str]]:
         """The extra specs of all flavors, private ones included, by the flavor's name."""
-        rows = self._pages("flavors", "/flavors/detail", is_public="None")
+        rows = self._list("flavors", "/flavors/detail", is_public="None")
         return {row["name"]: row.get("extra_specs") or {} for row in rows}
 
-    def _pages(self, key: str, path: str, **filters: str) -> Iterator[Doc]:
-        key, marker = key.removeprefix("os-"), None
-        while True:
-            asked = path + query({**filters, "limit": _PAGE, "marker": marker})
-            rows = self._rest.call("GET", asked, version=VERSION)[key]
-            yield from rows
-            if len(rows) < _PAGE:
-                return
-            marker = rows[-1]["id"]
+    def _list(self, key: str, path: str, **filters: str) -> list[Doc]:
+        return pagination.read_all(partial(self._rest.get, version=VERSION), path, key, filters)

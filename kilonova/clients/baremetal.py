@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final, Protocol
 
+from kilonova.clients import pagination
 from kilonova.clients.rest import Doc, Errors, RestClient, query, segment
 from kilonova.core.errors import NotFound
 
@@ -33,13 +35,7 @@ class HttpBareMetal:
 
     def list_nodes(self) -> list[Doc]:
         """All nodes with uuid, instance_uuid, provision_state and properties. Raises EndpointNotFound."""
-        found: list[Doc] = []
-        page: Doc = {"next": True}
-        while page.get("next"):
-            marker = found[-1]["uuid"] if found else None
-            page = self._rest.call("GET", "/v1/nodes" + query({"fields": _FIELDS, "marker": marker}), version=_VERSION)
-            found.extend(page["nodes"])
-        return found
+        return pagination.read_all(partial(self._rest.get, version=_VERSION), "/v1/nodes", "nodes", {"fields": _FIELDS})
 
     def show_node(self, node: str) -> Doc:
         """One node with the keys of `list_nodes`. Raises NodeNotFound and EndpointNotFound."""
@@ -49,7 +45,7 @@ class HttpBareMetal:
     def list_ports(self, node: str) -> list[Doc]:
         """The ports of a node, with their MAC address as `address`. Raises NodeNotFound."""
         path = f"/v1/nodes/{segment(node)}/ports"
-        return list(self._rest.call("GET", path, errors=_NODE, version=_VERSION, node=node)["ports"])
+        return pagination.read_all(partial(self._rest.get, errors=_NODE, version=_VERSION, node=node), path, "ports")
 
 
 _NODE: Final[Errors] = {404: NodeNotFound, 400: NodeNotFound}

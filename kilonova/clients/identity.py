@@ -5,7 +5,8 @@ from __future__ import annotations
 import logging
 from typing import Protocol, Self
 
-from kilonova.clients.rest import Doc, RestClient, failure, query, segment
+from kilonova.clients import pagination
+from kilonova.clients.rest import Doc, RestClient, failure, segment
 from kilonova.core import clock
 from kilonova.core.context import Context
 
@@ -85,7 +86,7 @@ class HttpIdentity:
 
     def list_projects(self, name: str | None = None) -> list[Doc]:
         """All projects, or those of a name."""
-        return list(self._rest.call("GET", self._path("/projects" + query({"name": name})))["projects"])
+        return self._list("projects", name=name)
 
     def limits(self, project_id: str, region: str | None = None) -> dict[str, int]:
         """The unified limits of a project by resource: its own, or else the registered defaults; -1 for unlimited.
@@ -94,18 +95,21 @@ class HttpIdentity:
         prefer those of this region to those without one.
         """
         registered = self.registered_limits(region)
-        limits = self._rest.call("GET", self._path("/limits" + query({"project_id": project_id})))["limits"]
+        limits = self._list("limits", project_id=project_id)
         own = [row for row in limits if row["project_id"] == project_id]
         return registered | _by_resource(own, "resource_limit", region)
 
     def registered_limits(self, region: str | None = None) -> dict[str, int]:
         """The unified limits of projects without their own, by resource. region: as in `limits`."""
-        rows = self._rest.call("GET", self._path("/registered_limits"))["registered_limits"]
+        rows = self._list("registered_limits")
         return _by_resource(rows, "default_limit", region)
 
     def tokens_url(self) -> str:
         """The URL at which users get tokens."""
         return self._rest.url(self._path("/auth/tokens"))
+
+    def _list(self, plural: str, **filters: str | None) -> list[Doc]:
+        return pagination.read_all(self._rest.get, self._path(f"/{plural}"), plural, filters)
 
     def _path(self, path: str) -> str:
         return path if self._rest.url("").rstrip("/").endswith("/v3") else "/v3" + path

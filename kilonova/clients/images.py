@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any, Protocol, Self
 
-from kilonova.clients.rest import Doc, Response, RestClient, failure, query, segment
+from kilonova.clients import pagination
+from kilonova.clients.rest import Doc, Response, RestClient, failure, segment
 from kilonova.core import json
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, NotFound
@@ -72,14 +73,8 @@ class HttpImages:
         return found
 
     def list_images(self, /, **filters: Any) -> list[Doc]:  # a property may have the name `self`
-        """All images that match. filters: Glance's query parameters; with `limit`, only one page is read."""
-        path: str | None = "/v2/images" + query(filters)
-        found: list[Doc] = []
-        while path:
-            page = self._rest.call("GET", path)
-            found.extend(page["images"])
-            path = None if "limit" in filters else page.get("next")
-        return found
+        """All images that match. filters: Glance's query parameters; `limit` is the greatest number to return."""
+        return pagination.read_all(self._rest.get, "/v2/images", "images", filters)
 
     def create(self, body: Doc) -> Doc:
         """Create a record without data. body: may contain the `id`. Raises ImageConflict if the id is taken."""

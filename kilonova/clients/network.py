@@ -6,9 +6,11 @@ Request and response bodies are Neutron's own dictionaries without the outer key
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import partial
 from typing import Any, Protocol, Self
 
-from kilonova.clients.rest import Doc, Errors, QuotaExceeded, RestClient, query, segment
+from kilonova.clients import pagination
+from kilonova.clients.rest import Doc, Errors, QuotaExceeded, RestClient, segment
 from kilonova.core import clock
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, NotFound
@@ -65,7 +67,7 @@ class AutoAllocationFailed(Conflict):
 
 
 class Network(Protocol):
-    """Calls that compute makes to the network service. Lists are complete, without paging."""
+    """Calls that compute makes to the network service. Lists are complete."""
 
     def as_user(self, ctx: Context | None) -> Self: ...
 
@@ -194,7 +196,7 @@ class HttpNetwork:
 
     def list_bindings(self, port: str) -> list[Doc]:
         """The bindings of a port, each with `host` and `status` (ACTIVE or INACTIVE). Raises PortNotFound."""
-        return list(self._rest.call("GET", _bindings(port), errors=_PORT, port=port)["bindings"])
+        return pagination.read_all(partial(self._rest.get, errors=_PORT, port=port), _bindings(port), "bindings")
 
     def create_binding(self, port: str, host: str, *, vnic_type: str = "normal", profile: Doc | None = None) -> Doc:
         """Bind a port on another host; inactive if the port has an active binding. An existing one is returned.
@@ -298,8 +300,7 @@ class HttpNetwork:
         return str(found["auto_allocated_topology"]["id"])
 
     def _list(self, plural: str, filters: Doc) -> list[Doc]:
-        found = self._rest.call("GET", f"/v2.0/{plural}{query(filters)}")
-        return list(found[plural.replace("-", "_")])
+        return pagination.read_all(self._rest.get, f"/v2.0/{plural}", plural.replace("-", "_"), filters)
 
     def _show(self, noun: str, key: str, errors: Errors, **details: Any) -> Doc:
         found = self._rest.call("GET", f"/v2.0/{noun}s/{segment(key)}", errors=errors, **details)

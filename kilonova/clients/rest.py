@@ -190,7 +190,7 @@ class RestClient:
         """Send a request and return the response, whatever its status. After a 401, renew the token and repeat it once.
 
         json: encoded as the body. data: sent as it is. Raises RemoteUnavailable if there is no response, and RemoteBusy
-        for a 503 with a Retry-After header.
+        for a 503 with a Retry-After header. A 404 that is not from the service itself counts as no response.
         """
         body = data
         extra = headers
@@ -207,7 +207,7 @@ class RestClient:
         except NoAnswer as error:
             raise RemoteUnavailable(service=self.service, reason=str(error)) from error
         response = Response(status, answered, content)
-        if _is_busy(response):
+        if _is_busy(response) or _is_foreign_404(response):
             raise failure(self.service, response)
         return response
 
@@ -228,6 +228,11 @@ class RestClient:
         errors of this module. details: values for the message of the exception.
         """
         return self.expect(self.request(method, path, json=json, headers=headers, version=version), errors, **details)
+
+    def get(self, path: str, **options: Any) -> Doc:
+        """The body of the response to a GET. options: those of `call`, whose errors it raises."""
+        found: Doc = self.call("GET", path, **options)
+        return found
 
     def expect(self, response: Response, errors: Errors | None = None, **details: Any) -> Any:
         """The decoded body of a response, None if it is empty. Raises the errors of `call`."""
@@ -262,6 +267,8 @@ _BY_STATUS: Errors = {
 
 def failure(service: str, response: Response, errors: Errors | None = None, **details: Any) -> KilonovaError:
     """The exception for a response of 300 or more: from `errors`, or else by status, or else RemoteUnavailable."""
+    if _is_foreign_404(response):
+        return RemoteUnavailable(service=service, reason="HTTP 404 without an error in JSON, probably from a proxy")
     kind, reason = explain(response)
     table = errors or {}
     found = table.get((response.status, kind)) or table.get(response.status) or _BY_STATUS.get(response.status)
@@ -269,6 +276,11 @@ def failure(service: str, response: Response, errors: Errors | None = None, **de
         away = RemoteBusy if _is_busy(response) else RemoteUnavailable
         return away(service=service, reason=f"HTTP {response.status} {reason}".strip())
     return found(**{"service": service, "reason": reason, **details})
+
+
+def _is_foreign_404(response: Response) -> bool:
+    """OpenStack services send errors as JSON to a client that accepts it. Any other 404 says nothing of a resource."""
+    return response.status == 404 and not isinstance(response.json(), dict)
 
 
 def _is_busy(response: Response) -> bool:

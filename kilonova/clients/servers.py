@@ -8,12 +8,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 from typing import Any, Final, Protocol
 
-from kilonova.clients.rest import Doc, RemoteInvalid, RestClient, failure, query, segment
+from kilonova.clients import pagination
+from kilonova.clients.rest import Doc, RemoteNotFound, RestClient, failure, segment
 
 VERSION: Final = "2.69"
-_PAGE: Final = 1000
 _TRIES: Final = 3
 _MOVING: Final = frozenset(("building", "shelved_offloaded", "soft-delete", "deleted"))
 
@@ -84,7 +85,7 @@ class HttpServers:
         for attempt in range(1, _TRIES + 1):
             try:
                 return {found.id: found for found in self._listed()}
-            except RemoteInvalid:  # the server that was the marker of a page has been deleted
+            except pagination.MarkerLost:
                 if attempt == _TRIES:
                     raise
         raise AssertionError("unreachable")
@@ -100,32 +101,20 @@ class HttpServers:
 
     def migrations(self, server: str | None = None) -> Iterator[Migration]:
         """Migrations of all servers or of one, newest first; none if the service has no such API."""
-        marker: str | None = None
-        while True:
-            asked = {"instance_uuid": server, "limit": _PAGE, "marker": marker}
-            response = self._rest.request("GET", "/os-migrations" + query(asked), version=VERSION)
-            if response.status == 404:
-                return
-            if response.status != 200:
-                raise failure("compute", response)
-            rows = response.json()["migrations"]
-            if not rows:
-                return
-            for row in rows:
-                yield Migration(str(row["uuid"]), str(row["instance_uuid"]), str(row["status"]))
-            marker = str(rows[-1]["uuid"])
+        get = partial(self._rest.get, version=VERSION)
+        try:
+            for page in pagination.pages(
+                get, "/os-migrations", "migrations", {"instance_uuid": server}, marker_key="uuid"
+            ):
+                yield from (Migration(str(row["uuid"]), str(row["instance_uuid"]), str(row["status"])) for row in page)
+        except RemoteNotFound:
+            return
 
     def _listed(self) -> Iterator[Server]:
-        marker: str | None = None
+        get = partial(self._rest.get, version=VERSION)
         sizes: dict[Size, Size] = {}
-        while True:
-            asked = {"all_tenants": 1, "limit": _PAGE, "marker": marker}
-            rows = self._rest.call("GET", "/servers/detail" + query(asked), version=VERSION)["servers"]
-            if not rows:
-                return
-            for row in rows:
-                yield _server(row, sizes)
-            marker = str(rows[-1]["id"])
+        for page in pagination.pages(get, "/servers/detail", "servers", {"all_tenants": 1}, marker_key="id"):
+            yield from (_server(row, sizes) for row in page)
 
 
 def _server(row: Doc, sizes: dict[Size, Size]) -> Server:

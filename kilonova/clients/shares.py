@@ -7,9 +7,11 @@ server that has it, and see neither the addresses of hosts nor the keys.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Final, Protocol, Self
 
-from kilonova.clients.rest import Doc, Errors, RestClient, query, segment
+from kilonova.clients import pagination
+from kilonova.clients.rest import Doc, Errors, RestClient, segment
 from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
 
@@ -62,15 +64,17 @@ class HttpShares:
     def exports(self, share: str) -> list[Doc]:
         """The export locations of a share, with `path` and `preferred`. Raises ShareNotFound."""
         path = _path(share) + "/export_locations"
-        return list(self._rest.call("GET", path, errors=_SHARE, headers=_HEADERS, share=share)["export_locations"])
+        return pagination.read_all(
+            partial(self._rest.get, errors=_SHARE, headers=_HEADERS, share=share), path, "export_locations"
+        )
 
     def access_rule(self, share: str, access_type: str, access_to: str) -> Doc | None:
         """The rule that gives access to an address or a user, with `state` and `access_key`; None if there is none."""
-        path = "/v2/share-access-rules" + query({"share_id": share})
-        response = self._rest.request("GET", path, headers=_HEADERS)
-        if response.status in (400, 404):  # the share is gone, and its rules with it; Manila answers 400
+        get = partial(self._rest.get, errors={400: ShareNotFound, **_SHARE}, headers=_HEADERS, share=share)
+        try:
+            rules = pagination.read_all(get, "/v2/share-access-rules", "access_list", {"share_id": share})
+        except ShareNotFound:  # the share is gone, and its rules with it; Manila answers 400
             return None
-        rules = self._rest.expect(response)["access_list"]
         wanted = (access_type, access_to)
         return next((rule for rule in rules if (rule["access_type"], rule["access_to"]) == wanted), None)
 

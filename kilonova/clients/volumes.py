@@ -8,13 +8,17 @@ microversion 3.44.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from functools import partial
 from typing import Any, Protocol
 
+from kilonova.clients import pagination
 from kilonova.clients.rest import Doc, Errors, QuotaExceeded, RestClient, query, segment
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, NotFound
 
 VERSION = "3.44"
+_ATTACHMENTS = "/attachments/detail"  # Cinder limits this list like the others, but sends no link to its next page
 
 
 class VolumeNotFound(NotFound):
@@ -70,6 +74,8 @@ class Volumes(Protocol):
 
     def list_attachments(self, ctx: Context | None, **filters: Any) -> list[Doc]: ...
 
+    def attachment_pages(self, ctx: Context | None, **filters: Any) -> Iterator[list[Doc]]: ...
+
     def show_attachment(self, ctx: Context | None, attachment: str) -> Doc: ...
 
     def create_attachment(
@@ -111,7 +117,7 @@ class HttpVolumes:
 
     def list_volumes(self, ctx: Context | None, **filters: Any) -> list[Doc]:
         """Volumes with details that match. filters: Cinder's query parameters."""
-        return list(self._call(ctx, "GET", "/volumes/detail" + query(_of_project(ctx, filters)))["volumes"])
+        return pagination.read_all(self._getter(ctx), "/volumes/detail", "volumes", _of_project(ctx, filters))
 
     def create(self, ctx: Context | None, *, size: int, **fields: Any) -> Doc:
         """Begin to create a volume. size: GiB. fields: as Cinder names them; None is left out.
@@ -174,7 +180,15 @@ class HttpVolumes:
 
     def list_attachments(self, ctx: Context | None, **filters: Any) -> list[Doc]:
         """Attachments with details that match. filters: Cinder's query parameters, such as `volume_id`."""
-        return list(self._call(ctx, "GET", "/attachments/detail" + query(_of_project(ctx, filters)))["attachments"])
+        return pagination.read_all(
+            self._getter(ctx), _ATTACHMENTS, "attachments", _of_project(ctx, filters), marker_key="id"
+        )
+
+    def attachment_pages(self, ctx: Context | None, **filters: Any) -> Iterator[list[Doc]]:
+        """The attachments of `list_attachments`, a page at a time."""
+        return pagination.pages(
+            self._getter(ctx), _ATTACHMENTS, "attachments", _of_project(ctx, filters), marker_key="id"
+        )
 
     def show_attachment(self, ctx: Context | None, attachment: str) -> Doc:
         """An attachment with its connection_info. Raises AttachmentNotFound."""
@@ -230,7 +244,7 @@ class HttpVolumes:
 
     def list_snapshots(self, ctx: Context | None, **filters: Any) -> list[Doc]:
         """Snapshots with details that match. filters: Cinder's query parameters."""
-        return list(self._call(ctx, "GET", "/snapshots/detail" + query(_of_project(ctx, filters)))["snapshots"])
+        return pagination.read_all(self._getter(ctx), "/snapshots/detail", "snapshots", _of_project(ctx, filters))
 
     def create_snapshot(self, ctx: Context | None, volume: str, *, force: bool = False, **fields: Any) -> Doc:
         """Begin to create a snapshot. Raises VolumeNotFound, VolumeUnusable and VolumeQuotaExceeded."""
@@ -253,7 +267,7 @@ class HttpVolumes:
 
     def list_types(self, ctx: Context | None) -> list[Doc]:
         """Volume types."""
-        return list(self._call(ctx, "GET", "/types")["volume_types"])
+        return pagination.read_all(self._getter(ctx), "/types", "volume_types")
 
     def show_type(self, ctx: Context | None, volume_type: str) -> Doc:
         """A volume type by its id, or the `default` one. Raises VolumeTypeNotFound."""
@@ -277,6 +291,9 @@ class HttpVolumes:
     ) -> Any:
         rest = self._rest.as_user(ctx)
         return rest.call(method, _scoped(ctx, path), json=body, errors=errors, version=version, **details)
+
+    def _getter(self, ctx: Context | None) -> pagination.Get:
+        return partial(self._call, ctx, "GET")
 
     def _one(self, ctx: Context | None, noun: str, key: str, errors: Errors, **details: Any) -> Doc:
         try:

@@ -67,7 +67,8 @@ def ensure_volume(
 
 
 def _existing_volume(api: ApiContext, ctx: Context, device: BlockDevice) -> dict[str, Any] | None:
-    found = api.volumes.list_volumes(ctx, sort="created_at:asc")  # of two, every conductor chooses the same
+    # Of two, every conductor chooses the same. Cinder reads the filter as a Python literal.
+    found = api.volumes.list_volumes(ctx, metadata=repr({OUR_KEY: device.uuid}), sort="created_at:asc")
     return next((volume for volume in found if (volume.get("metadata") or {}).get(OUR_KEY) == device.uuid), None)
 
 

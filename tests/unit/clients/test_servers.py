@@ -37,9 +37,9 @@ def test_servers_are_listed_to_the_end_whatever_a_page_holds() -> None:
     transport = Scripted((200, {"servers": [row()]}), (200, {"servers": [row(id="s2", image="")]}), NONE)
     found = HttpServers(rest(transport)).every()
     assert transport.lines == [
-        "GET /servers/detail?all_tenants=1&limit=1000",
-        "GET /servers/detail?all_tenants=1&limit=1000&marker=s1",
-        "GET /servers/detail?all_tenants=1&limit=1000&marker=s2",
+        "GET /servers/detail?all_tenants=1",
+        "GET /servers/detail?all_tenants=1&marker=s1",
+        "GET /servers/detail?all_tenants=1&marker=s2",
     ]
     assert transport.asked[0][2]["OpenStack-API-Version"] == "thing 2.69"
     one, two = found["s1"], found["s2"]
@@ -90,8 +90,8 @@ def test_migrations_are_read_page_by_page_and_none_where_the_service_has_none() 
     transport = Scripted((200, {"migrations": rows}), (200, {"migrations": []}))
     assert list(HttpServers(rest(transport)).migrations("s1")) == [Migration("m1", "s1", "running")]
     assert transport.lines == [
-        "GET /os-migrations?instance_uuid=s1&limit=1000",
-        "GET /os-migrations?instance_uuid=s1&limit=1000&marker=m1",
+        "GET /os-migrations?instance_uuid=s1",
+        "GET /os-migrations?instance_uuid=s1&marker=m1",
     ]
     assert list(HttpServers(rest(Scripted((404, {})))).migrations()) == []
     with pytest.raises(RemoteForbidden):

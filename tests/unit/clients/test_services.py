@@ -99,7 +99,7 @@ def test_all_pages_of_the_images_are_read() -> None:
     pages = (200, {"images": [{"id": 1}], "next": "/v2/images?marker=1"}), (200, {"images": [{"id": 2}]})
     transport = Scripted(*pages)
     assert [row["id"] for row in images.HttpImages(rest(transport)).list_images(status="active")] == [1, 2]
-    assert transport.lines == ["GET /v2/images?status=active", "GET /v2/images?marker=1"]
+    assert transport.lines == ["GET /v2/images?status=active", "GET /v2/images?status=active&marker=1"]
 
 
 def test_an_image_update_is_a_json_patch_with_escaped_names() -> None:

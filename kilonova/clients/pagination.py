@@ -1,0 +1,97 @@
+"""Reads all pages of a list from another OpenStack service.
+
+Only the marker is taken from a link to the next page, and added to the request for the first one. So tokens never go to
+a host that a link names, and links that a proxy or `public_endpoint` has made wrong still work.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from itertools import chain, islice
+from typing import Any, Final
+from urllib.parse import parse_qs, urlsplit
+
+from kilonova.clients.rest import Doc, query
+from kilonova.core.errors import Invalid, NotFound, Unavailable
+
+Get = Callable[[str], Doc]
+"""Requests a path with its query, and returns the body of the response."""
+
+_ATTEMPTS: Final = 3
+
+
+class ListIncomplete(Unavailable):
+    """A list could not be read to its end. A part of it must not be taken for the whole."""
+
+    code, message = "list_incomplete", "The list of {key} could not be read completely: {reason}"
+
+
+class MarkerLost(ListIncomplete):
+    """The service has refused a marker: the last row of a page was deleted before the next one was read."""
+
+    code = "marker_lost"
+
+
+def read_all(
+    get: Get, path: str, key: str, filters: Mapping[str, Any] | None = None, *, marker_key: str | None = None
+) -> list[Doc]:
+    """All rows of a list; see `pages`. A filter `limit` is the greatest number of rows to return."""
+    limit = (filters or {}).get("limit")
+
+    def read() -> list[Doc]:
+        rows = chain.from_iterable(pages(get, path, key, filters, marker_key=marker_key))
+        return list(islice(rows, None if limit is None else int(limit)))
+
+    for _ in range(_ATTEMPTS - 1):
+        with suppress(MarkerLost):
+            return read()
+    return read()
+
+
+def pages(
+    get: Get, path: str, key: str, filters: Mapping[str, Any] | None = None, *, marker_key: str | None = None
+) -> Iterator[list[Doc]]:
+    """The pages of a list. Raises ListIncomplete, and the errors of `get`.
+
+    key: of the rows in the body. marker_key: for a list that is cut off without a link, as Cinder's attachments are:
+    the key of a row that is the marker. Such a list ends with an empty page.
+    """
+    first = dict(filters or {})
+    body = get(path + query(first))
+    used: set[str] = set()
+    while rows := body[key]:
+        yield rows
+        marker = _linked_marker(body, key) or (str(rows[-1][marker_key]) if marker_key else None)
+        if marker is None:
+            return
+        if marker in used:
+            raise ListIncomplete(key=key, reason="the service sends the same page again.")
+        used.add(marker)
+        try:
+            body = get(path + query(first | {"offset": None, "marker": marker}))
+        except (Invalid, NotFound) as error:
+            raise MarkerLost(key=key, reason=error.text) from error
+
+
+def _linked_marker(body: Doc, key: str) -> str | None:
+    """The marker in the link to the next page; None on the last page. Raises ListIncomplete."""
+    link = _next_link(body)
+    if not link:
+        if body.get("truncated"):  # Keystone's `list_limit`, in releases without pagination
+            raise ListIncomplete(key=key, reason="the service has truncated it.")
+        return None
+    markers = parse_qs(urlsplit(link).query).get("marker")
+    if not markers:
+        raise ListIncomplete(key=key, reason="the link to its next page has no marker.")
+    return markers[-1]
+
+
+def _next_link(body: Doc) -> str | None:
+    """Neutron, Cinder, Manila and Nova send `…_links`, Keystone `links`, and Glance and Ironic `next`."""
+    for name, links in body.items():
+        if name.endswith("_links"):  # not always the key of the rows: `volume_types` has `volume_type_links`
+            return next((str(link["href"]) for link in links or () if link.get("rel") == "next"), None)
+    links = body.get("links")
+    found: str | None = links.get("next") if isinstance(links, dict) else body.get("next")
+    return found
