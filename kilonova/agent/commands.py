@@ -11,6 +11,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
+import msgspec
+
 from kilonova.agent.claims import Claims
 from kilonova.bus import guest_commands
 from kilonova.bus.call import Call
@@ -138,7 +140,11 @@ def reboot(driver: Driver, claims: Claims, asked: guest_commands.Reboot) -> Resu
     with claims.made(host, asked.guest) as guest:
         lifecycle.remove(host, guest.uuid, asked.disks, keep="all")
         _mount_shares(driver, host, guest)
-        return _state(lifecycle.start(host, guest))
+        return _state(lifecycle.start(host, _existing(guest)))
+
+
+def _existing(guest: GuestSpec) -> GuestSpec:
+    return msgspec.structs.replace(guest, existing=True)
 
 
 def rebuild(driver: Driver, claims: Claims, asked: guest_commands.Rebuild) -> Result:
@@ -208,7 +214,7 @@ def activate(driver: Driver, claims: Claims, asked: guest_commands.Activate) -> 
     if asked.guest is not None:
         with claims.made(host, asked.guest) as guest:
             _mount_shares(driver, host, guest)
-            lifecycle.start(host, guest, paused=asked.paused)
+            lifecycle.start(host, _existing(guest), paused=asked.paused)
     return {}
 
 

@@ -53,13 +53,14 @@ class AgentSettings:
     live_migration_completion_timeout: int = 800
     live_migration_timeout_action: Steering = "abort"
     live_migration_permit_post_copy: bool = False
+    report_only: bool = False
 
     @classmethod
     def from_conf(cls, conf: Any) -> AgentSettings:
-        """From the options of the same names in `[DEFAULT]`, `[compute]`, `[libvirt]` and `[pci]`. A ratio of 0 means
-        unset, as in Nova. DeviceSpecInvalid.
+        """From the options of the same names in `[DEFAULT]`, `[compute]`, `[libvirt]`, `[pci]` and `[reconcilers]`.
+        A ratio of 0 means unset, as in Nova. DeviceSpecInvalid.
         """
-        elsewhere = {*_COMPUTE, *_LIBVIRT, "device_spec", "report_in_placement", "console_proxies"}
+        elsewhere = {*_COMPUTE, *_LIBVIRT, "device_spec", "report_in_placement", "console_proxies", "report_only"}
         values = {name: getattr(conf, name) for name in cls.__dataclass_fields__ if name not in elsewhere}
         values |= {name: getattr(conf.compute, name) for name in _COMPUTE}
         values |= {name: getattr(conf.libvirt, name) for name in _LIBVIRT}
@@ -67,6 +68,7 @@ class AgentSettings:
         values["reserved_huge_pages"] = tuple(conf.reserved_huge_pages or ())
         values["device_spec"] = parse_specs(conf.pci.device_spec)
         values["report_in_placement"] = conf.pci.report_in_placement
+        values["report_only"] = conf.reconcilers.report_only
         values["console_proxies"] = proxies_of(conf)
         for name in ("cpu_allocation_ratio", "ram_allocation_ratio", "disk_allocation_ratio"):
             values[name] = values[name] or None

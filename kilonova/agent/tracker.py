@@ -19,6 +19,7 @@ from kilonova.agent.settings import AgentSettings
 from kilonova.agent.state import AgentState
 from kilonova.core import clock, context, seeds, threads, turns
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
+from kilonova.core.pci.placement import provider_uuid
 from kilonova.virt.driver import Driver, Inventory, need
 from kilonova.virt.host import HostState
 
@@ -238,11 +239,17 @@ class Tracker:
             self._send(card, wanted.uuid)
         known = {card.uuid for card in wanted.children}
         for row in self._placement.list_providers(in_tree=wanted.uuid):
-            if row["uuid"] not in known and row["name"].startswith(f"{wanted.name}_0"):  # a card's address follows
-                try:
-                    self._placement.delete_provider(row["uuid"])
-                except Conflict as error:
-                    LOG.error("The card %s is offered no more and still in use: %s", row["name"], error.text)
+            address = row["name"].removeprefix(f"{wanted.name}_")
+            ours = row["uuid"] in (provider_uuid(wanted.uuid, address), provider_uuid(wanted.uuid, address.lower()))
+            if row["uuid"] in known or not ours:
+                continue
+            if self._settings.report_only:
+                LOG.warning("The provider %s would be deleted without [reconcilers] report_only", row["name"])
+                continue
+            try:
+                self._placement.delete_provider(row["uuid"])
+            except Conflict as error:
+                LOG.error("The card %s is offered no more and still in use: %s", row["name"], error.text)
 
     def _send(self, wanted: Provider, parent: str | None = None) -> None:
         generation = self._placement.ensure_provider(wanted.uuid, wanted.name, parent)

@@ -108,6 +108,7 @@ class GuestSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     disks: each disk, also the root disk, ephemeral disks and swap, whose sizes the flavor limits.
     numa_topology (a text of `core.numa.wire`) and pci_devices (addresses) are what the agent has claimed for it;
     accelerators, what the accelerator service has bound to it, with its handles. shares: mounted before it starts.
+    existing: the guest has run before, so a missing root disk is an error and must not be created anew.
     """
 
     uuid: str
@@ -134,3 +135,4 @@ class GuestSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     pci_devices: tuple[str, ...] = ()
     accelerators: tuple[dict[str, Any], ...] = ()
     shares: tuple[Share, ...] = ()
+    existing: bool = False

@@ -178,7 +178,7 @@ class Lifecycle(Protocol):
 
         A guest that is there and not off is done. One that is off, or whose disks were kept by `remove`, is started
         with the devices of this spec and the content of its disks. Its shares are mounted already (`Shares`).
-        GuestFailed, GuestAborted: nothing new is left then.
+        The root disk of one that is `existing` is never made anew. GuestFailed, GuestAborted: nothing new is left then.
         """
         ...
 

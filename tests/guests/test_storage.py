@@ -64,7 +64,7 @@ def test_an_image_is_loaded_once_and_kept_while_a_disk_needs_it(
     image_cache.remove_unused(host)
     assert set(driver.cached_images(HOST)) & set(loaded) == {used.id, recent.id}
 
-    for name in ("killed.part", "killed.lock"):
+    for name in (f"{used.id}.part", f"{recent.id}.lock"):
         (host.instances_path / "_base" / name).touch()
     image_cache.keep_clean(replace(host, settings=replace(host.settings, image_cache_interval=-1)), threading.Event())
     assert not list(host.instances_path.glob("_base/*.*"))

@@ -58,13 +58,20 @@ class FileBackend:
         jobs.insert(c, {"kind": kind, "subject": subject["id"], "source": source, "target": target})
 
     def remove_orphans(self, c: Connection) -> None:
-        """Delete the files that nothing in the tables needs. No request or job may be under way."""
+        """Delete temporary and empty files that nothing in the tables needs. No request or job may be under way.
+
+        A file with data is only reported, because the database may have been restored from an older backup.
+        """
         needed = {*map(volume_file, volumes.find(c)), *(snapshot_file(row["id"]) for row in snapshots.find(c))}
-        needed |= {job["source"] for job in jobs.find(c)}
+        needed |= {job[side] for job in jobs.find(c) for side in ("source", "target")}
         for path in (*self._directory.glob("volume-*"), *self._directory.glob("snapshot-*")):
-            if path.name not in needed:
+            if path.name in needed:
+                continue
+            if path.suffix == files.PARTIAL or not path.stat().st_blocks:
                 LOG.info("The file %s belongs to no volume and is deleted", path.name)
                 path.unlink()
+            else:
+                LOG.warning("The file %s belongs to no volume or snapshot. Delete it if nobody needs its data", path)
 
     def download(self, image: str, target: str, size: int) -> None:
         """Replace a file by the disk of an image. size: in GiB."""

@@ -54,6 +54,12 @@ def prepare(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> lis
     ]
 
 
+def require_root(spec: GuestSpec, directory: GuestDirectory) -> None:
+    """Raise GuestAborted if the local root disk of a guest that had one is missing. A new one would hide the loss."""
+    if _local_root(spec) and not directory.root_disk.exists():
+        raise GuestAborted(reason="the server's root disk is missing on its host; restore it, or rebuild the server")
+
+
 def prepare_rescue(host: Hypervisor, spec: GuestSpec, image: Image, directory: GuestDirectory) -> list[Drive]:
     """Create the disks of a rescue system. Its config drive has the password of the rescue."""
     image_cache.fetch(host, image.id, limit=max(spec.root_gb, _RESCUE_GB) * GIB)

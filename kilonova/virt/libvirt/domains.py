@@ -1,6 +1,6 @@
 """Finds the domains of guests in libvirt, reads their state and record, and ends them.
 
-Domains without a record belong to somebody else: the driver does not list them.
+Domains without a record belong to somebody else: the driver neither lists nor changes them.
 """
 
 from __future__ import annotations
@@ -28,6 +28,26 @@ def name(server: str) -> str:
 
 def find(host: Hypervisor, server: str) -> Domain | None:
     """The domain of a guest, if the host has it."""
+    domain = _look_up(host, server)
+    return domain if domain is not None and _has_record(domain) else None
+
+
+def is_foreign(host: Hypervisor, server: str) -> bool:
+    """Whether the host has a domain with the server's uuid that Kilonova did not create."""
+    foreign = False
+    with ignoring(libvirt.VIR_ERR_NO_DOMAIN):
+        foreign = (domain := _look_up(host, server)) is not None and record.from_xml(domain.XMLDesc()) is None
+    return foreign
+
+
+def _has_record(domain: Domain) -> bool:
+    found = None
+    with ignoring(libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_DOMAIN_METADATA):
+        found = domain.metadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, record.NAMESPACE)
+    return found is not None
+
+
+def _look_up(host: Hypervisor, server: str) -> Domain | None:
     try:
         return host.connection.get().lookupByUUIDString(server)
     except libvirt.libvirtError as error:

@@ -12,6 +12,7 @@ from kilonova.core import threads
 from kilonova.virt.driver import Changed, HostUnknown, HypervisorSilent
 from kilonova.virt.host import Held, HostIdentity, HostState, Usage
 from kilonova.virt.libvirt import (
+    cache_records,
     consoles,
     devices,
     diagnostics,
@@ -25,6 +26,7 @@ from kilonova.virt.libvirt import (
     live_migration,
     migration_job,
     moving,
+    nova_domains,
     power,
     rescue,
     shares,
@@ -67,7 +69,10 @@ def _server(args: Sequence[object]) -> str:
 
 
 class LibvirtDriver:
-    """The protocols of `virt.driver` for one or several hosts. HypervisorSilent unless all answer at the start."""
+    """The protocols of `virt.driver` for one or several hosts.
+
+    Raises HypervisorSilent unless all answer at the start, and NovaDomainsFound.
+    """
 
     name = "libvirt"
     quick = False
@@ -77,9 +82,12 @@ class LibvirtDriver:
         self._watchers = {name: Watcher(host) for name, host in self._hosts.items()}
         self._answers: dict[tuple[str, object], Any] = {}
         self._closed = threading.Event()
+        for name in self._hosts:
+            _asks(nova_domains.check_absent)(self, name)
         for host in self._hosts.values():
             for directory in filter(None, (host.instances_path, host.socket_dir)):
                 directory.mkdir(parents=True, exist_ok=True)
+            _asks(cache_records.add_earlier_files)(self, host.name)
             _asks(leftovers.sweep)(self, host.name)
             threads.start(f"image-cache-{host.name}", partial(image_cache.keep_clean, host, self._closed))
 

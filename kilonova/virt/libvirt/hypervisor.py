@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import subprocess
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -15,6 +16,8 @@ from kilonova.virt.libvirt.layout import GuestDirectory
 
 if TYPE_CHECKING:
     from kilonova.virt.libvirt.settings import LibvirtSettings
+
+LOG = logging.getLogger(__name__)
 
 _COMMAND_SECONDS: Final = 120
 
@@ -51,6 +54,12 @@ class Hypervisor:
     memory_mb: int | None = None
     """Its share of a machine that has several hosts, as is disk_gb. None: the whole machine."""
     disk_gb: int | None = None
+
+    def may_clean(self, leftover: str) -> bool:
+        """Whether a clean-up may delete something. In report-only mode, it is logged instead."""
+        if self.settings.report_only:
+            LOG.warning("%s on %s would be deleted without [reconcilers] report_only", leftover, self.name)
+        return not self.settings.report_only
 
     def tap(self, port: str) -> str:
         """The name of a port's tap. The network service finds it by the beginning of the port's id."""

@@ -1,6 +1,7 @@
 """The images that a host keeps: checked, raw, named by their ids, and never changed. Root disks are overlays on them.
 
 Several threads and hosts may share the cache. The time of a file's last change is the time of its last known use.
+Only files that are in `cache_records` are deleted.
 """
 
 from __future__ import annotations
@@ -15,13 +16,14 @@ from pathlib import Path
 from typing import Final
 
 from kilonova.disk_images import checks, download, files, qemu_img
+from kilonova.virt.libvirt import cache_records
 from kilonova.virt.libvirt.hypervisor import Hypervisor
 from kilonova.virt.libvirt.layout import IMAGE_CACHE
 
 LOG = logging.getLogger(__name__)
 
 _ID: Final = re.compile(r"[\w-]{1,64}", re.ASCII)
-_OVERLAYS: Final = ("*/disk", "*/disk.rescue")
+_QCOW2_MAGIC: Final = b"QFI\xfb"
 _SCARCE: Final = 0.05  # with a smaller part of the disk free, unused images are not kept
 _LEAST_AGE: Final = 600  # seconds; an image that was just fetched has no overlay yet
 
@@ -44,6 +46,7 @@ def fetch(host: Hypervisor, image: str, limit: int | None = None) -> Path:
             remove_unused(host)
     with files.locked(path):
         if not path.exists():
+            cache_records.add(host, image)
             with files.created(path) as partial:
                 download.to_raw(host.sources.image(image), partial, limit=limit)
         checks.check_fits(path.stat().st_size, limit)
@@ -71,15 +74,13 @@ def cache_image(host: Hypervisor, image: str) -> None:
 
 def cached_images(host: Hypervisor) -> list[str]:
     """See `virt.driver.ImageCache`."""
-    return sorted(path.name for path in host.instances_path.glob(f"{IMAGE_CACHE}/*") if _ID.fullmatch(path.name))
+    return [name for name in cache_records.names(host) if _ID.fullmatch(name) and path_of(host, name).exists()]
 
 
 def keep_clean(host: Hypervisor, closed: threading.Event) -> None:
     """Delete the downloads that a killed agent has left, and then unused images now and then, until `closed` is set."""
-    for left in list(host.instances_path.glob(f"{IMAGE_CACHE}/*.*")):
-        with files.locked(left.with_name(left.name.partition(".")[0] or "_")):  # waits for a download under way
-            if left.suffix == files.PARTIAL:
-                left.unlink(missing_ok=True)
+    for image in filter(_ID.fullmatch, cache_records.names(host)):
+        _delete_partial_files(host, image)
     interval = host.settings.image_cache_interval
     while interval >= 0 and not closed.wait(interval or _LEAST_AGE):
         try:
@@ -88,11 +89,23 @@ def keep_clean(host: Hypervisor, closed: threading.Event) -> None:
             LOG.warning("Unused images stay on %s for now: %s", host.name, error)
 
 
+def _delete_partial_files(host: Hypervisor, image: str) -> None:
+    path = path_of(host, image)
+    if path.exists() and not any(path.parent.glob(f"{image}.*")):
+        return
+    with files.locked(path):  # waits for a download under way
+        for left in list(path.parent.glob(f"{image}.*")):
+            if left.suffix == files.PARTIAL and host.may_clean(f"The interrupted download {left.name}"):
+                left.unlink(missing_ok=True)
+        if not (path.exists() or host.settings.report_only):
+            cache_records.remove(host, image)
+
+
 def remove_unused(host: Hypervisor) -> None:
     """Delete the images that no disk has used for the configured time. Deletes none if a disk cannot be read."""
     if not (host.settings.remove_unused_base_images and (cached := cached_images(host))):
         return
-    used = {image_below(disk) for pattern in _OVERLAYS for disk in host.instances_path.glob(pattern)}
+    used = {image_below(disk) for disk in host.instances_path.glob("*/disk*") if _is_qcow2_disk(disk)}
     age = max(0 if _space_is_scarce(host) else host.settings.remove_unused_original_minimum_age_seconds, _LEAST_AGE)
     for image in cached:
         path = path_of(host, image)
@@ -100,9 +113,18 @@ def remove_unused(host: Hypervisor) -> None:
             now = path.parent.stat().st_mtime  # the lock has just set it, by the clock of a shared file system
             if image in used:
                 _mark_used(path)
-            elif now - path.stat().st_mtime > age:
+            elif now - path.stat().st_mtime > age and host.may_clean(f"The unused image {image}"):
                 path.unlink()
+                cache_records.remove(host, image)
                 LOG.info("The unused image %s was removed from the cache of %s", image, host.name)
+
+
+def _is_qcow2_disk(path: Path) -> bool:
+    """Whether a file is a disk that can have a backing file. Config drives and some disks of Nova are raw."""
+    if path.suffix == files.PARTIAL or path.is_dir():
+        return False
+    with path.open("rb") as file:
+        return file.read(len(_QCOW2_MAGIC)) == _QCOW2_MAGIC
 
 
 def _space_is_scarce(host: Hypervisor) -> bool:

@@ -1,6 +1,7 @@
 """The files of a guest on its host.
 
     INSTANCES/_base/            the image cache
+    INSTANCES/_base_records/    which of its files Kilonova has created
     INSTANCES/SERVER/           the current version of a guest
     INSTANCES/SERVER.SUFFIX/    its other version during a resize, with the definition of its domain
 
@@ -21,6 +22,7 @@ from kilonova.disk_images.files import created
 from kilonova.virt.driver import Keep
 
 IMAGE_CACHE: Final = "_base"
+CACHE_RECORDS: Final = "_base_records"
 PARTIAL: Final = ".part"
 RESCUE_FILES: Final = "*.rescue"
 
@@ -95,8 +97,9 @@ class GuestDirectory:
         self._write(_VERSION, version)
 
     def belongs_to(self, host: str) -> bool:
-        """Whether no other host owns it."""
-        return self.owner in (None, host)
+        """Whether the host may delete it. One with a guest's files and without an owner was made by someone else."""
+        owner = self.owner
+        return owner == host or (owner is None and set(self.data) <= {self.tpm.name})
 
     def claim(self, host: str) -> None:
         """Create the directory if it is missing, and make the host its owner."""

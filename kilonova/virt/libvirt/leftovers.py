@@ -12,12 +12,18 @@ LOG = logging.getLogger(__name__)
 
 
 def sweep(host: Hypervisor) -> None:
-    """Delete half-written files, and taps without a domain. No command may be under way."""
+    """Delete half-written files, and unused taps without a domain. No command may be under way."""
     for directory in (*map(host.directory, with_files(host)), *host.other_versions()):
-        if directory.owner == host.name:
-            directory.delete_files(f"*{layout.PARTIAL}")
-    for server in {server for server, _ in interfaces.plugged(host).values()}:
-        if domains.find(host, server) is None:
+        for path in list(directory.path.glob(f"*{layout.PARTIAL}")) if directory.owner == host.name else ():
+            if host.may_clean(f"The half-written file {path}"):
+                layout.delete(path)
+    taps, in_use = interfaces.plugged(host), interfaces.with_carrier(host)
+    for server in {server for server, _ in taps.values()}:
+        if domains.find(host, server) is not None:
+            continue
+        if any(owner == server and tap in in_use for tap, (owner, _) in taps.items()):
+            LOG.warning("Guest %s on %s uses its taps, but libvirt does not list its domain", server, host.name)
+        elif host.may_clean(f"Each tap of guest {server}, which has no domain,"):
             LOG.warning("The taps of guest %s on %s are deleted: it has no domain", server, host.name)
             interfaces.unplug_guest(host, server, ())
 

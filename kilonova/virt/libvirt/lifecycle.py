@@ -6,6 +6,7 @@ after they and its volume connections are gone: its record tells the next try wh
 
 from __future__ import annotations
 
+import logging
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -35,6 +36,8 @@ from kilonova.virt.libvirt.drives import Drive
 from kilonova.virt.libvirt.hypervisor import Hypervisor
 from kilonova.virt.libvirt.record import Record
 
+LOG = logging.getLogger(__name__)
+
 OFF: Final = (states.SHUTDOWN, states.CRASHED)
 
 _STARTING_SECONDS: Final = 60.0
@@ -53,6 +56,9 @@ def start(host: Hypervisor, guest: GuestSpec, *, paused: bool = False) -> GuestS
         domains.stop(known)
     if not host.directory(guest.uuid).path.exists() and host.other_versions(guest.uuid):
         raise GuestFailed(reason="its disks were set aside by a resize that has not ended")
+    _refuse_foreign(host, guest.uuid)
+    if guest.existing or known is not None:
+        disks.require_root(guest, host.directory(guest.uuid))
     with _undone_on_failure(host, guest, new=known is None):
         host.directory(guest.uuid).borrow(host.name)
         started = launch(host, define(host, guest), paused=paused)
@@ -63,6 +69,9 @@ def start(host: Hypervisor, guest: GuestSpec, *, paused: bool = False) -> GuestS
 
 def remove(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep: Keep = "nothing") -> None:
     """See `Lifecycle.remove`."""
+    if domains.is_foreign(host, server):
+        LOG.warning("The domain %s on %s stays: Kilonova did not create it", server, host.name)
+        return
     directory = host.directory(server)
     dismantle(host, server, disks, keep_tpm=keep in ("root", "all"))
     shares.unmount_all(host, server)
@@ -89,6 +98,7 @@ def drives_of(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
 def define_with(host: Hypervisor, record: Record, drives: Sequence[Drive]) -> Domain:
     """Define a domain, or replace its definition. The taps of ports that it no longer has are deleted."""
     server = record.spec.uuid
+    _refuse_foreign(host, server)
     with _lock(host, server):
         if (known := domains.find(host, server)) is not None:
             interfaces.unplug_guest(host, server, domains.record_of(known).spec.vifs, keep=record.spec.vifs)
@@ -145,6 +155,11 @@ def dismantle(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep_tpm:
         layout.delete(host.tpm_path / server)
         if domain is not None:
             domains.undefine(domain)
+
+
+def _refuse_foreign(host: Hypervisor, server: str) -> None:
+    if domains.is_foreign(host, server):
+        raise GuestFailed(reason="the host has a domain with this server's id that Kilonova did not create")
 
 
 def _connect_volumes(host: Hypervisor, spec: GuestSpec) -> list[Drive]:

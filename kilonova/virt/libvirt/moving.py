@@ -17,6 +17,7 @@ from kilonova.disk_images import files
 from kilonova.virt.driver import GuestFailed, GuestNotFound
 from kilonova.virt.libvirt import domains, image_cache, interfaces, lifecycle, shares, tpm, transfer
 from kilonova.virt.libvirt.binding import libvirt
+from kilonova.virt.libvirt.disks import require_root
 from kilonova.virt.libvirt.hypervisor import Hypervisor
 from kilonova.virt.libvirt.layout import GuestDirectory
 from kilonova.virt.libvirt.transfer import Origin
@@ -48,6 +49,7 @@ def unpack(host: Hypervisor, guest: GuestSpec, migration: str, packed: Mapping[s
     copy.claim(host.name)
     copy.mark(_mark(migration, "copy"))
     transfer.fetch(host, origin, origin.names, copy.path)
+    require_root(guest, copy)
     if copy.root_disk.exists() and (image := image_cache.image_below(copy.root_disk)):
         transfer.fetch_image(host, origin, image, copy.path)
     if current.path.exists() and not current.packed.exists():

@@ -57,6 +57,7 @@ def from_xml(domain_xml: str) -> Record | None:
 def _without_secrets(spec: GuestSpec) -> GuestSpec:
     return replace(
         spec,
+        existing=False,  # of one command, not of the guest
         admin_password=None,
         user_data=None,
         key_data=None,

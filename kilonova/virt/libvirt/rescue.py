@@ -20,6 +20,7 @@ _SHUTDOWN_SECONDS: Final = 60
 def rescue(host: Hypervisor, guest: GuestSpec, with_image: Image, device: str | None, bus: str | None) -> GuestState:
     """See `Rescue.rescue`. The guest runs on until the rescue disk is ready."""
     domain, directory = domains.find(host, guest.uuid), host.directory(guest.uuid)
+    disks.require_root(guest, directory)
     if domain is None or domains.record_of(domain).rescue_image != with_image.id:
         with errors.translated(guest.uuid, GuestUnharmed):
             directory.claim(host.name)

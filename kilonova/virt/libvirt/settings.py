@@ -20,6 +20,7 @@ _OF_OTHER_GROUPS: Final = {
     "image_cache_interval": ("image_cache", "manager_interval"),
     "remove_unused_base_images": ("image_cache", "remove_unused_base_images"),
     "remove_unused_original_minimum_age_seconds": ("image_cache", "remove_unused_original_minimum_age_seconds"),
+    "report_only": ("reconcilers", "report_only"),
     "cpu_shared_set": ("compute", "cpu_shared_set"),
 }
 
@@ -33,6 +34,7 @@ class LibvirtSettings:
     virt_type: str = "kvm"
     connection_uri: str = ""
 
+    report_only: bool = False
     image_cache_interval: int = 2400
     remove_unused_base_images: bool = True
     remove_unused_original_minimum_age_seconds: int = 86400

@@ -12,7 +12,7 @@ import msgspec
 
 from kilonova.core.errors import KilonovaError
 from kilonova.disk_images import files, programs
-from kilonova.virt.libvirt import image_cache
+from kilonova.virt.libvirt import cache_records, image_cache
 from kilonova.virt.libvirt.hypervisor import Hypervisor
 from kilonova.virt.libvirt.layout import IMAGE_CACHE, GuestDirectory
 from kilonova.virt.libvirt.settings import bracketed
@@ -52,6 +52,7 @@ def fetch_image(host: Hypervisor, origin: Origin, image: str, scratch: Path) -> 
         with files.locked(cached := image_cache.path_of(host, image)):
             if not cached.exists():
                 _copy(host, origin, Path(origin.path).with_name(IMAGE_CACHE), [image], scratch)
+                cache_records.add(host, image)
                 (scratch / image).rename(cached)
 
 

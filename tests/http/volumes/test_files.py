@@ -113,17 +113,19 @@ def test_no_host_gets_a_volume_while_its_content_is_replaced(demo: Client, folde
     assert demo.ok(*connect)["attachment"]["connection_info"]["data"]["device_path"] == f"{folder}/volume-{volume}"
 
 
-def test_the_next_start_finishes_jobs_and_deletes_orphans(
-    demo: Client, database: Database, folder: Path, images: OneImage
+def test_the_next_start_finishes_jobs_and_deletes_only_orphans_without_data(
+    demo: Client, database: Database, folder: Path, images: OneImage, caplog: pytest.LogCaptureFixture
 ) -> None:
     demo.app.stop()
     volume = demo.make(imageRef=IMAGE["id"])["id"]
-    for name in (f"volume-{volume}.part", f"volume-{SERVER}", f"snapshot-{SERVER}"):
-        (folder / name).write_bytes(b"left by a crash")
+    for name in (f"volume-{volume}.part", f"volume-{SERVER}"):
+        (folder / name).write_bytes(b"left by a crash, or unknown to a restored database")
+    files.grow(folder / f"snapshot-{SERVER}", 1 << 20)
     again = started(database, folder, images)
     assert content(demo, folder, volume) == b"image"
     again.stop()
-    assert [path.name for path in folder.iterdir()] == [f"volume-{volume}"]
+    assert {path.name for path in folder.iterdir()} == {f"volume-{volume}", f"volume-{SERVER}"}
+    assert f"volume-{SERVER} belongs to no volume or snapshot" in caplog.text
 
 
 def test_a_refused_image_gives_a_volume_in_error_without_its_data(demo: Client, folder: Path, images: OneImage) -> None:

@@ -9,17 +9,19 @@ import pytest
 from kilonova.agent.settings import AgentSettings
 from kilonova.agent.state import AgentState
 from kilonova.agent.tracker import FIRST, Tracker
+from kilonova.core import ids
+from kilonova.core.pci.placement import provider_uuid
 from kilonova.virt.simulated import SimulatedDriver
 from tests.support.waiting import until
 from tests.unit.agent.fakes import Placement
 
 
 class Rig:
-    def __init__(self, placement: Placement, directory: Path, hosts: int = 3) -> None:
+    def __init__(self, placement: Placement, directory: Path, hosts: int = 3, settings=None) -> None:
         directory.mkdir(exist_ok=True)
         self.placement = placement
         self.driver = SimulatedDriver(str(directory / "guests.db"), hosts=hosts)
-        self.tracker = Tracker(placement, self.driver, AgentState(directory), AgentSettings())
+        self.tracker = Tracker(placement, self.driver, AgentState(directory), settings or AgentSettings())
         self.hosts = list(self.driver.hosts())
 
     def settle(self) -> None:
@@ -147,3 +149,17 @@ def test_the_first_hosts_are_done_first(placement: Placement, directory: Path) -
 def test_no_thread_stays_when_there_is_nothing_to_do(rig: Rig) -> None:
     rig.start()
     until(lambda: not rig.tracker._threads)
+
+
+@pytest.mark.parametrize("report_only", [False, True])
+def test_only_the_agents_own_providers_of_cards_are_deleted(placement, directory, report_only):
+    rig = Rig(placement, directory, 1, AgentSettings(report_in_placement=True, report_only=report_only))
+    root = rig.driver.identity("sim-0001").uuid
+    ours, foreign = provider_uuid(root, "0000:8a:00.0"), ids.new_uuid()
+    placement.ensure_provider(ours, "sim-0001_0000:8A:00.0", root)
+    placement.ensure_provider(foreign, "sim-0001_0000:8B:00.0", root)
+    try:
+        rig.start()
+    finally:
+        rig.tracker.stop()
+    assert (ours in placement.providers, foreign in placement.providers) == (report_only, True)
