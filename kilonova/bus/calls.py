@@ -369,21 +369,31 @@ class ReconcilerRows(msgspec.Struct, frozen=True):
 
 
 class Reconcile(msgspec.Struct, frozen=True):
-    """Run a reconciler now. dry_run: only say what it would do."""
+    """Run a reconciler now. dry_run: only say what it would do.
+
+    apply: ids of findings to repair, and no others. apply_all: repair all that wait for an operator. no_limit: also if
+    that affects more servers than `[reconcilers] max_affected_servers`.
+    """
 
     name: str
     dry_run: bool = False
+    apply: tuple[str, ...] = ()
+    apply_all: bool = False
+    no_limit: bool = False
 
 
 class Left(msgspec.Struct, frozen=True):
     """Something that a reconciler has found and not repaired, in a sentence.
 
-    seconds: until it may be repaired, if it is still so. repairable: only people can decide otherwise.
+    seconds: until it may be repaired, if it is still so. repairable: Kilonova has a repair. id: for
+    `Reconcile.apply`. reason: why it waits for an operator; empty if it does not.
     """
 
     text: str
     seconds: float = 0.0
     repairable: bool = True
+    id: str = ""
+    reason: str = ""
 
 
 class Reconciled(msgspec.Struct, frozen=True):

@@ -53,7 +53,7 @@ GROUPS: dict[str, dict[str, str]] = {
         "cell": "register cells, and add new hosts to them",
         "host": "drain a host for maintenance, and move its servers back",
         "aggregates": "check host aggregates for mistakes; sync them to Placement",
-        "reconcile": "list the automatic repairs, or run one now",
+        "reconcile": "list the automatic repairs and their findings, or apply them",
     },
     "Run a single service": {
         "api": "run the Compute API",

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from kilonova.bus import calls
 from kilonova.bus.calls import ListReconcilers, Reconcile, Reconciled, ReconcilerRow
 from kilonova.compute.api_context import ApiContext
@@ -13,6 +15,15 @@ def every(api: ApiContext, ctx: Context) -> tuple[ReconcilerRow, ...]:
     return api.bus.call(calls.list_reconcilers, ListReconcilers(), ctx=ctx).rows
 
 
-def run(api: ApiContext, ctx: Context, name: str, *, dry_run: bool) -> Reconciled:
-    """Run a reconciler, or only say what it would do. Raises Unavailable, and NotFound for an unknown name."""
-    return api.bus.call(calls.reconcile, Reconcile(name, dry_run), ctx=ctx)
+def run(
+    api: ApiContext,
+    ctx: Context,
+    name: str,
+    *,
+    dry_run: bool = False,
+    apply: Sequence[str] = (),
+    apply_all: bool = False,
+    no_limit: bool = False,
+) -> Reconciled:
+    """Run a reconciler; see `Reconcile`. Raises Unavailable, NotFound for an unknown name or id, Invalid, Conflict."""
+    return api.bus.call(calls.reconcile, Reconcile(name, dry_run, tuple(apply), apply_all, no_limit), ctx=ctx)

@@ -79,6 +79,8 @@ class ComputeSettings:
     running_deleted_instance_timeout: int = 0
     resume_guests_state_on_host_boot: bool = False
     host: str = ""
+    report_only: bool = False
+    max_affected_servers: int = 10
 
 
 def from_conf(conf: Any) -> ComputeSettings:
@@ -134,6 +136,8 @@ def from_conf(conf: Any) -> ComputeSettings:
         running_deleted_instance_timeout=conf.running_deleted_instance_timeout,
         resume_guests_state_on_host_boot=conf.resume_guests_state_on_host_boot,
         host=conf.host,
+        report_only=conf.reconcilers.report_only,
+        max_affected_servers=conf.reconcilers.max_affected_servers,
     )
 
 

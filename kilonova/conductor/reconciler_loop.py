@@ -3,6 +3,8 @@
 The first runs begin 20 seconds after the start, later ones every minute. In large clouds they come less often: see
 `rest`. A reconciler that fails is logged and runs again in its next turn. `leaks` counts repairs by reconciler since
 the start; it stays zero unless something was left over.
+
+Findings that are held back (`findings.held_back`) are logged and counted in a metric until an operator applies them.
 """
 
 from __future__ import annotations
@@ -12,13 +14,14 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from kilonova.bus import calls
 from kilonova.bus.bus import Handler
 from kilonova.bus.calls import ListReconcilers, Reconcile, Reconciled, ReconcilerRow, ReconcilerRows
 from kilonova.compute.api_context import ApiContext
+from kilonova.conductor import metrics
 from kilonova.conductor.reconcilers import (
     allocations,
     archive,
@@ -37,11 +40,12 @@ from kilonova.conductor.reconcilers import (
     timeouts,
     volumes,
 )
-from kilonova.conductor.reconcilers.findings import Finding
+from kilonova.conductor.reconcilers.findings import Finding, exceeds_limit, held_back
 from kilonova.conductor.reconcilers.memory import MAX_DELAY_S, Memory, due, seconds_left
 from kilonova.core import clock, context, ids, threads
 from kilonova.core.context import Context
-from kilonova.core.errors import KilonovaError, NotFound
+from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound
+from kilonova.core.metrics import OFF, Meters
 from kilonova.sql.shortage import log_failure
 
 LOG = logging.getLogger(__name__)
@@ -60,6 +64,34 @@ class NoSuchReconciler(NotFound):
     """An operator has asked for a reconciler that does not exist."""
 
     code, message = "no_such_reconciler", "There is no reconciler {name}. There are: {known}."
+
+
+class NoSuchFinding(NotFound):
+    """An operator has chosen a finding that has disappeared, or that another reconciler has."""
+
+    code, message = "no_such_finding", "Reconciler {name} does not find {ids} now. Nothing was changed."
+
+
+class FindingNotRepairable(Conflict):
+    """An operator has chosen a finding for which Kilonova has no repair."""
+
+    code, message = "finding_not_repairable", "Kilonova has no repair for finding {id}: {finding}"
+
+
+class TooManyServersAffected(Conflict):
+    """The repairs that an operator has asked for together exceed the limit."""
+
+    code = "too_many_servers_affected"
+    message = (
+        "These repairs would remove something from more than {limit} running servers. Nothing was changed. "
+        "Choose findings by their ids, or use --no-limit."
+    )
+
+
+class RepairChoiceInvalid(Invalid):
+    """A request combines choices that exclude each other."""
+
+    code, message = "repair_choice_invalid", "Use either apply or apply_all, and no_limit only with apply_all."
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,12 +124,24 @@ RECONCILERS: Final[tuple[Reconciler, ...]] = (
 )
 
 
-def reconcile(row: Reconciler, api: ApiContext, memory: Memory) -> int:
-    """Repair what a reconciler has found for long enough. Returns the number of repairs."""
-    found = due(memory, row.find(api, memory))
+def reconcile(row: Reconciler, api: ApiContext, memory: Memory, meters: Meters = OFF) -> int:
+    """Repair or report what a reconciler has found for long enough. Returns the number of repairs."""
+    found = list(row.find(api, memory))
+    ripe = due(memory, found)
     if memory.pause(0):  # the process is stopping, and not everything was compared
         return 0
-    return sum(not one.routine for one in _repair(found))
+    held = held_back(found, api.settings)
+    for one in ripe:  # `due` returns a finding with a time of grace ever less often, and others in each run
+        if one.key in held and (one.grace or one.key not in memory.reported):
+            text = "Reconciler %s leaves finding %s to an operator (%s): %s"
+            LOG.log(logging.INFO if one.routine else logging.WARNING, text, row.name, one.id, held[one.key], one.text)
+    memory.reported.update(one.key for one in ripe)
+    memory.reported.intersection_update(held)
+    pending = sum(one.key in memory.reported and not one.routine for one in found)
+    repaired = sum(not one.routine for one in _repair(one for one in ripe if one.key not in held))
+    meters.record(metrics.PENDING, pending, row.name)
+    meters.record(metrics.REPAIRS, repaired, row.name)
+    return repaired
 
 
 def rest(row: Reconciler, memory: Memory, *, took: float, cpu: float, uptime: float) -> float:
@@ -116,17 +160,30 @@ def _repair(findings: Iterable[Finding]) -> list[Finding]:
     """Repair what can be repaired, and log it. Returns what was repaired."""
     done = []
     for one in findings:
-        if one.repair is None or one.repair():
+        if one.repair is not None and one.repair():
             LOG.log(logging.INFO if one.routine else logging.WARNING, "%s", one.text)
-            done += [one] if one.repair else []
+            done.append(one)
     return done
+
+
+def _chosen(row: Reconciler, found: Iterable[Finding], chosen_ids: Sequence[str]) -> list[Finding]:
+    """The findings with these ids. Raises NoSuchFinding and FindingNotRepairable."""
+    chosen = {one.id: one for one in found if one.id in chosen_ids}
+    if unknown := sorted(set(chosen_ids) - chosen.keys()):
+        raise NoSuchFinding(name=row.name, ids=", ".join(unknown))
+    for one in chosen.values():
+        if one.repair is None:
+            raise FindingNotRepairable(id=one.id, finding=one.text)
+    return list(chosen.values())
 
 
 class ReconcilerLoop:
     """The thread that runs the reconcilers, their memories between runs, and the number of repairs."""
 
-    def __init__(self, api: ApiContext, reconcilers: Sequence[Reconciler] = RECONCILERS) -> None:
-        self._api, self._rows = api, tuple(reconcilers)
+    def __init__(
+        self, api: ApiContext, reconcilers: Sequence[Reconciler] = RECONCILERS, *, meters: Meters = OFF
+    ) -> None:
+        self._api, self._rows, self._meters = api, tuple(reconcilers), meters
         self._stop = threading.Event()
         self._memories: dict[str, Memory] = {row.name: Memory(self._stop.wait) for row in self._rows}
         self._thread: threading.Thread | None = None
@@ -150,7 +207,7 @@ class ReconcilerLoop:
         """Run one reconciler now. Returns the number of repairs."""
         with context.preserved():
             context.service_context()
-            repaired = reconcile(self._row(name), self._api, self._memories[name])
+            repaired = reconcile(self._row(name), self._api, self._memories[name], self._meters)
         if repaired:
             self.leaks[name] += repaired
             LOG.warning("Reconciler %s repaired %s leftovers, %s since the start", name, repaired, self.leaks[name])
@@ -165,16 +222,35 @@ class ReconcilerLoop:
     def _list(self, _ctx: Context, _asked: ListReconcilers) -> ReconcilerRows:
         return ReconcilerRows(tuple(ReconcilerRow(row.name, row.interval, row.purpose) for row in self._rows))
 
-    def _by_hand(self, _ctx: Context, asked: Reconcile) -> Reconciled:
-        """Look at everything again, and repair what earlier runs have found too."""
+    def _by_hand(self, ctx: Context, asked: Reconcile) -> Reconciled:
+        """Look at everything again. Repair what the operator has chosen, or else what earlier runs have found too."""
+        if (asked.apply and asked.apply_all) or (asked.no_limit and not asked.apply_all):
+            raise RepairChoiceInvalid
         row = self._row(asked.name)
-        memory = Memory(self._stop.wait, suspects=self._memories[asked.name].suspects)
+        memory = replace(self._memories[asked.name], facts={})
         found = list(row.find(self._api, memory))
+        held = held_back(found, self._api.settings)
         waiting = {one.key: seconds_left(memory, one) for one in found}
         ripe = [one for one in found if not waiting[one.key]]
-        done = () if asked.dry_run else tuple(one.text for one in _repair(ripe))
-        left = [(one.text, waiting[one.key], one.repair is not None) for one in found if one.text not in done]
-        return Reconciled(done[:_MOST_SHOWN], tuple(calls.Left(*one) for one in left[:_MOST_SHOWN]))
+        if asked.apply:
+            found = chosen = _chosen(row, found, asked.apply)
+        elif asked.apply_all:
+            chosen = [one for one in ripe if one.key in held and one.repair]
+            if not asked.no_limit and exceeds_limit(chosen, self._api.settings):
+                raise TooManyServersAffected(limit=self._api.settings.max_affected_servers)
+        else:
+            chosen = [one for one in ripe if one.key not in held]
+        done = {} if asked.dry_run else {one.key: one.text for one in _repair(chosen)}
+        if applied := len(done.keys() & held.keys()):
+            LOG.warning("User %s has applied %s repairs of reconciler %s", ctx.user_id, applied, row.name)
+        for one in chosen:  # these wait neither for an operator nor for their time
+            held[one.key], waiting[one.key] = "", 0.0
+        left = [
+            calls.Left(one.text, waiting[one.key], one.repair is not None, one.id, held.get(one.key, ""))
+            for one in found
+            if one.key not in done
+        ]
+        return Reconciled(tuple(done.values())[:_MOST_SHOWN], tuple(left[:_MOST_SHOWN]))
 
     def _loop(self) -> None:
         started = clock.monotonic()

@@ -10,4 +10,10 @@ OPTS = (
         default=True,
         help="Whether processes that have the path /metrics serve it, without authentication.",
     ),
+    cfg.PortOpt(
+        "conductor_port",
+        min=1,
+        help="Port on which a conductor serves /metrics; unset is none. Further instances use the next ports.",
+    ),
+    cfg.HostAddressOpt("conductor_host", default="127.0.0.1", help="Address on which a conductor serves /metrics."),
 )

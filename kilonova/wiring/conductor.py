@@ -13,12 +13,17 @@ from kilonova.conductor.reports import AgentReports, NewHosts
 from kilonova.conductor.service import Conductor
 from kilonova.conductor.usage_audit import UsageAuditor
 from kilonova.conductor.volume_usage import VolumeUsage
+from kilonova.conf.http_server import url
 from kilonova.core.errors import Unavailable
+from kilonova.core.metrics import Meters
 from kilonova.db.prepare import require_cell
+from kilonova.http.server import HttpServer
+from kilonova.http.server_settings import server_settings
 from kilonova.metadata import config_drive
 from kilonova.metadata import settings as metadata_settings
 from kilonova.sql import derived
-from kilonova.wiring.parts import Cloud, Part, process
+from kilonova.wiring.metrics import meters
+from kilonova.wiring.parts import Cloud, Part, mounted, process
 from kilonova.wiring.region import Region, own_cell, region
 from kilonova.workflows.action_notifications import ActionNotifications
 from kilonova.workflows.catalogue import WORKFLOWS
@@ -78,13 +83,26 @@ def conductor(conf: Any, instance: int = 1) -> Cloud:
             parts.append(UsageAuditor(database, api.settings.usage_audit_period, notifier))
         if conf.volume_usage_poll_interval > 0:
             parts.append(VolumeUsage(api, database, notifier, conf.volume_usage_poll_interval))
-    reconcilers = ReconcilerLoop(api)
+    process_meters = meters(conf)
+    reconcilers = ReconcilerLoop(api, meters=process_meters)
     if API in journals:
         more |= reconcilers.handlers()
     parts.append(Part(lambda: engine.start(shared.bus, more), engine.close))
     if API in journals:
         parts.append(reconcilers)
-    return process([Part(shared.bus.connect, shared.disconnect), *parts], shared.databases)
+    return _process(conf, instance, [Part(shared.bus.connect, shared.disconnect), *parts], shared, process_meters)
+
+
+def _process(conf: Any, instance: int, parts: list[Any], shared: Region, process_meters: Meters) -> Cloud:
+    """The process, with an HTTP server for `/metrics` if `[prometheus] conductor_port` is set."""
+    if conf.prometheus.conductor_port is None or not process_meters.on:
+        return process(parts, shared.databases)
+    host, port = conf.prometheus.conductor_host, conf.prometheus.conductor_port + instance - 1
+    app = mounted({}, lambda: cloud.ready, meters=process_meters)
+    cloud: Cloud = Cloud(
+        url(conf, host, port), parts, shared.databases, HttpServer(app, host, port, server_settings(conf))
+    )
+    return cloud
 
 
 def _region_journals(shared: Region) -> list[str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from kilonova.conductor import metrics as conductor
 from kilonova.core import process_metrics
 from kilonova.core.metrics import Meters
 from kilonova.http import metrics as http
@@ -12,6 +13,7 @@ from kilonova.placement import metrics as placement
 TABLES: Final = {
     "Services over HTTP": http.METRICS,
     "Placement": placement.METRICS,
+    "Reconcilers": conductor.METRICS,
     "The process": process_metrics.METRICS,
 }
 

@@ -136,7 +136,7 @@ def assemble(settings: AllInOne, conf: Any, dbs: Databases, shared: Shared, cont
     consoles = console_proxy(conf, api)
     conductor = _conductor(conf, api, settings, in_order)
     parts = [
-        *_control_plane(conf, api, cell1, directory, [*embedded_parts, hypervisors], conductor),
+        *_control_plane(conf, api, cell1, directory, [*embedded_parts, hypervisors], conductor, process_meters),
         Part(lambda: None, consoles.close),
         *([Part(lambda: None, lab.faults.active.clear)] if lab else []),  # releases late answers
         dbs,
@@ -237,7 +237,13 @@ def _metadata(conf: Any, api: ApiContext, secret: str, process_meters: Meters) -
 
 
 def _control_plane(
-    conf: Any, api: ApiContext, cell1: str, directory: AgentDirectory, used: list[Any], conductor: Conductor
+    conf: Any,
+    api: ApiContext,
+    cell1: str,
+    directory: AgentDirectory,
+    used: list[Any],
+    conductor: Conductor,
+    process_meters: Meters,
 ) -> list[Any]:
     """The scheduler and the conductor of the only cell, and then `used`, the parts that workflows call."""
     cells, bus = api.cells, api.bus
@@ -256,7 +262,7 @@ def _control_plane(
     )
     drives = config_drive.handlers(api, metadata_settings.from_conf(conf))
     polled = conf.volume_usage_poll_interval
-    period, reconcilers = api.settings.usage_audit_period, ReconcilerLoop(api)
+    period, reconcilers = api.settings.usage_audit_period, ReconcilerLoop(api, meters=process_meters)
     more = reports.handlers() | drives | reconcilers.handlers()
     return [
         notifier,

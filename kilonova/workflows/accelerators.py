@@ -16,7 +16,7 @@ from kilonova.clients.rest import Doc, EndpointNotFound, RemoteInvalid
 from kilonova.compute.accelerators import requester
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import json
-from kilonova.core.errors import KilonovaError
+from kilonova.core.errors import Conflict, KilonovaError
 from kilonova.core.request_spec import Selection
 from kilonova.workflows.step import AnyRun, Done, Outcome, Parked
 
@@ -29,6 +29,12 @@ ABANDONED_AFTER_S: Final = 30.0
 """An ARQ that stays unbound for so long is orphaned, because a build binds its ARQs at once."""
 
 _CREATED, _UNBOUND_BEFORE, _SUSPECTS = "arqs", "arqs_before", "arqs_stray"  # notes
+
+
+class AcceleratorsMissing(Conflict):
+    """A guest does not start without the accelerators of its flavor."""
+
+    code, message = "accelerators_missing", "The accelerator service lists no accelerators for server {server}."
 
 
 class AcceleratorsNotBound(KilonovaError):
@@ -64,8 +70,10 @@ def release(api: ApiContext, run: AnyRun, profile: str) -> Outcome[Any]:
 
 
 def describe_bound(api: ApiContext, server: str) -> list[dict[str, Any]]:
-    """The ARQs that are bound to a server, as hypervisors get them."""
+    """The ARQs that are bound to a server, as hypervisors get them. Raises AcceleratorsMissing if there are none."""
     found = api.accelerators.list_requests(server)
+    if not found:
+        raise AcceleratorsMissing(server=server)
     return [_description(arq) for arq in sorted(found, key=lambda arq: str(arq["uuid"]))]
 
 

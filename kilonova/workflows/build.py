@@ -193,7 +193,7 @@ def undo_networking(api: ApiContext, run: BuildRun) -> Done[BuildState]:
     if interfaces:
         given = [entry["port"] for entry in interfaces if entry["port"]]
         run.on_fenced(lambda: ports.bind_again(api, run, given))
-        ports.release(api, run.subject, run.ctx.project_id or "", given)
+        ports.release(api, run.subject, run.ctx.project_id or "", given, building=interfaces)
     return Done(write=lambda connection: _set(connection, run.subject, {"network_info": []}))
 
 

@@ -144,7 +144,7 @@ def _release_ports(api: ApiContext, server: Server, spec: RequestSpec | None) ->
         given = [vif["id"] for vif in server.network_info if not vif["ours"]]
         given += [entry["port"] for entry in wanted if entry["port"]]
         made = [vif["id"] for vif in server.network_info if vif["ours"]]
-        ports.release(api, server.uuid, server.project_id, given, made)
+        ports.release(api, server.uuid, server.project_id, given, made, building=() if server.launched_at else wanted)
 
 
 def deleted(api: ApiContext, run: DeleteRun) -> Write:

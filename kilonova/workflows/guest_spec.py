@@ -73,7 +73,7 @@ def with_root_image(guest: GuestSpec, image: Image) -> GuestSpec:
 def refresh_connections(api: ApiContext, run: AnyRun) -> None:
     """Read the current connections of the server's ports, volumes, accelerators and shares, once per workflow.
 
-    An interface whose port was deleted is left out. Raises AttachmentNotFound and Unavailable.
+    Raises AttachmentNotFound, AcceleratorsMissing and Unavailable.
     """
     if _NOTE in run.notes:
         return

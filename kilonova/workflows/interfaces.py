@@ -20,7 +20,7 @@ from kilonova.compute.servers.port_binding import change_vifs, is_detaching, wit
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows import guests
+from kilonova.workflows import guests, unreleased
 from kilonova.workflows.answered import if_answered
 from kilonova.workflows.commands import command
 from kilonova.workflows.preempt import these_end
@@ -218,7 +218,13 @@ def detached_late(api: ApiContext, run: DetachRun, _failure: Failure) -> Write:
     """The guest has lost the interface: try once more to release the port, else leave that to a reconciler."""
     with suppress(KilonovaError):
         release(api, run)
-    return detached(api, run)
+        return detached(api, run)
+
+    def write(connection: Connection) -> None:
+        detached(api, run)(connection)
+        unreleased.record(connection, run.subject, run.params.vif["id"])
+
+    return write
 
 
 def not_detached(_api: ApiContext, run: DetachRun, _failure: Failure) -> Write:

@@ -15,7 +15,7 @@ from typing import Any
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import port_binding
 from kilonova.compute.servers.port_binding import Vif
-from kilonova.compute.servers.ports import made_for
+from kilonova.compute.servers.ports import MADE_FOR, made_for
 from kilonova.core import json
 from kilonova.core.port_resources import with_allocation
 from kilonova.core.server import Server
@@ -38,12 +38,7 @@ def ensure(
     """
     if not interfaces:
         return []
-    given = [entry["port"] for entry in interfaces]
-    unused = (
-        [port for port in _ports_made_for(api, server.uuid, server.project_id) if port["id"] not in given]
-        if may_exist
-        else []
-    )
+    unused = _ports_of_build(api, server, interfaces) if may_exist else []
     ports: list[dict[str, Any] | None] = []
     for entry in interfaces:
         match = None if entry["port"] else _pop_port(unused, entry["network"]["id"])
@@ -60,8 +55,26 @@ def ensure(
     return [port_binding.vif_of(port, entry) for port, entry in zip(ports, interfaces, strict=True) if port is not None]
 
 
-def _ports_made_for(api: ApiContext, server: str, project: str) -> list[dict[str, Any]]:
-    return [port for port in api.network.list_ports(device_id=server) if made_for(port, server, project)]
+def _ports_of_build(api: ApiContext, server: Server, interfaces: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
+    """The ports that an earlier attempt of the server's build has created."""
+    ports = api.network.list_ports(device_id=server.uuid)
+    return [
+        port for port in ports if made_for(port, server.uuid) or _is_of_old_build(port, server.project_id, interfaces)
+    ]
+
+
+def _is_of_old_build(port: dict[str, Any], project: str, interfaces: Sequence[dict[str, Any]]) -> bool:
+    """Whether release 0.1.0, which did not mark its ports, created the port for a build that has not finished.
+
+    Only services and administrators can bind a port to a host, and nobody can attach one to a server in a build.
+    """
+    return (
+        MADE_FOR not in (port.get("binding:profile") or {})
+        and bool(port.get("binding:host_id"))
+        and port.get("project_id") == project
+        and all(entry["port"] != port["id"] for entry in interfaces)
+        and any(not entry["port"] and entry["network"]["id"] == port["network_id"] for entry in interfaces)
+    )
 
 
 def _pop_port(ports: list[dict[str, Any]], network: str) -> dict[str, Any] | None:
@@ -74,24 +87,32 @@ def _pop_port(ports: list[dict[str, Any]], network: str) -> dict[str, Any] | Non
 def vifs_of(api: ApiContext, server: Server) -> list[Vif]:
     """The vifs with which a guest starts, with the current bindings of their ports.
 
-    Those that are being detached, or whose port was deleted, are left out.
+    Those that are being detached are left out.
     """
     if not server.network_info:
         return []
     ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid)}
-    kept = [vif for vif in server.network_info if vif["id"] in ports and not port_binding.is_detaching(vif)]
-    now = {vif["id"]: ports[vif["id"]] for vif in kept}
     return [
-        vif | port_binding.binding_of(now[vif["id"]]) | {"active": now[vif["id"]].get("status") == "ACTIVE"}
-        for vif in kept
+        port_binding.updated(vif, ports.get(vif["id"]))
+        for vif in server.network_info
+        if not port_binding.is_detaching(vif)
     ]
 
 
-def release(api: ApiContext, server: str, project: str, given: Collection[str], made: Collection[str] = ()) -> None:
-    """Delete the ports that were created for a server, and unbind the users' own.
+def release(
+    api: ApiContext,
+    server: str,
+    project: str,
+    given: Collection[str],
+    made: Collection[str] = (),
+    *,
+    building: Sequence[dict[str, Any]] = (),
+) -> None:
+    """Delete the ports that were created for a server, and unbind the others that are bound for it.
 
     given: ids of ports that a user has provided. made: ids of ports that were created for the server according to its
-    row, also when the owner has since changed the port's profile or device.
+    row, also when the owner has since changed the port's profile or device. building: the requested interfaces, if the
+    server's build has not finished.
     """
     ports = {port["id"]: port for port in api.network.list_ports(device_id=server)}
     elsewhere = [port for port in made if port not in ports]
@@ -100,8 +121,10 @@ def release(api: ApiContext, server: str, project: str, given: Collection[str], 
     for port in ports.values():
         if port["id"] in given:
             port_binding.unbind(api, port)
-        elif port["id"] in made or made_for(port, server, project):
+        elif port["id"] in made or made_for(port, server) or _is_of_old_build(port, project, building):
             api.network.delete_port(port["id"])
+        elif port.get("binding:host_id") and port.get("project_id") == project:
+            port_binding.unbind(api, port)
 
 
 def bind_again(api: ApiContext, run: AnyRun, given: Collection[str]) -> None:

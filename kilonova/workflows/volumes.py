@@ -18,7 +18,7 @@ from kilonova.compute.servers.attachments import OfVolume
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import block_devices, servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows import disks, guests
+from kilonova.workflows import disks, guests, unreleased
 from kilonova.workflows.answered import if_answered
 from kilonova.workflows.commands import command
 from kilonova.workflows.step import NOTHING, TRIES, Done, Failure, Run, Step, Workflow, Write, declare
@@ -187,7 +187,14 @@ def detached_late(api: ApiContext, run: VolumeRun, _failure: Failure) -> Write:
     """The guest has lost the disk: try once more to delete the attachment, else leave that to a reconciler."""
     with suppress(KilonovaError):
         disconnect(api, run)
-    return detached(api, run)
+        return detached(api, run)
+
+    def write(connection: Connection) -> None:
+        _delete_device(connection, run)
+        if run.params.device.attachment_id:
+            unreleased.record(connection, run.subject, run.params.device.attachment_id)
+
+    return write
 
 
 def not_detached(api: ApiContext, run: VolumeRun, failure: Failure) -> Write:

@@ -22,6 +22,7 @@ from tests.workflows.census import assert_stable, guests, living, running_twice
 from tests.workflows.cloud import Cloud
 from tests.workflows.image_requests import create_image
 from tests.workflows.manila import share
+from tests.workflows.repairs import applied
 from tests.workflows.stories import attach_share, booted, equip, order, server_group, soft_delete
 from tests.workflows.walk import Places, Walk
 from tests.workflows.workflow_stories import BY_NAME
@@ -195,11 +196,19 @@ def test_a_late_order_to_remove_a_leftover_spares_a_guest_that_has_moved_there(c
     after(cloud, server, lambda *_: cloud.api.bus.cast(remove_guests, RemoveGuests(listed), to="agent-1"))
 
 
-def test_a_port_on_the_wrong_host_is_bound_to_that_of_its_server(cloud: Cloud) -> None:
-    server = after(cloud, booted(cloud)[0])
-    cloud.network.update_port(server.network_info[0]["id"], {"binding:host_id": min(HOSTS - {str(server.host)})})
+def test_a_port_on_the_source_of_a_move_is_bound_to_the_host_of_its_server(cloud: Cloud) -> None:
+    before = after(cloud, booted(cloud)[0])
+    after(cloud, before.uuid, moving.migrate, moving.confirm)
+    cloud.network.update_port(before.network_info[0]["id"], {"binding:host_id": before.host})
     for _ in range(2):
         later(cloud, GRACE_S + 1, "ports")
+    assert_stable(cloud)
+
+
+def test_a_port_on_a_host_that_no_move_explains_is_bound_again_only_by_an_operator(cloud: Cloud) -> None:
+    server = after(cloud, booted(cloud)[0])
+    cloud.network.update_port(server.network_info[0]["id"], {"binding:host_id": min(HOSTS - {str(server.host)})})
+    assert applied(cloud, "ports") == 1
     assert_stable(cloud)
 
 

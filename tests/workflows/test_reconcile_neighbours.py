@@ -14,8 +14,10 @@ from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core import ids, states
 from kilonova.db import cell_schema
 from kilonova.db.queries import requests, servers
-from tests.workflows.census import allocations, assert_stable, attachments, living, ports, volumes
+from kilonova.workflows.disks import OUR_KEY
+from tests.workflows.census import allocations, assert_stable, attachments, guests, living, ports, volumes
 from tests.workflows.cloud import Cloud
+from tests.workflows.repairs import applied, by_hand, pending
 from tests.workflows.stories import attach, booted, detach, from_volume, port, tidy, volume
 
 NOBODY = "11111111-1111-4111-8111-111111111111"
@@ -46,7 +48,7 @@ def test_a_volume_reserved_for_a_server_that_does_not_have_it_becomes_free(cloud
     (uuid,) = booted(cloud)
     cloud.volumes.create_attachment(None, disk, uuid)
     assert volumes(cloud)[disk][0] == "reserved"
-    assert repaired(cloud, "volumes") == 1
+    assert applied(cloud, "volumes") == 1
     assert volumes(cloud)[disk][0] == "available"
 
 
@@ -60,17 +62,23 @@ def test_a_volume_that_nobody_detaches_stays_with_its_server(cloud: Cloud, disk:
     tidy(cloud)
 
 
-@pytest.mark.parametrize(("host", "count"), [(None, 0), ("elsewhere", 0), ("sim-0001", 1)])
-def test_an_attachment_of_a_server_that_nobody_knows_is_removed_if_it_was_on_our_host(
-    cloud: Cloud, disk: str, host: str | None, count: int
-) -> None:
-    """Another compute service may use the same volume service."""
-    connector = None if host is None else {"host": host}
-    made = cloud.volumes.create_attachment(None, disk, NOBODY, connector=connector)
+@pytest.mark.parametrize(
+    ("host", "our_volume", "repairable"),
+    [(None, True, []), ("elsewhere", True, []), ("sim-0001", False, [False]), ("sim-0001", True, [True])],
+)
+def test_an_attachment_of_an_unknown_server_is_reported_on_our_host_and_has_a_repair_for_our_volume(
+    cloud, disk, host, our_volume, repairable
+):
+    """Another compute service may use the same volume service, and hosts of the same names."""
+    if our_volume:
+        cloud.volumes.set_metadata(None, disk, {OUR_KEY: ids.new_uuid()})
+    made = cloud.volumes.create_attachment(None, disk, NOBODY, connector=host and {"host": host})
     if host is not None:
         cloud.volumes.complete_attachment(None, made["id"])
-    assert repaired(cloud, "volumes") == count
-    assert len(attachments(cloud)) == 1 - count
+    assert repaired(cloud, "volumes") == 0
+    assert [one.repairable for one in pending(cloud, "volumes")] == repairable
+    by_hand(cloud, "volumes", apply_all=True)
+    assert len(attachments(cloud)) == 1 - sum(repairable)
 
 
 def test_a_volume_that_counts_as_free_is_attached_again_to_the_server_that_has_it(cloud: Cloud, disk: str) -> None:
@@ -91,7 +99,7 @@ def test_a_volume_that_another_server_has_by_now_is_taken_from_the_first(cloud: 
     cloud.volumes.delete_attachment(None, attachment)
     attach(cloud, second, disk)
     cloud.run()
-    assert repaired(cloud, "volumes") == 1
+    assert applied(cloud, "volumes") == 1
     alive = assert_stable(cloud)
     assert {uuid for uuid, server in alive.items() if server.attachments} == {second}
 
@@ -103,7 +111,7 @@ def test_a_server_whose_root_volume_is_gone_is_in_error_and_can_be_deleted(cloud
     (attachment,) = attachments(cloud)
     cloud.volumes.delete_attachment(None, attachment)
     cloud.volumes.delete(None, root)
-    assert repaired(cloud, "volumes") == 1
+    assert applied(cloud, "volumes") == 1
     assert living(cloud)[uuid][1].vm_state == "error"
     assert root in servers.faults_of(cloud.files["cell1"], [uuid])[uuid].message
     assert repaired(cloud, "volumes") == 0
@@ -135,14 +143,10 @@ def bound(cloud: Cloud, host: str, profile: dict[str, Any]) -> str:
     return made
 
 
-def test_a_port_made_for_a_server_that_is_gone_is_deleted_and_a_users_port_is_unbound(cloud: Cloud) -> None:
-    booted(cloud)
-    before = ports(cloud)
-    made, given = bound(cloud, "sim-0001", {MADE_FOR: NOBODY}), bound(cloud, "sim-0001", {})
-    assert repaired(cloud, "ports") == 2
-    assert ports(cloud) == before
-    assert made not in {row["id"] for row in cloud.network.list_ports()}
-    assert cloud.network.show_port(given)["device_id"] == ""
+def test_an_operator_deletes_a_port_that_was_made_for_an_unknown_server(cloud: Cloud) -> None:
+    made = bound(cloud, "sim-0001", {MADE_FOR: NOBODY})
+    assert applied(cloud, "ports") == 1
+    assert cloud.network.list_ports(id=made) == []
 
 
 def test_a_port_on_a_host_that_is_not_ours_is_left_alone(cloud: Cloud) -> None:
@@ -155,7 +159,7 @@ def test_an_interface_whose_port_is_gone_leaves_the_server(cloud: Cloud) -> None
     (uuid,) = booted(cloud)
     (vif,) = living(cloud)[uuid][1].network_info
     cloud.network.delete_port(vif["id"])
-    assert repaired(cloud, "ports") == 1
+    assert applied(cloud, "ports") == 1
     assert assert_stable(cloud)[uuid].network_info == []
 
 
@@ -179,7 +183,7 @@ def test_a_mapping_without_a_server_counts_no_more(cloud: Cloud) -> None:
     lost = msgspec.structs.replace(living(cloud)[uuid][1], uuid=NOBODY)
     with cloud.files["api"].write() as c:
         requests.restore_mapping(c, lost, [], cloud.cell1)
-    assert repaired(cloud, "mappings") == 1
+    assert applied(cloud, "mappings") == 1
     assert_stable(cloud)
 
 
@@ -194,13 +198,15 @@ def test_a_server_that_holds_nothing_in_placement_is_claimed_again(cloud: Cloud)
 # -- guests ------------------------------------------------------------------------------------------------------------
 
 
-def test_a_guest_that_our_agent_made_for_a_server_that_nobody_knows_is_removed(cloud: Cloud) -> None:
+def test_a_guest_that_our_agent_made_for_a_server_that_nobody_knows_is_removed_by_an_operator(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
     with cloud.files["cell1"].write() as c:
         c.execute(sa.update(cell_schema.instances).values(uuid=ids.new_uuid()))
-    assert repaired(cloud, "guests") == 2  # and the server that has no guest is in ERROR
+    assert repaired(cloud, "guests") == 1  # the server that has no guest is in ERROR
     assert [server.vm_state for _, server in living(cloud).values()] == ["error"]
-    assert uuid not in living(cloud)
+    assert [server for server, _ in guests(cloud)] == [uuid]
+    assert applied(cloud, "guests") == 1
+    assert guests(cloud) == set()
 
 
 def test_a_server_is_as_its_guest_is_when_that_was_stopped_by_itself(cloud: Cloud) -> None:

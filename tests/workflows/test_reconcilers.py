@@ -23,7 +23,8 @@ from kilonova.virt.driver import GuestState
 from tests.workflows.census import allocations, assert_stable, guests, living
 from tests.workflows.cloud import Cloud
 from tests.workflows.harness import live_rows
-from tests.workflows.stories import Interruption, boot, booted, remove, server_group, tidy
+from tests.workflows.repairs import applied, pending
+from tests.workflows.stories import Interruption, boot, booted, remove, report_event, server_group, tidy
 
 LIST_EACH_S = ComputeSettings().sync_power_state_interval
 
@@ -93,7 +94,9 @@ def test_an_agent_that_was_cut_off_and_comes_back_unchanged_is_asked_as_well(clo
     assert guests(cloud) == set()
 
 
-def test_a_guest_on_another_host_than_its_servers_is_removed_unless_it_is_moving(cloud: Cloud) -> None:
+def test_a_guest_on_another_host_than_its_servers_is_reported_if_it_is_the_only_one_unless_it_is_moving(
+    cloud: Cloud,
+) -> None:
     (uuid,) = booted(cloud)
     server = living(cloud)[uuid][1]
     other = next(host for host in cloud.driver.hosts() if host != server.host)
@@ -105,10 +108,12 @@ def test_a_guest_on_another_host_than_its_servers_is_removed_unless_it_is_moving
             )
         )
     assert cloud.rounds.run("guests") == 0
+    assert pending(cloud, "guests") == []
     with cloud.files["cell1"].write() as c:
         c.execute(sa.update(cell_schema.migrations).values(status="confirmed"))
     wait(cloud, LIST_EACH_S)
-    assert cloud.rounds.run("guests") == 1
+    assert cloud.rounds.run("guests") == 0
+    assert len(pending(cloud, "guests")) == len(guests(cloud)) == 1
 
 
 def test_a_guest_that_arrived_by_a_live_migration_with_an_unknown_end_is_kept(cloud: Cloud) -> None:
@@ -145,7 +150,7 @@ def test_guests_of_builds_under_way_are_left_alone(clouds: Callable[..., Cloud])
 # -- allocations -------------------------------------------------------------------------------------------------------
 
 
-def test_allocations_without_a_server_are_released_after_a_while(cloud: Cloud) -> None:
+def test_allocations_of_an_unknown_consumer_are_released_only_by_an_operator(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
     provider = living(cloud)[uuid][1].compute_id
     orphan = ids.new_uuid()
@@ -156,9 +161,7 @@ def test_allocations_without_a_server_are_released_after_a_while(cloud: Cloud) -
         "u",
         version="1.36",
     )
-    assert cloud.rounds.run("allocations") == 0
-    wait(cloud, GRACE_S + 1)
-    assert cloud.rounds.run("allocations") == 1
+    assert applied(cloud, "allocations") == 1
     assert {consumer for consumer, *_ in allocations(cloud)} == {uuid}
 
 
@@ -384,11 +387,14 @@ def test_a_floating_ip_appears_at_its_server_and_goes_with_it(cloud: Cloud) -> N
     tidy(cloud)
 
 
-def test_a_port_that_its_owner_deletes_leaves_the_server(cloud: Cloud) -> None:
+def test_a_port_that_is_deleted_leaves_the_server_with_the_event(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
     (vif,) = living(cloud)[uuid][1].network_info
     cloud.network.delete_port(vif["id"])  # by a service, of which the network service tells nothing
     refresh(cloud.api, cloud.cell1, uuid)
+    assert living(cloud)[uuid][1].network_info == [vif]
+    report_event(cloud, "network-vif-deleted", uuid, vif["id"])
+    cloud.run()
     assert living(cloud)[uuid][1].network_info == []
 
 

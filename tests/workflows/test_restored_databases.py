@@ -1,4 +1,6 @@
-"""Databases of different moments agree again within five minutes: after a restore, or a power failure."""
+"""Databases of different moments agree again, after a restore or a power failure, when an operator has applied the
+repairs that remove something.
+"""
 
 from __future__ import annotations
 
@@ -7,10 +9,12 @@ from collections.abc import Callable, Iterable
 
 import pytest
 
+from kilonova.compute.servers.port_binding import unbind
 from kilonova.conductor.reconciler_loop import FIRST_AFTER_S, RECONCILERS
 from kilonova.core.server import Server
-from tests.workflows.census import assert_stable, living, volumes
+from tests.workflows.census import assert_stable, guests, living, volumes
 from tests.workflows.cloud import DATABASES, Cloud
+from tests.workflows.repairs import by_hand, pending
 from tests.workflows.stories import attach, boot, booted, detach, from_volume, order, port, remove, volume
 
 FILES = ("guests", *(name for name in DATABASES if name not in ("images", "cell0")))
@@ -59,6 +63,21 @@ def five_minutes(cloud: Cloud) -> None:
     assert cloud.clock.seconds < begun + 310
 
 
+def repair_by_hand(cloud: Cloud) -> None:
+    """Apply all pending repairs, and release in the other services what Kilonova cannot know to be its own."""
+    for row in RECONCILERS:
+        by_hand(cloud, row.name, apply_all=True)
+    for found in pending(cloud, "ports"):
+        if not found.repairable:
+            unbind(cloud.api, cloud.network.show_port(found.text.split()[1]))
+    for found in pending(cloud, "volumes"):
+        if not found.repairable:
+            for attachment in cloud.volumes.list_attachments(None, all_tenants=True, volume_id=found.text.split()[1]):
+                cloud.volumes.delete_attachment(None, attachment["id"])
+    five_minutes(cloud)
+    assert [found for row in RECONCILERS for found in pending(cloud, row.name)] == []
+
+
 @pytest.fixture
 def history(cloud: Cloud) -> Callable[[], dict[str, str]]:
     """A cloud with a moment `old`, after which much has happened; names of servers to their ids."""
@@ -98,12 +117,14 @@ def test_a_database_of_an_older_moment(
 ) -> None:
     servers = history()
     restore(cloud, "old", names)
+    guest_of_new = {one for one in guests(cloud) if one[0] == servers["new"]}
     five_minutes(cloud)
+    assert guest_of_new <= guests(cloud)
+    repair_by_hand(cloud)
     alive = consistent(cloud)
     assert {servers["kept"], servers["paused"]} <= set(alive)
     assert {alive[servers[name]].vm_state for name in ("kept", "paused")} <= {"active", "paused"}
     repaired = cloud.rounds.leaks.copy()
-    assert repaired
     five_minutes(cloud)
     assert cloud.rounds.leaks == repaired, "it is not at rest"
     for uuid in alive:

@@ -9,7 +9,7 @@ import msgspec
 from kilonova.api.scheduler.policy import RECONCILE, RECONCILERS
 from kilonova.api.scheduler.requests import SchedulerRequest
 from kilonova.compute import reconcilers
-from kilonova.http.fields import BOOL, Field, Obj, wrap
+from kilonova.http.fields import BOOL, Arr, Field, Obj, Str, wrap
 from kilonova.http.op import Op
 
 
@@ -19,9 +19,9 @@ def index(req: SchedulerRequest) -> dict[str, Any]:
 
 
 def reconcile(req: SchedulerRequest) -> dict[str, Any]:
-    """Run a reconciler, or only say what it would do."""
-    dry_run = req.body["reconcile"].get("dry_run", False)
-    return {"reconciled": msgspec.to_builtins(reconcilers.run(req.api, req.ctx, req.path["name"], dry_run=dry_run))}
+    """Run a reconciler, only say what it would do, or apply repairs that wait for an operator."""
+    found = reconcilers.run(req.api, req.ctx, req.path["name"], **req.body["reconcile"])
+    return {"reconciled": msgspec.to_builtins(found)}
 
 
 OPS: Final = (
@@ -31,7 +31,15 @@ OPS: Final = (
         "/reconcilers/{name}",
         reconcile,
         policy=RECONCILE,
-        body=wrap("reconcile", Obj(Field("dry_run", BOOL))),
-        errors=(404, 503),
+        body=wrap(
+            "reconcile",
+            Obj(
+                Field("dry_run", BOOL),
+                Field("apply", Arr(Str(min=1, max=64), min=1)),
+                Field("apply_all", BOOL),
+                Field("no_limit", BOOL),
+            ),
+        ),
+        errors=(404, 409, 503),
     ),
 )

@@ -1,12 +1,13 @@
 """The network information in a server's row: its interfaces with their addresses, as the network service has them.
 
-A refresh reads the server's ports and floating IPs again, and replaces those in the row. An interface whose port is
-gone is removed from the row, and detached from the guest. The row's version prevents that newer data are overwritten.
-New interfaces are not added here: the workflow that creates one writes it.
+A refresh reads the server's ports and floating IPs again, and replaces those in the row. It neither adds nor removes an
+interface: a port that the network service does not list may still exist. The row's version prevents that newer data
+are overwritten.
 """
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Any, Final
 
 from kilonova.compute.api_context import ApiContext
@@ -38,27 +39,36 @@ def refresh(api: ApiContext, cell: str, uuid: str) -> bool:
         server = servers.get(database, uuid)
         if server is None or not server.network_info:
             return False
-        vifs = _present(api, server)
+        vifs = _current(api, server)
         if vifs == server.network_info:
             return False
-        kept = {vif["id"] for vif in vifs}
-        lost = [vif for vif in server.network_info if vif["id"] not in kept and not is_detaching(vif)]
-        ctx = service_context(overwrite=False)
         with database.write() as connection:
-            if not servers.change(connection, uuid, {"network_info": vifs}, version=server.version):
-                continue
-            detaching = [
-                accept(connection, api, ctx, cell, server, _DETACH, DetachInterface(vif))
-                for vif in lost
-                if _can_detach(server)
-            ]
-        for workflow in detaching:
-            wake(api, cell, workflow.id, ctx)
-        if not detaching:
-            for vif in lost:
-                port_claims.release(api, database, uuid, vif)
-        return True
+            if servers.change(connection, uuid, {"network_info": vifs}, version=server.version):
+                return True
     return False
+
+
+def remove_interfaces(api: ApiContext, cell: str, uuid: str, ports: Collection[str]) -> bool:
+    """Remove the interfaces of deleted ports from a server's row and its guest. Returns whether it had any of them."""
+    database, ctx = api.cells.database(cell), service_context(overwrite=False)
+    with database.write() as connection:
+        servers.lock(connection, uuid)
+        server = servers.read(connection, uuid)
+        if server is None or not (gone := [vif for vif in server.network_info if vif["id"] in ports]):
+            return False
+        servers.change(connection, uuid, {"network_info": [vif for vif in server.network_info if vif not in gone]})
+        lost = [vif for vif in gone if not is_detaching(vif)]
+        detaching = [
+            accept(connection, api, ctx, cell, server, _DETACH, DetachInterface(vif))
+            for vif in lost
+            if _can_detach(server)
+        ]
+    for workflow in detaching:
+        wake(api, cell, workflow.id, ctx)
+    if not detaching:
+        for vif in lost:
+            port_claims.release(api, database, uuid, vif)
+    return True
 
 
 def _can_detach(server: Server) -> bool:
@@ -66,7 +76,7 @@ def _can_detach(server: Server) -> bool:
     return bool(server.host) and server.vm_state in _DETACH.vm_states and server.task_state is None
 
 
-def _present(api: ApiContext, server: Server) -> list[Vif]:
+def _current(api: ApiContext, server: Server) -> list[Vif]:
     ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid)}
     floating: dict[str, list[dict[str, Any]]] = {}
     for row in api.network.list_floatingips(port_ids=ports):
@@ -81,8 +91,9 @@ def _present(api: ApiContext, server: Server) -> list[Vif]:
             "active": port.get("status") == "ACTIVE",
             "floating_ips": sorted(floating.get(port["id"], ()), key=lambda entry: str(entry["address"])),
         }
-        for vif in server.network_info
         if (port := ports.get(vif["id"])) is not None
+        else vif
+        for vif in server.network_info
     ]
 
 

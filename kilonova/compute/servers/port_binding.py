@@ -146,6 +146,16 @@ def binding_of(port: dict[str, Any]) -> dict[str, Any]:
     }
 
 
+def updated(vif: Vif, port: dict[str, Any] | None) -> Vif:
+    """The vif with the binding and the status of its port.
+
+    port: None if the network service does not show it. The guest keeps such an interface, and nobody waits for it.
+    """
+    if port is None:
+        return vif | {"active": True}
+    return vif | binding_of(port) | {"active": port.get("status") == "ACTIVE"}
+
+
 def is_detaching(vif: Vif) -> bool:
     """Whether a workflow detaches the interface."""
     return "detaching" in vif

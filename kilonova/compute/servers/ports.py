@@ -18,16 +18,9 @@ MADE_FOR: Final = "kilonova_server"
 may write binding profiles."""
 
 
-def made_for(port: Port, server: str, project: str) -> bool:
-    """Whether a port with the server as its device was created for the server, and is deleted with it.
-
-    Release 0.1.0 did not mark such ports. They are recognised by the server's project and by their host, which only
-    services and administrators can write. This is also true of users' own ports, so callers must exclude these.
-    """
-    mark = (port.get("binding:profile") or {}).get(MADE_FOR)
-    if mark is not None:
-        return bool(mark == server)
-    return bool(port.get("binding:host_id")) and port.get("project_id") == project
+def made_for(port: Port, server: str) -> bool:
+    """Whether the port has the mark that Kilonova created it for the server. Such a port is deleted with the server."""
+    return bool((port.get("binding:profile") or {}).get(MADE_FOR) == server)
 
 
 def attached(port: Port, server: Server) -> bool:

@@ -5,6 +5,8 @@ answer for too long, or when databases were restored from different moments. A c
 VCPU or MEMORY_MB of a compute node and does not belong to a migration. For a server without allocations on its host,
 the scheduler makes a new claim, because it knows how to compute them from the flavor. To spare Placement, there is a
 pause after the call for each compute node.
+
+Allocations of a consumer that no database knows may be another service's, so only an operator may release them.
 """
 
 from __future__ import annotations
@@ -20,11 +22,12 @@ from kilonova.bus.calls import SelectDestinations, select_destinations
 from kilonova.clients.placement import ProviderNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import lookup
+from kilonova.conductor.reconcilers import evidence
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import idle_servers
 from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.core.errors import KilonovaError
-from kilonova.db.queries import leftovers, requests
+from kilonova.db.queries import leftovers, repair_evidence, requests
 
 LOG = logging.getLogger(__name__)
 
@@ -46,9 +49,7 @@ def find(api: ApiContext, memory: Memory) -> Iterator[Finding]:
                 break
             after = batch[-1].id
             held = _allocations(api, memory, [node.uuid for node in batch])
-            for one in _without_server(api, _servers_in(held)):
-                text = f"The allocations of {one}, which is no server on a host, are released"
-                yield Finding(f"orphan {one}", text, partial(_release, api, one))
+            yield from _orphans(api, _servers_in(held))
             with cell.database.read() as connection:
                 there = leftovers.on_hosts(connection, [node.host for node in batch])
             for server in there:
@@ -78,6 +79,33 @@ def _servers_in(held: Held) -> set[str]:
         for consumer, row in consumers.items()
         if any(name in row["resources"] for name in _SERVER_CLASSES)
     }
+
+
+def _orphans(api: ApiContext, consumers: set[str]) -> Iterator[Finding]:
+    orphans = _without_server(api, consumers)
+    unknown = _unknown(api, orphans) if orphans else set()
+    for one in orphans:
+        release = partial(_release, api, one)
+        if one in unknown:
+            text = f"Consumer {one} is no server or migration in any cell; its allocations are released"
+            yield Finding(f"unknown {one}", text, release, unproven=True, affects=one)
+        else:
+            yield Finding(
+                f"orphan {one}", f"The allocations of {one}, which is no server on a host, are released", release
+            )
+
+
+def _unknown(api: ApiContext, consumers: list[str]) -> set[str]:
+    """The consumers that are no server in a cell, no migration, and no server that was deleted before it had a cell."""
+    unknown = {uuid for uuid, row in idle_servers(api, consumers).items() if row is None}
+    for cell in api.cells.every():
+        with cell.database.read() as connection:
+            unknown -= repair_evidence.migrations(connection, sorted(unknown))
+    if not unknown:
+        return unknown
+    with api.cells.api.read() as connection:
+        requested = repair_evidence.of_failed_boots(connection, unknown)
+    return unknown - (requested - evidence.mapped(api, requested))
 
 
 def _without_server(api: ApiContext, consumers: set[str]) -> list[str]:

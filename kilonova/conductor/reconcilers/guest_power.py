@@ -49,11 +49,12 @@ def differences(api: ApiContext, cell: Cell, answer: Guests, stop: Stop) -> Iter
         if guest is None or guest.power_state == states.NOSTATE:  # at most its files are there
             if server.vm_state in VM_STATES.values():
                 text = f"Server {server.uuid} is in ERROR: its guest is not on host {server.host} any more"
-                yield Finding(f"lost {server.uuid}", text, partial(_fail, cell, server))
+                running = None if server.power_state in _OFF else server.uuid
+                yield Finding(f"lost {server.uuid}", text, partial(_fail, cell, server), affects=running)
         elif server.vm_state in _STAY_OFF and is_on(guest):
             what = f"Server {server.uuid} is {server.vm_state} and its guest runs on host {server.host}"
             text = f"{what}; it is switched off"
-            yield Finding(f"runs {server.uuid}", text, partial(_stop, cell, server, guest, stop))
+            yield Finding(f"runs {server.uuid}", text, partial(_stop, cell, server, guest, stop), affects=server.uuid)
         elif guest.power_state != server.power_state:
             yield from _changed(api, cell, server, guest.power_state)
 

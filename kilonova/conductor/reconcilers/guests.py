@@ -5,16 +5,17 @@ down. Each agent that is up is asked for its guests after a restart of it or of 
 run that found differences, and otherwise every `[DEFAULT] sync_power_state_interval` seconds. Guests are listed before
 rows are read, and a row is deleted after its guest, so that no guest is taken for a leftover by mistake.
 
-A guest is removed if its server is deleted, or is on another host and not migrating. (Until a resize is confirmed, the
-source keeps its guest.) Instead of removing guests of deleted servers, `[DEFAULT] running_deleted_instance_action` can
-switch them off, or only log them. If their agent created them, guests whose server is in no database are removed: the
-databases were restored from an older backup. Any other unknown guest is only logged.
+A guest is removed if its server is deleted, or if it is a leftover on another host (see `stray_guests`). Until a resize
+is confirmed, the source keeps its guest. Instead of removing guests of deleted servers, `[DEFAULT]
+running_deleted_instance_action` can switch them off, or only log them. A guest whose server is in no database stays,
+because the databases may be older than it. If its agent created it, an operator can have it removed.
 `guest_power` repairs servers whose guest is gone or in another state.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from functools import partial
 
 from kilonova.bus.calls import (
@@ -32,9 +33,9 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import lookup
 from kilonova.compute.servers.begin import begin
 from kilonova.compute.servers.moves import ChangeCell
-from kilonova.conductor.reconcilers import guest_power
+from kilonova.conductor.reconcilers import guest_power, stray_guests
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.idle_servers import idle_servers
+from kilonova.conductor.reconcilers.idle_servers import GRACE_S, idle_servers
 from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.core import clock, liveness, states
 from kilonova.core.context import service_context
@@ -64,7 +65,7 @@ def find(api: ApiContext, memory: Memory) -> Iterator[Finding]:
                 yield Finding(f"silent {agent.id}", text, None, grace=0, routine=True)
                 continue
             yield from found
-            if not any(one.repair and one.grace for one in found):
+            if not found:
                 memory.facts[agent.id] = (agent.epoch, clock.monotonic())
 
 
@@ -105,35 +106,42 @@ def _without_server(api: ApiContext, cell: Cell, agent: Agent, answer: Guests) -
             if server.attended or guest.server in moving:
                 continue
             if _arrived_unnoticed(cell, guest, server):
-                text = f"{what} runs there since a failed live migration; it is kept while its server is in ERROR"
+                text = f"{what} is there since a failed live migration; it is kept while its server is in ERROR"
                 yield Finding(key, text, None, grace=0)
             else:
                 yield from _of_server(api, agent, guest, server, key, what)
         elif (row := strangers.get(guest.server)) and not row.deleted and row.host == guest.host:
             text = f"{what} has its server in another cell; the server changes to cell {cell.name}"
             yield Finding(key, text, partial(_fetch_server, api, cell, guest))
-        elif guest.server in moving:
+        elif guest.server in moving or guest.server not in strangers:
             continue
-        elif guest.server in strangers and guest.made:
-            yield Finding(key, f"{what} has no server there and is removed", partial(_remove, api, agent, guest))
-        elif guest.server in strangers:
+        elif row is not None:
+            yield from (replace(one, grace=GRACE_S) for one in _of_server(api, agent, guest, row, key, what))
+        elif guest.made:
+            yield _unproven_removal(api, agent, guest, key, f"{what} has no server in any cell")
+        else:
             yield Finding(key, f"{what} is of no server in cell {cell.name}", None, grace=0)
 
 
 def _arrived_unnoticed(cell: Cell, guest: Guest, server: Standing) -> bool:
-    """Whether hypervisors completed a live migration while their agents were silent. The guest has the newest data."""
+    """Whether hypervisors may have completed a live migration while their agents were silent."""
     if server.deleted or server.vm_state != states.ERROR or server.host == guest.host:
         return False
     with cell.database.read() as connection:
-        return guest.power_state == states.RUNNING and leftovers.was_sent_live_to(connection, guest.server, guest.host)
+        return leftovers.was_sent_live_to(connection, guest.server, guest.host)
 
 
 def _of_server(api: ApiContext, agent: Agent, guest: Guest, server: Standing, key: str, what: str) -> Iterable[Finding]:
     """The guest of a server that is deleted or on another host."""
     remove = partial(_remove, api, agent, guest)
     if not server.deleted:
-        if server.host != guest.host:
+        if server.host == guest.host:
+            return
+        if stray_guests.is_leftover(api, guest):
             yield Finding(key, f"{what} has no server there and is removed", remove, grace=0)
+        else:
+            what += f" may have the newest data of its server, whose recorded host is {server.host or 'none'}"
+            yield _unproven_removal(api, agent, guest, key, what)
         return
     action, patience = api.settings.running_deleted_instance_action, api.settings.running_deleted_instance_timeout
     if action == "noop" or (server.deleted_at is not None and clock.age(server.deleted_at) < patience):
@@ -144,6 +152,11 @@ def _of_server(api: ApiContext, agent: Agent, guest: Guest, server: Standing, ke
         yield Finding(key, f"{what} has no server there", None, grace=0)
     elif guest_power.is_on(guest):
         yield Finding(key, f"{what} has no server there and is switched off", partial(_stop, api, agent, guest), 0)
+
+
+def _unproven_removal(api: ApiContext, agent: Agent, guest: Guest, key: str, what: str) -> Finding:
+    text, running = f"{what}; it is removed with its local disks", guest.server if guest_power.is_on(guest) else None
+    return Finding(key, text, partial(_remove, api, agent, guest), unproven=True, affects=running)
 
 
 def _fetch_server(api: ApiContext, cell: Cell, guest: Guest) -> bool:

@@ -10,7 +10,8 @@ from collections.abc import Collection
 from typing import Final
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.db.queries import leftovers
+from kilonova.core import states
+from kilonova.db.queries import leftovers, repair_evidence
 from kilonova.db.queries.leftovers import Standing
 
 GRACE_S: Final = 60.0
@@ -21,7 +22,10 @@ With one run per minute these are two runs. All repairs are done within five min
 
 
 def idle_servers(api: ApiContext, uuids: Collection[str]) -> dict[str, Standing | None]:
-    """The servers that no request or workflow works on, with their rows; None for ids that are in no cell."""
+    """The servers that no request or workflow works on, with their rows.
+
+    A server that is in no cell counts as deleted if an archive or its mapping says so, and else has None.
+    """
     with api.cells.api.read() as connection:
         waiting = leftovers.pending(connection, sorted(uuids))
     found: dict[str, Standing | None] = dict.fromkeys(uuid for uuid in uuids if uuid not in waiting)
@@ -33,6 +37,19 @@ def idle_servers(api: ApiContext, uuids: Collection[str]) -> dict[str, Standing 
                 del found[uuid]
             elif (known := found[uuid]) is None or known.deleted:
                 found[uuid] = row
+    for uuid in _recorded_as_deleted(api, sorted(uuid for uuid, row in found.items() if row is None)):
+        found[uuid] = Standing(uuid, None, True, states.DELETED, False)
+    return found
+
+
+def _recorded_as_deleted(api: ApiContext, uuids: list[str]) -> set[str]:
+    if not uuids:
+        return set()
+    with api.cells.api.read() as connection:
+        found = repair_evidence.queued_for_delete(connection, uuids)
+    for cell in api.cells.every():
+        with cell.database.read() as connection:
+            found |= repair_evidence.archived(connection, uuids)
     return found
 
 

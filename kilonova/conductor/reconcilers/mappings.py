@@ -1,9 +1,11 @@
 """Repairs instance mappings, the rows in the API database with the cell and the size of each server.
 
-They can differ from the cells only if databases were restored from different moments. The mapping of a server that is
-in no cell is queued for deletion, and no longer counts against the quota. A server without a mapping, which lists show
-but nobody can use, gets a new one. A server whose mapping is queued for deletion is deleted again. If a mapping has
-another size than the server, quotas count wrong, so the server's size is copied.
+They can differ from the cells only if databases were restored from different moments. A server without a mapping, which
+lists show but nobody can use, gets a new one. A server whose mapping is queued for deletion is deleted again. If a
+mapping has another size than the server, quotas count wrong, so the server's size is copied.
+
+Only an operator may queue the mapping of a server that is in no cell for deletion: the other reconcilers take that for
+a recorded delete.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ from kilonova.cells.cells import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import delete
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.idle_servers import idle_servers, is_gone
+from kilonova.conductor.reconcilers.idle_servers import idle_servers
 from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.core import states
 from kilonova.db.queries import actions, block_devices, leftovers, requests, servers
@@ -41,8 +43,11 @@ def _without_row(api: ApiContext, memory: Memory) -> Iterator[Finding]:
             return
         after = batch[-1][0]
         for uuid, row in idle_servers(api, [uuid for _, uuid, _ in batch]).items():
-            if is_gone(row):
-                text = f"Server {uuid} is in no cell any more; it is no longer counted"
+            if row is None:
+                text = f"Server {uuid} is in no cell; it is recorded as deleted, and loses its guest and devices"
+                yield Finding(f"missing {uuid}", text, partial(_forget, api, uuid), unproven=True, affects=uuid)
+            elif row.deleted:
+                text = f"Server {uuid} is deleted; it is no longer counted"
                 yield Finding(f"gone {uuid}", text, partial(_forget, api, uuid))
 
 

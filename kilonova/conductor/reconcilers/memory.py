@@ -23,12 +23,13 @@ class Suspect(NamedTuple):
 class Memory:
     """facts: values that the reconciler stores. pause(seconds): waits; returns True if the process is stopping.
 
-    suspects: findings by key that wait for their repair.
+    suspects: findings by key that wait for their repair. reported: keys of the findings that wait for an operator.
     """
 
     pause: Callable[[float], bool] = lambda _seconds: False
     facts: dict[str, Any] = field(default_factory=dict)
     suspects: dict[str, Suspect] = field(default_factory=dict)
+    reported: set[str] = field(default_factory=set)
 
 
 def due(memory: Memory, findings: Iterable[Finding]) -> list[Finding]:
@@ -51,7 +52,7 @@ def due(memory: Memory, findings: Iterable[Finding]) -> list[Finding]:
 
 def seconds_left(memory: Memory, finding: Finding) -> float:
     """Seconds until a finding may be repaired, if every run reports it until then."""
-    if not finding.grace:
+    if not finding.grace or finding.key in memory.reported:
         return 0.0
     now = clock.monotonic()
     return max(0.0, memory.suspects.get(finding.key, Suspect(now + finding.grace, 0.0)).due - now)

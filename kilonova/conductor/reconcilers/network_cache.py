@@ -1,7 +1,8 @@
 """Refreshes the network information in servers' rows when the network service reports a change.
 
 The events `network-changed` (addresses, floating IPs) and `network-vif-deleted` (a deleted port) name a server. Events
-may come late, twice or out of order. This does no harm, because each refresh reads the current state.
+may come late, twice or out of order. This does no harm, because each refresh reads the current state, and
+the id of a deleted port is not used again.
 """
 
 from __future__ import annotations
@@ -16,7 +17,8 @@ from kilonova.core.errors import KilonovaError
 
 LOG = logging.getLogger(__name__)
 
-EVENTS = frozenset(("network-changed", "network-vif-deleted"))
+_DELETED = "network-vif-deleted"
+EVENTS = frozenset(("network-changed", _DELETED))
 
 
 class NetworkCache:
@@ -26,9 +28,12 @@ class NetworkCache:
         self._api = api
 
     def handle_events(self, events: Sequence[Event]) -> None:
-        """Refresh the servers that the events name. Failures are only logged, because the next event repairs them."""
+        """Remove the interfaces of deleted ports, and refresh the servers that the events name. Failures are logged."""
         for database, uuid in dict.fromkeys((one.database, one.server) for one in events if one.name in EVENTS):
+            deleted = {one.key for one in events if (one.name, one.server) == (_DELETED, uuid)}
             try:
+                if deleted:
+                    network_info.remove_interfaces(self._api, database, uuid, deleted)
                 network_info.refresh(self._api, database, uuid)
             except KilonovaError as error:
                 LOG.warning("The network information of server %s could not be refreshed: %s", uuid, error)

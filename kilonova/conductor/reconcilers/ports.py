@@ -1,25 +1,33 @@
 """Repairs ports on our hosts that no server has, and servers whose rows name ports that are not theirs.
 
-Only ports that are bound to one of our hosts are examined, so that ports of other users of the network service are
-safe. A port that compute created for a server is deleted if the server is gone or does not have it; any other port is
-unbound and left to its owner. An interface whose port is deleted, or belongs to another server, is removed from the
-server's row. A port that a move has left on another host is bound to that of its server.
+Only ports that are bound to one of our hosts are examined. A port of a deleted server, or one that a workflow has left
+behind, is deleted if Kilonova created it, and else unbound. A port that a move has left on another host is bound to
+that of its server.
+
+An operator must apply the other repairs, because they rest on something that is absent: an interface whose port the
+network service does not list, and a port that its server's row does not name. A port without Kilonova's mark whose
+server no database knows may be Nova's, and has no repair.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from functools import partial
+from typing import Any
 
 from kilonova.cells.cells import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import network_info
+from kilonova.compute.servers.interfaces import MADE_BY
 from kilonova.compute.servers.port_binding import unbind
 from kilonova.compute.servers.ports import MADE_FOR, Port
+from kilonova.conductor.reconcilers import evidence
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.idle_servers import idle_servers, is_gone
+from kilonova.conductor.reconcilers.idle_servers import idle_servers
 from kilonova.conductor.reconcilers.memory import Memory
+from kilonova.core import ids
 from kilonova.db.queries import leftovers, servers
+from kilonova.db.queries.leftovers import Quiet, Standing
 from kilonova.workflows.moves.alignment import bind_ports
 
 _HOSTS = 100  # in one call
@@ -36,23 +44,14 @@ def find(api: ApiContext, memory: Memory) -> Iterator[Finding]:
             with cell.database.read() as connection:
                 quiet = leftovers.on_hosts(connection, hosts)
             used = {(vif["id"], server.uuid) for server in quiet for vif in server.network_info}
-            for port in _unknown_ports(api, [port for port in ports if (port["id"], _server_of(port)) not in used]):
-                yield Finding(f"port {port['id']}", _text(port), partial(_remove, api, port))
+            yield from _unused_ports(api, [port for port in ports if (port["id"], _server_of(port)) not in used])
             there = {(port["id"], port["device_id"], port["binding:host_id"]) for port in ports}
             for server in quiet:
-                if any((vif["id"], server.uuid, server.host) not in there for vif in server.network_info):
-                    text = f"Server {server.uuid} has an interface whose port is gone, another server's, or elsewhere"
-                    yield Finding(f"server {server.uuid}", text, partial(_realign, api, cell, server.uuid))
-
-
-def _realign(api: ApiContext, cell: Cell, uuid: str) -> bool:
-    """Bind the server's ports to its host, and take those out of its row that it has lost."""
-    server = servers.get(cell.database, uuid)
-    if server is None or uuid not in idle_servers(api, [uuid]):
-        return False
-    bind_ports(api, server, server.network_info)
-    network_info.refresh(api, cell.uuid, uuid)
-    return True
+                missing = [
+                    vif["id"] for vif in server.network_info if (vif["id"], server.uuid, server.host) not in there
+                ]
+                if missing and not memory.pause(0):
+                    yield from _missing_ports(api, cell, server, missing)
 
 
 def _hosts(cell: Cell) -> Iterator[list[str]]:
@@ -67,35 +66,95 @@ def _hosts(cell: Cell) -> Iterator[list[str]]:
         yield from (names[start : start + _HOSTS] for start in range(0, len(names), _HOSTS))
 
 
+# -- interfaces without their port -------------------------------------------------------------------------------------
+
+
+def _missing_ports(api: ApiContext, cell: Cell, server: Quiet, missing: list[str]) -> Iterator[Finding]:
+    """Findings for the interfaces of a server whose ports are not listed on its host."""
+    listed = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid, fields=_FIELDS)}
+    for port in missing:
+        if port not in listed:
+            text = f"The network service does not list port {port} for server {server.uuid}; the interface is removed"
+            repair = partial(_remove_interface, api, cell, server.uuid, port)
+            yield Finding(f"interface {server.uuid} {port}", text, repair, unproven=True, affects=server.uuid)
+        elif (host := listed[port]["binding:host_id"]) != server.host:
+            proven = not host or evidence.last_move_involved(api, server.uuid, host)
+            text = f"Port {port} of server {server.uuid} is bound to {host or 'no host'}; it is bound to {server.host}"
+            repair = partial(_rebind, api, cell, server.uuid, port)
+            affects = None if proven else server.uuid
+            yield Finding(f"binding {port} {server.host}", text, repair, unproven=not proven, affects=affects)
+
+
+def _remove_interface(api: ApiContext, cell: Cell, uuid: str, port: str) -> bool:
+    return uuid in idle_servers(api, [uuid]) and network_info.remove_interfaces(api, cell.uuid, uuid, [port])
+
+
+def _rebind(api: ApiContext, cell: Cell, uuid: str, port: str) -> bool:
+    server = servers.get(cell.database, uuid)
+    if server is None or uuid not in idle_servers(api, [uuid]):
+        return False
+    bind_ports(api, server, [vif for vif in server.network_info if vif["id"] == port])
+    network_info.refresh(api, cell.uuid, uuid)
+    return True
+
+
+# -- ports without their interface -------------------------------------------------------------------------------------
+
+
+def _profile(port: Port) -> dict[str, Any]:
+    return port.get("binding:profile") or {}
+
+
 def _server_of(port: Port) -> str:
     """The server that the port was created for, or else that in `device_id`, which its owner can change."""
-    return str((port.get("binding:profile") or {}).get(MADE_FOR) or port["device_id"])
+    return str(_profile(port).get(MADE_FOR) or port["device_id"])
 
 
-def _unknown_ports(api: ApiContext, ports: Sequence[Port]) -> list[Port]:
-    standing = idle_servers(api, {_server_of(port) for port in ports})
-    known: set[str] = set()
-    for cell in api.cells:
-        here = [uuid for uuid, row in standing.items() if not is_gone(row)]
-        known |= {vif["id"] for server in servers.several(cell.database, here) for vif in server.network_info}
-    return [port for port in ports if _server_of(port) in standing and port["id"] not in known]
+def _unused_ports(api: ApiContext, ports: Sequence[Port]) -> Iterator[Finding]:
+    """Findings for those of the ports whose server is idle and does not have them."""
+    standing = idle_servers(api, {_server_of(port) for port in ports if ids.is_uuid_like(_server_of(port))})
+    rows = [server for cell in api.cells for server in servers.several(cell.database, sorted(standing))]
+    used = {vif["id"] for server in rows if not server.deleted for vif in server.network_info}
+    made = {vif["id"] for server in rows for vif in server.network_info if vif["ours"]}  # release 0.1.0 set no mark
+    mapped = evidence.mapped(api, [uuid for uuid, row in standing.items() if row is None])
+    for port in ports:
+        if (uuid := _server_of(port)) in standing and port["id"] not in used:
+            ours = MADE_FOR in _profile(port) or port["id"] in made
+            if ours or standing[uuid] is not None or uuid in mapped:
+                yield _removal(api, port, standing[uuid], ours=ours)
+            else:
+                text = f"Port {port['id']} is bound to host {port['binding:host_id']} for the unknown server {uuid}"
+                yield Finding(f"foreign {port['id']}", text, None)
 
 
-def _was_made(port: Port) -> bool:
-    """Whether compute created the port for a server."""
-    return bool((port.get("binding:profile") or {}).get(MADE_FOR))
+def _removal(api: ApiContext, port: Port, server: Standing | None, *, ours: bool) -> Finding:
+    uuid = _server_of(port)
+    proven = server is not None and (server.deleted or _is_leftover(api, port, uuid))
+    why = "is in no cell" if server is None else "is deleted" if server.deleted else "does not have it"
+    what, then = ("was made", "deleted") if ours else ("is bound", "unbound")
+    text = f"Port {port['id']} {what} for server {uuid}, which {why}; it is {then}"
+    repair = partial(_remove, api, port, ours=ours)
+    return Finding(f"port {port['id']} {uuid}", text, repair, unproven=not proven, affects=None if proven else uuid)
 
 
-def _text(port: Port) -> str:
-    what, then = ("was made", "deleted") if _was_made(port) else ("is bound", "unbound")
-    return f"Port {port['id']} {what} for server {_server_of(port)}, which does not have it; it is {then}"
+def _is_leftover(api: ApiContext, port: Port, server: str) -> bool:
+    """Whether a workflow of a server that still exists has left the port behind."""
+    profile = _profile(port)
+    if evidence.is_unreleased(api, server, port["id"]):
+        return True
+    if MADE_BY in profile:  # created by a request to attach an interface
+        attaching = [one for one in evidence.workflows_of(api, server) if one.name == "attach_interface"]
+        return bool(attaching) and attaching[-1].state != "done"
+    return MADE_FOR in profile  # created by the server's build, whose result the row has
 
 
-def _remove(api: ApiContext, port: Port) -> bool:
-    if not _unknown_ports(api, [port]):
+def _remove(api: ApiContext, port: Port, *, ours: bool) -> bool:
+    now = api.network.list_ports(id=port["id"], fields=_FIELDS)
+    if now != [port] or not any(_unused_ports(api, now)):
         return False
-    if _was_made(port):
+    if ours:
         api.network.delete_port(port["id"])
     else:
         unbind(api, port)
+    evidence.forget_unreleased(api, _server_of(port), port["id"])
     return True

@@ -12,12 +12,13 @@ from kilonova.compute.servers import lookup
 from kilonova.compute.servers.attachments import OfVolume
 from kilonova.compute.servers.begin import begin
 from kilonova.compute.servers.lookup import FoundServer
-from kilonova.conductor.reconcilers.idle_servers import idle_servers
+from kilonova.conductor.reconcilers import evidence
+from kilonova.conductor.reconcilers.idle_servers import idle_servers, is_gone
 from kilonova.core import states
 from kilonova.core.context import Context, service_context
 from kilonova.core.errors import Conflict
 from kilonova.core.server import BlockDevice, Server
-from kilonova.db.queries import block_devices, hosts, servers
+from kilonova.db.queries import block_devices, servers
 from kilonova.db.queries.leftovers import Attached
 from kilonova.workflows import disks
 
@@ -26,26 +27,18 @@ LOG = logging.getLogger(__name__)
 _FAULT = "Its root volume {volume} is gone, or another server's."
 
 
-def free(api: ApiContext, attachment: Doc, *, known: bool) -> bool:
-    """Delete an attachment that its server does not have. known: the server is or was in a cell."""
-    if attachment["instance"] not in idle_servers(api, [attachment["instance"]]):
+def free(api: ApiContext, attachment: Doc) -> bool:
+    """Delete an attachment that its server does not have."""
+    uuid = attachment["instance"]
+    idle = idle_servers(api, [uuid])
+    if uuid not in idle:
         return False
-    if not known and not _is_ours(api, attachment):
-        return False
-    return api.volumes.delete_attachment(None, attachment["id"])
-
-
-def _is_ours(api: ApiContext, attachment: Doc) -> bool:
-    """Whether an unknown server was on one of our hosts: another compute service may use the same volume service."""
-    if api.settings.only_compute_service:
-        return True
-    try:
-        shown = api.volumes.show(None, attachment["volume_id"])["attachments"]
-    except VolumeNotFound:
-        return False
-    names = [row["host_name"] for row in shown if row["attachment_id"] == attachment["id"] and row.get("host_name")]
-    with api.cells.api.read() as connection:
-        return bool(hosts.cells_of(connection, names))
+    for cell in () if is_gone(idle[uuid]) else api.cells:
+        if any(device.attachment_id == attachment["id"] for device in block_devices.of(cell.database, uuid)):
+            return False
+    deleted = api.volumes.delete_attachment(None, attachment["id"])
+    evidence.forget_unreleased(api, uuid, attachment["id"])
+    return deleted
 
 
 def complete(api: ApiContext, attachment: Doc) -> bool:
@@ -63,27 +56,40 @@ def complete(api: ApiContext, attachment: Doc) -> bool:
     return True
 
 
-def roll_back(api: ApiContext, volume: str) -> bool:
-    """Set a volume back from detaching to in-use if no workflow detaches it."""
+def can_roll_back(api: ApiContext, volume: str) -> bool:
+    """Whether the volume is attached only to servers that are in a cell, and on which no workflow works."""
     attached = api.volumes.list_attachments(None, all_tenants=True, volume_id=volume)
     uuids = {row["instance"] for row in attached if row.get("instance")}
-    if not uuids or {uuid for uuid, row in idle_servers(api, uuids).items() if row is not None} != uuids:
+    return bool(uuids) and {uuid for uuid, row in idle_servers(api, uuids).items() if row is not None} == uuids
+
+
+def roll_back(api: ApiContext, volume: str) -> bool:
+    """Set a volume back from detaching to in-use if no workflow detaches it."""
+    if not can_roll_back(api, volume):
         return False
     api.volumes.roll_detaching(None, volume)
     return True
 
 
 def restore(api: ApiContext, cell: Cell, row: Attached) -> bool:
-    """Attach a volume of a server again, or remove it from the server if that is impossible."""
-    server = servers.get(cell.database, row.server)
-    devices = [one for one in block_devices.of(cell.database, row.server) if one.uuid == row.device]
-    if server is None or not devices or row.server not in idle_servers(api, [row.server]):
-        return False
+    """Attach a volume of a server again."""
+    found = _idle_device(api, cell, row)
     try:
-        return _attach(api, cell, server, devices[0])
+        return found is not None and _attach(api, cell, *found)
     except (VolumeNotFound, VolumeUnusable) as error:
-        LOG.warning("Server %s cannot keep its volume %s: %s", row.server, row.volume, error.text)
-    return _remove_lost(api, cell, server, devices[0])
+        LOG.warning("Volume %s could not be attached to server %s again: %s", row.volume, row.server, error.text)
+        return False
+
+
+def _idle_device(api: ApiContext, cell: Cell, row: Attached) -> tuple[Server, BlockDevice] | None:
+    """The server and its block device, unless that has changed or a workflow works on the server."""
+    server = servers.get(cell.database, row.server)
+    if server is None or row.server not in idle_servers(api, [row.server]):
+        return None
+    devices = block_devices.of(cell.database, row.server)
+    return next(
+        ((server, one) for one in devices if (one.uuid, one.attachment_id) == (row.device, row.attachment)), None
+    )
 
 
 def _attach(api: ApiContext, cell: Cell, server: Server, device: BlockDevice) -> bool:
@@ -96,9 +102,11 @@ def _attach(api: ApiContext, cell: Cell, server: Server, device: BlockDevice) ->
     return True
 
 
-def _remove_lost(api: ApiContext, cell: Cell, server: Server, device: BlockDevice) -> bool:
+def remove_lost(api: ApiContext, cell: Cell, row: Attached) -> bool:
     """Remove a lost volume: a server that booted from it gets the state ERROR, any other disk is detached."""
-    owner = _owner(server)
+    if (found := _idle_device(api, cell, row)) is None:
+        return False
+    server, device = found
     if device.boot_index == 0:
         with cell.database.write() as connection:
             if not servers.change(connection, server.uuid, {"vm_state": states.ERROR}, version=server.version):
@@ -106,7 +114,7 @@ def _remove_lost(api: ApiContext, cell: Cell, server: Server, device: BlockDevic
             servers.add_fault(connection, server.uuid, 500, _FAULT.format(volume=device.volume_id), "", server.host)
         return True
     try:
-        begin(api, owner, FoundServer(server, cell.uuid), "detach-volume", OfVolume(device))
+        begin(api, _owner(server), FoundServer(server, cell.uuid), "detach-volume", OfVolume(device))
     except Conflict:
         return False
     return True

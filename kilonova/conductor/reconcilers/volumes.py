@@ -1,9 +1,11 @@
 """Repairs attachments that no server has, and servers whose rows name attachments that do not exist.
 
-Attachments of servers that are gone, or that do not have the volume, are deleted, which frees the volume. If a guest
-has a volume that is free according to the volume service, it is attached again, so that nobody else can take it; if the
-volume is gone or belongs to another server, it is detached from the guest. Unfinished attachments and detachments
-without a workflow are completed or undone. Volumes are never deleted, because they contain data.
+Attachments of deleted servers, and those that a workflow has left behind, are deleted, which frees the volume. If a
+guest has a volume that is free according to the volume service, it is attached again, so that nobody else can take it.
+Unfinished attachments and detachments without a workflow are completed or undone. Volumes are never deleted.
+
+An operator must apply the other repairs, because they rest on something that is absent: a volume that the volume
+service does not show, or shows as another server's, and an attachment that its server's row does not name.
 """
 
 from __future__ import annotations
@@ -11,49 +13,48 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from kilonova.clients.rest import Doc, EndpointNotFound
+from kilonova.cells.cells import Cell
+from kilonova.clients.rest import Doc, EndpointNotFound, RemoteForbidden
+from kilonova.clients.volumes import VolumeNotFound
 from kilonova.compute.api_context import ApiContext
+from kilonova.conductor.reconcilers import evidence
 from kilonova.conductor.reconcilers import volume_repairs as repairs
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import idle_servers, is_gone
 from kilonova.conductor.reconcilers.memory import Memory
-from kilonova.db.queries import leftovers
-from kilonova.db.queries.leftovers import Standing
+from kilonova.db.queries import hosts, leftovers
+from kilonova.db.queries.leftovers import Attached, Standing
+from kilonova.workflows.disks import OUR_KEY
 
-_PAGE = 1000
 _HALF_DONE = ("reserved", "attaching")
+_HINT = "Does the service user have the admin role, and is this the right endpoint?"
 
 
 def find(api: ApiContext, memory: Memory) -> Iterator[Finding]:
     """Attachments that differ from the servers. Finds nothing in a cloud without a volume service."""
     there: set[str] = set()
     try:
-        for page in _attachments(api, memory):
+        for page in api.volumes.attachment_pages(None, all_tenants=True):
             there |= {row["id"] for row in page}
-            yield from _of_volume_service(api, page)
+            yield from _of_volume_service(api, memory, page)
+            if memory.pause(0):
+                return
         for volume in api.volumes.list_volumes(None, all_tenants=True, status="detaching"):
-            text = f"Volume {volume['id']} was being detached, and nobody does it; it stays with its server"
-            yield Finding(f"detaching {volume['id']}", text, partial(repairs.roll_back, api, volume["id"]))
+            if repairs.can_roll_back(api, volume["id"]):
+                text = f"Volume {volume['id']} was being detached, and nobody does it; it stays with its server"
+                yield Finding(f"detaching {volume['id']}", text, partial(repairs.roll_back, api, volume["id"]))
     except EndpointNotFound:
         return
+    for attachment in memory.facts.keys() - there:
+        del memory.facts[attachment]
     yield from _of_servers(api, memory, there)
 
 
-def _attachments(api: ApiContext, memory: Memory) -> Iterator[list[Doc]]:
-    marker = None
-    while not memory.pause(0):
-        page = api.volumes.list_attachments(None, all_tenants=True, limit=_PAGE, marker=marker)
-        if page:
-            yield page
-        if len(page) < _PAGE:
-            return
-        marker = page[-1]["id"]
-
-
-def _of_volume_service(api: ApiContext, page: list[Doc]) -> Iterator[Finding]:
+def _of_volume_service(api: ApiContext, memory: Memory, page: list[Doc]) -> Iterator[Finding]:
     """Repairs of attachments in a page of the volume service's list."""
     mine = [row for row in page if row.get("instance")]
     standing = idle_servers(api, {row["instance"] for row in mine})
+    mapped = evidence.mapped(api, [uuid for uuid, row in standing.items() if row is None])
     known: set[tuple[str, str]] = set()
     for cell in api.cells:
         with cell.database.read() as connection:
@@ -61,22 +62,65 @@ def _of_volume_service(api: ApiContext, page: list[Doc]) -> Iterator[Finding]:
     for row in mine:
         if row["instance"] not in standing:
             continue
-        server, pair = standing[row["instance"]], f"Server {row['instance']} {{}} volume {row['volume_id']}"
-        if (row["instance"], row["id"]) not in known:
-            text = f"{pair.format('does not have')}; its attachment {row['id']} is removed"
-            yield Finding(f"stray {row['id']}", text, partial(repairs.free, api, row, known=server is not None))
-        elif row["status"] in _HALF_DONE and _runs(server):
-            text = f"{pair.format('has')}, whose attachment was not completed; it is now"
+        server = standing[row["instance"]]
+        if server is None and row["instance"] not in mapped and not api.settings.only_compute_service:
+            yield from _of_unknown_server(api, memory, row)
+        elif (row["instance"], row["id"]) not in known:
+            yield _removal(api, row, server)
+        elif row["status"] in _HALF_DONE and server is not None and server.host is not None:
+            text = (
+                f"Server {row['instance']} has volume {row['volume_id']}, whose attachment was not completed; it is now"
+            )
             yield Finding(f"half {row['id']}", text, partial(repairs.complete, api, row))
 
 
-def _runs(server: Standing | None) -> bool:
-    """Whether the server is on a host, which has its volumes connected."""
-    return server is not None and server.host is not None
+def _removal(api: ApiContext, attachment: Doc, server: Standing | None) -> Finding:
+    uuid = attachment["instance"]
+    proven = server is not None and (server.deleted or _is_leftover(api, attachment))
+    why = "is in no cell" if server is None else "is deleted" if server.deleted else "does not have it"
+    what = f"Volume {attachment['volume_id']} is attached to server {uuid}, which {why}"
+    text = f"{what}; attachment {attachment['id']} is deleted"
+    repair = partial(repairs.free, api, attachment)
+    return Finding(f"stray {attachment['id']}", text, repair, unproven=not proven, affects=None if proven else uuid)
+
+
+def _is_leftover(api: ApiContext, attachment: Doc) -> bool:
+    """Whether a workflow of a server that still exists has left the attachment behind.
+
+    A workflow that was interrupted before it could record the id has not completed the attachment either.
+    """
+    server = attachment["instance"]
+    if attachment["status"] in _HALF_DONE and any(one.state != "done" for one in evidence.workflows_of(api, server)):
+        return True
+    named = attachment["volume_id"] if attachment["status"] in _HALF_DONE else attachment["id"]
+    return evidence.is_unreleased(api, server, attachment["id"]) or evidence.is_in_journal(api, server, named)
+
+
+def _of_unknown_server(api: ApiContext, memory: Memory, attachment: Doc) -> Iterator[Finding]:
+    """An attachment of a server that no database knows. Another compute service may use the same volume service.
+
+    It is reported if it is connected to one of our hosts, and has a repair if Kilonova also created the volume.
+    """
+    if memory.facts.get(attachment["id"]) == attachment["status"]:  # an earlier run has seen it on another host
+        return
+    try:
+        volume = api.volumes.show(None, attachment["volume_id"])
+    except VolumeNotFound:
+        return
+    shown = [row for row in volume["attachments"] if row["attachment_id"] == attachment["id"]]
+    with api.cells.api.read() as connection:
+        ours = hosts.cells_of(connection, [row["host_name"] for row in shown if row.get("host_name")])
+    if not ours:
+        memory.facts[attachment["id"]] = attachment["status"]
+    elif OUR_KEY in (volume.get("metadata") or {}):
+        yield _removal(api, attachment, None)
+    else:
+        text = f"Volume {volume['id']} is attached on host {min(ours)} to the unknown server {attachment['instance']}"
+        yield Finding(f"foreign {attachment['id']}", text, None)
 
 
 def _of_servers(api: ApiContext, memory: Memory, there: set[str]) -> Iterator[Finding]:
-    """Repairs of servers whose attachments the volume service does not have."""
+    """Repairs of servers whose attachments the volume service does not list."""
     for cell in api.cells:
         after = 0
         while not memory.pause(0):
@@ -86,7 +130,32 @@ def _of_servers(api: ApiContext, memory: Memory, there: set[str]) -> Iterator[Fi
                 break
             after = batch[-1].id
             for row in batch:
-                if row.attachment not in there:
-                    text = f"Server {row.server} has volume {row.volume} without an attachment; it gets one or loses it"
-                    repair = partial(repairs.restore, api, cell, row)
-                    yield Finding(f"lost {row.device} {row.attachment}", text, repair)
+                if row.attachment not in there and not memory.pause(0):
+                    yield from _without_attachment(api, cell, row)
+
+
+def _without_attachment(api: ApiContext, cell: Cell, row: Attached) -> Iterator[Finding]:
+    what = f"Server {row.server} has volume {row.volume}"
+    try:
+        volume = api.volumes.show(None, row.volume)
+    except (VolumeNotFound, RemoteForbidden):
+        yield _loss(api, cell, row, f"{what}, which the volume service does not show")
+        return
+    listed = api.volumes.list_attachments(None, all_tenants=True, volume_id=row.volume)
+    if any(one["id"] == row.attachment for one in listed):  # it is newer than the list of all
+        return
+    users = {one["instance"] for one in listed}
+    if any(one["attachment_id"] == row.attachment for one in volume["attachments"]):
+        text = f"{what}, whose attachment the volume service shows but does not list. {_HINT}"
+        yield Finding(f"unlisted {row.device}", text, None)
+    elif volume["status"] == "available" or users == {row.server} or (volume.get("multiattach") and users):
+        text = f"{what} without an attachment; it gets one"
+        yield Finding(f"unattached {row.device} {row.attachment}", text, partial(repairs.restore, api, cell, row))
+    else:
+        yield _loss(api, cell, row, f"{what}, which is {volume['status']} and not attached to it")
+
+
+def _loss(api: ApiContext, cell: Cell, row: Attached, what: str) -> Finding:
+    text = f"{what}; it is detached from the guest, or the server is set to ERROR if it boots from it"
+    repair = partial(repairs.remove_lost, api, cell, row)
+    return Finding(f"lost {row.device} {row.attachment}", text, repair, unproven=True, affects=row.server)

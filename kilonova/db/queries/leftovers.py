@@ -173,9 +173,7 @@ class Agent(NamedTuple):
 def standing(connection: Connection, uuids: Sequence[str]) -> dict[str, Standing]:
     """The states of servers, including deleted ones, by uuid. Unknown ones are left out."""
     return {
-        row.uuid: Standing(*row)
-        for chunk in _chunks(uuids)
-        for row in connection.execute(_STANDING, {"b_uuids": chunk})
+        row.uuid: Standing(*row) for chunk in chunks(uuids) for row in connection.execute(_STANDING, {"b_uuids": chunk})
     }
 
 
@@ -199,7 +197,7 @@ def attachments_of(connection: Connection, servers: Sequence[str]) -> set[tuple[
     """The volume attachments of these servers, as (server, attachment id)."""
     return {
         (row.instance_uuid, row.attachment_id)
-        for chunk in _chunks(servers)
+        for chunk in chunks(servers)
         for row in connection.execute(_ATTACHMENTS, {"b_uuids": chunk})
     }
 
@@ -245,12 +243,12 @@ def held(connection: Connection, before: datetime) -> list[tuple[str, str]]:
 
 def moves(connection: Connection, uuids: Sequence[str]) -> set[str]:
     """The uuids that belong to migrations that have not ended."""
-    return {uuid for chunk in _chunks(uuids) for uuid in connection.execute(_MOVES, {"b_uuids": chunk}).scalars()}
+    return {uuid for chunk in chunks(uuids) for uuid in connection.execute(_MOVES, {"b_uuids": chunk}).scalars()}
 
 
 def moving(connection: Connection, uuids: Sequence[str]) -> set[str]:
     """The servers that have a migration in progress."""
-    return {uuid for chunk in _chunks(uuids) for uuid in connection.execute(_MOVING, {"b_uuids": chunk}).scalars()}
+    return {uuid for chunk in chunks(uuids) for uuid in connection.execute(_MOVING, {"b_uuids": chunk}).scalars()}
 
 
 def was_sent_live_to(connection: Connection, uuid: str, host: str) -> bool:
@@ -286,7 +284,7 @@ def mapped(connection: Connection, after: int) -> list[tuple[int, str, str]]:
 
 def pending(connection: Connection, uuids: Sequence[str]) -> set[str]:
     """API database: the servers that have a build request, and so no cell yet."""
-    return {uuid for chunk in _chunks(uuids) for uuid in connection.execute(_PENDING, {"b_uuids": chunk}).scalars()}
+    return {uuid for chunk in chunks(uuids) for uuid in connection.execute(_PENDING, {"b_uuids": chunk}).scalars()}
 
 
 def booting(connection: Connection) -> set[str]:
@@ -294,6 +292,7 @@ def booting(connection: Connection) -> set[str]:
     return {uuid for params in connection.execute(_BOOTS).scalars() for uuid in json.loads(params)["servers"]}
 
 
-def _chunks(uuids: Sequence[str]) -> Iterator[list[str]]:
+def chunks(uuids: Sequence[str]) -> Iterator[list[str]]:
+    """The uuids in lists that fit into one statement."""
     for start in range(0, len(uuids), _CHUNK):
         yield list(uuids[start : start + _CHUNK])

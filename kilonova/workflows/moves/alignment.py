@@ -5,11 +5,12 @@ The same functions finish a move, undo it, and repair what a conductor has chang
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from kilonova.bus.guest import Disk
 from kilonova.cells import group_hosts
 from kilonova.clients.network import PortNotFound
 from kilonova.compute.api_context import ApiContext
@@ -26,30 +27,35 @@ from kilonova.workflows.step import Outcome, StepFunction
 
 
 def bind_ports(api: ApiContext, server: Server, vifs: Iterable[Vif]) -> list[Vif]:
-    """Bind these ports to `server.host`, or to no host. Returns their vifs, without those of deleted ports."""
+    """Bind these ports to `server.host`, or to no host. Returns their vifs, also those of ports that are not found."""
     wanted = list(vifs)
     ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid)} if wanted else {}
     bound = []
     for vif in wanted:
+        port = None
         if vif["id"] in ports:
             with suppress(PortNotFound):
                 port = port_binding.move(api, server, ports[vif["id"]], vif.get("profile", {}).get("allocation"))
-                bound.append(vif | port_binding.binding_of(port) | {"active": port.get("status") == "ACTIVE"})
+        bound.append(port_binding.updated(vif, port))
     return bound
 
 
-def align_volumes(api: ApiContext, run: MoveRun, check: Callable[[], None] | None = None) -> None:
-    """Complete the attachments that the server's block devices name, and delete its others.
+def align_volumes(
+    api: ApiContext, run: MoveRun, check: Callable[[], None] | None = None, before: Sequence[Disk] = ()
+) -> None:
+    """Complete the attachments that the server's block devices name, and delete its others to the same volumes.
 
     check: called before anything is changed; it raises if the other attachments may be those of a later workflow. By
-    default it checks that this conductor still runs the workflow.
+    default it checks that this conductor still runs the workflow. before: the disks on the source, if the
+    state of the run no longer has them.
     """
     if not any(disk.volume_id for disk in run.state.source_disks) and check is None:
         return
     found = api.volumes.list_attachments(None, all_tenants=True, instance_id=run.subject)
     devices = disks.volumes_of(block_devices.of(api.cells.database(run.database), run.subject))
     used = {device.attachment_id for device in devices}
-    unused = [row["id"] for row in found if row["id"] not in used]
+    moved = {one.volume_id for one in devices} | {one.volume_id for one in before or run.state.source_disks}
+    unused = [row["id"] for row in found if row["id"] not in used and row["volume_id"] in moved]
     if unused:
         check() if check else run.note("unused_attachments", unused)
     for row in found:
@@ -86,7 +92,7 @@ def _align_all(api: ApiContext, run: MoveRun, earlier: MoveState) -> None:
         return
     host = None if server.deleted else server.host
     if any(disk.volume_id for disk in earlier.source_disks):
-        align_volumes(api, run, partial(check_idle, api, run))
+        align_volumes(api, run, partial(check_idle, api, run), earlier.source_disks)
     if not server.deleted:
         bind_ports(api, server, server.network_info)
     hold_hosts(api, earlier.group, server.uuid, host, unconfirmed.source_compute if unconfirmed else None)

@@ -12,6 +12,7 @@ from typing import Any
 from kilonova.clients.network import BindingRefused, PortNotFound
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers import port_binding
 from kilonova.compute.servers.actions import HostDown
 from kilonova.compute.servers.port_binding import Vif
 from kilonova.core.errors import Invalid
@@ -41,6 +42,7 @@ def connect(api: ApiContext, run: MoveRun) -> Done[MoveState]:
         try:
             binding = _create_binding(api, server, vif)
         except PortNotFound:
+            vifs.append(port_binding.updated(vif, None))
             continue
         except BindingRefused as error:
             raise DestinationUnfit(why=f"port {vif['id']} cannot be bound on the destination") from error

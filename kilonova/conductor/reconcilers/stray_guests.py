@@ -1,0 +1,46 @@
+"""Decides whether a guest on another host than its server's is a leftover, or may have the server's newest data."""
+
+from __future__ import annotations
+
+from kilonova.bus.calls import Guest, GuestList, list_guests
+from kilonova.compute import hosts
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers.shelve import SHELVED_IMAGE
+from kilonova.conductor.reconcilers import evidence
+from kilonova.core import states
+from kilonova.core.errors import KilonovaError
+from kilonova.core.server import Server
+from kilonova.db.queries import servers
+
+
+def is_leftover(api: ApiContext, guest: Guest) -> bool:
+    """Whether the guest can be removed without an operator.
+
+    The server must have its data elsewhere, or never have had any. A guest that runs must also be named by a migration
+    or a workflow, because a restored database does not know a later move.
+    """
+    server = next(filter(None, (servers.get(cell.database, guest.server) for cell in api.cells.every())), None)
+    if server is None:
+        return False
+    if server.launched_at is None:
+        return True
+    explained = (
+        guest.power_state != states.RUNNING
+        or evidence.last_move_involved(api, guest.server, guest.host)
+        or evidence.is_in_journal(api, guest.server, guest.host)
+    )
+    try:
+        return explained and _has_data_elsewhere(api, server)
+    except KilonovaError:
+        return False
+
+
+def _has_data_elsewhere(api: ApiContext, server: Server) -> bool:
+    """Whether the server's own host has its guest, or the image service has the disk of an offloaded server."""
+    if server.vm_state == states.SHELVED_OFFLOADED:
+        image = server.system_metadata.get(SHELVED_IMAGE)
+        return not image or api.images.show(image)["status"] == "active"
+    if server.host is None or (agent := hosts.agent_now(api, server.host)) is None or not agent.alive:
+        return False
+    there = api.bus.call(list_guests, GuestList((server.host,)), to=agent.agent).guests
+    return any(guest.server == server.uuid and guest.power_state != states.NOSTATE for guest in there)

@@ -1,0 +1,75 @@
+"""Read-only queries for the records on which reconcilers base a removal: journals, migrations and the archive."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import NamedTuple
+
+import sqlalchemy as sa
+
+from kilonova.db import api_schema, cell_schema
+from kilonova.db.queries.leftovers import chunks
+from kilonova.sql.connection import Connection
+
+_UUIDS: sa.BindParameter[str] = sa.bindparam("b_uuids", expanding=True)
+_W, _M, _A = cell_schema.workflows.c, cell_schema.migrations.c, cell_schema.archived_rows.c
+_MAPPED, _API_WORKFLOWS = api_schema.instance_mappings.c, api_schema.workflows.c
+
+_WORKFLOWS = sa.select(_W.name, _W.state, _W.log).where(_W.subject == sa.bindparam("b_uuid")).order_by(_W.created_at)
+_LAST_MIGRATION = (
+    sa.select(_M.source_compute, _M.dest_compute)
+    .where(_M.instance_uuid == sa.bindparam("b_uuid"))
+    .order_by(_M.id.desc())
+    .limit(1)
+)
+_MIGRATIONS = sa.select(_M.uuid).where(_M.uuid.in_(_UUIDS))
+_ARCHIVED = sa.select(_A.instance_uuid).where(_A.instance_uuid.in_(_UUIDS)).distinct()
+_QUEUED = sa.select(_MAPPED.instance_uuid).where(
+    _MAPPED.instance_uuid.in_(_UUIDS), _MAPPED.queued_for_delete == sa.true()
+)
+_FAILED_BOOTS = sa.select(_API_WORKFLOWS.subject, _API_WORKFLOWS.log).where(
+    _API_WORKFLOWS.name == "boot", _API_WORKFLOWS.state.in_(("undone", "failed"))
+)
+
+
+class JournalEntry(NamedTuple):
+    """A workflow. log: the results and notes of its steps, as JSON."""
+
+    name: str
+    state: str
+    log: str
+
+
+def workflows_of(connection: Connection, server: str) -> list[JournalEntry]:
+    """The workflows of a server that the journal still has, oldest first."""
+    return [JournalEntry(*row) for row in connection.execute(_WORKFLOWS, {"b_uuid": server})]
+
+
+def hosts_of_last_migration(connection: Connection, server: str) -> tuple[str | None, ...]:
+    """The source and the destination of a server's last migration; empty if it has none."""
+    return tuple(connection.execute(_LAST_MIGRATION, {"b_uuid": server}).first() or ())
+
+
+def migrations(connection: Connection, uuids: Sequence[str]) -> set[str]:
+    """The uuids that belong to migrations."""
+    return _matching(connection, _MIGRATIONS, uuids)
+
+
+def archived(connection: Connection, uuids: Sequence[str]) -> set[str]:
+    """The servers that are in the archive of deleted servers."""
+    return _matching(connection, _ARCHIVED, uuids)
+
+
+def queued_for_delete(connection: Connection, uuids: Sequence[str]) -> set[str]:
+    """API database: the servers whose mapping says that they were deleted."""
+    return _matching(connection, _QUEUED, uuids)
+
+
+def of_failed_boots(connection: Connection, uuids: Collection[str]) -> set[str]:
+    """API database: the servers that a `boot` workflow in the journal names which did not succeed."""
+    rows = connection.execute(_FAILED_BOOTS).all()
+    return {uuid for uuid in uuids if any(uuid == row.subject or uuid in row.log for row in rows)}
+
+
+def _matching(connection: Connection, query: sa.Select[tuple[str]], uuids: Sequence[str]) -> set[str]:
+    return {uuid for chunk in chunks(uuids) for uuid in connection.execute(query, {"b_uuids": chunk}).scalars()}

@@ -1,0 +1,46 @@
+"""An operator lists and applies findings in a deployment of separate processes, whose conductors can serve metrics."""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from urllib.error import URLError
+from urllib.request import ProxyHandler, build_opener
+
+import pytest
+
+from kilonova.clients.rest import FixedToken, RestClient
+from kilonova.cmd import scheduler_api
+from kilonova.cmd.main import main
+from kilonova.core import ids
+from tests.deploy.test_bad_input import extra, free_port
+from tests.http.compute.cloud import BASE, until
+from tests.scenario.stage import PLACEMENT
+
+__all__ = ["extra"]
+pytestmark = [pytest.mark.full, pytest.mark.parametrize("people", ["postgresql"], indirect=True)]
+
+
+def test_an_operator_releases_the_allocations_of_an_unknown_consumer(people, monkeypatch, capsys):
+    admin, consumer = people.admin, ids.new_uuid()
+    client = RestClient("scheduler", f"{BASE}/scheduler", people.made.transport(), FixedToken(admin.token))
+    monkeypatch.setattr(scheduler_api, "client", lambda _arguments: client)
+    provider = admin.get("/resource_providers", service=PLACEMENT)["resource_providers"][0]["uuid"]
+    body = {"allocations": [{"resource_provider": {"uuid": provider}, "resources": {"VCPU": 1}}]}
+    assert admin.status("PUT", f"/allocations/{consumer}", body, service=PLACEMENT) == 204
+    assert main(["reconcile", "--pending", "--format", "json"]) == 0
+    (found,) = (row for row in json.loads(capsys.readouterr().out) if consumer in row["finding"])
+    assert main(["reconcile", found["reconciler"], "--apply", found["id"]]) == 0
+    assert admin.get(f"/allocations/{consumer}", service=PLACEMENT)["allocations"] == {}
+
+
+def test_a_conductor_serves_the_metrics_of_its_reconcilers(extra):
+    port = free_port()
+    extra.start("conductor", "--instance", "9", config=f"[prometheus]\nconductor_port = {port - 8}\n").says("ready: ")
+
+    def metrics():
+        with suppress(URLError), build_opener(ProxyHandler({})).open(f"http://127.0.0.1:{port}/metrics") as response:
+            return response.read().decode()
+        return ""
+
+    assert until(lambda: 'kilonova_reconciler_pending_findings{reconciler="guests"}' in metrics(), 120)

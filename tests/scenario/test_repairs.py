@@ -1,0 +1,109 @@
+"""A service user without the admin role costs no server a volume; the operator sees it, and applies real repairs."""
+
+from __future__ import annotations
+
+import json
+from types import SimpleNamespace
+
+import pytest
+
+from kilonova.clients.rest import FixedToken, RestClient
+from kilonova.cmd import scheduler_api
+from kilonova.cmd.main import main
+from kilonova.conductor.reconciler_loop import ReconcilerLoop
+from kilonova.conductor.reconcilers import memory
+from kilonova.core import clock
+from tests.http.compute.cloud import BASE, until
+from tests.scenario.stage import VOLUME, becomes, boot, image, stage, volume, volume_becomes
+
+IDENTITY = "/identity/v3"
+
+
+@pytest.fixture
+def loops():
+    return []
+
+
+@pytest.fixture
+def here(tmp_path, monkeypatch, loops):
+    monkeypatch.setattr(ReconcilerLoop, "start", lambda loop: loops.append(loop))  # the tests say when it runs
+    with stage(tmp_path / "state") as made:
+        client = RestClient("scheduler", f"{BASE}/scheduler", made.transport, FixedToken(made.admin.token))
+        monkeypatch.setattr(scheduler_api, "client", lambda _arguments: client)
+        yield made
+
+
+def run_twice(loops, monkeypatch, name):
+    """Run a reconciler now, and again after the time of grace."""
+    (loop,) = loops
+    loop.run(name)
+    monkeypatch.setattr(memory, "clock", SimpleNamespace(monotonic=lambda: clock.monotonic() + 61))
+    loop.run(name)
+
+
+def pending(capsys):
+    capsys.readouterr()
+    assert main(["reconcile", "--pending", "--format", "json"]) == 0
+    return json.loads(capsys.readouterr().out)
+
+
+def attached(here, server):
+    return [one["id"] for one in becomes(here.demo, server, "ACTIVE")["os-extended-volumes:volumes_attached"]]
+
+
+def server_with_volume(here):
+    server, disk = boot(here.demo)["id"], volume(here.demo)
+    here.demo.ok("POST", f"/servers/{server}/os-volume_attachments", {"volumeAttachment": {"volumeId": disk}})
+    volume_becomes(here.demo, disk, "in-use")
+    until(lambda: attached(here, server) == [disk])
+    return server, disk
+
+
+def role_path(here, role):
+    project, user, found = (
+        here.admin.get(f"/{kind}?name={name}", service=IDENTITY)[kind][0]["id"]
+        for kind, name in (("projects", "service"), ("users", "nova"), ("roles", role))
+    )
+    return f"/projects/{project}/users/{user}/roles/{found}"
+
+
+def test_a_service_user_without_the_admin_role_costs_no_volume(here, loops, monkeypatch, capsys):
+    server, disk = server_with_volume(here)
+    root = {"source_type": "image", "destination_type": "volume", "volume_size": 1, "boot_index": 0}
+    from_volume = boot(here.demo, block_device_mapping_v2=[root | {"uuid": image(here.demo)}])["id"]
+    assert here.admin.status("PUT", role_path(here, "member"), service=IDENTITY) == 204
+    assert here.admin.status("DELETE", role_path(here, "admin"), service=IDENTITY) == 204
+
+    run_twice(loops, monkeypatch, "volumes")
+
+    assert attached(here, server) == [disk]
+    assert len(attached(here, from_volume)) == 1
+    assert sum(row["reconciler"] == "volumes" for row in pending(capsys)) == 2
+    metrics = here.transport.send("GET", f"{BASE}/metrics", {}, None)[2].decode()
+    assert 'kilonova_reconciler_pending_findings{reconciler="volumes"} 2.0' in metrics
+
+    assert here.admin.status("PUT", role_path(here, "admin"), service=IDENTITY) == 204
+    until(lambda: pending(capsys) == [])
+
+
+def test_an_operator_has_a_lost_volume_detached(here, loops, monkeypatch, capsys):
+    server, disk = server_with_volume(here)
+    assert here.admin.status("POST", f"/volumes/{disk}/action", {"os-force_delete": {}}, service=VOLUME) == 202
+    until(lambda: here.demo.status("GET", f"/volumes/{disk}", service=VOLUME) == 404)
+    run_twice(loops, monkeypatch, "volumes")
+    (found,) = pending(capsys)
+    assert (found["reason"], attached(here, server)) == ("missing evidence", [disk])
+    assert main(["reconcile", "volumes"]) == 0
+    assert capsys.readouterr().out == f"needs an operator: {found['finding']} [{found['id']}, missing evidence]\n"
+
+    assert main(["reconcile", "volumes", "--apply", found["id"]]) == 0
+
+    assert capsys.readouterr().out == f"done: {found['finding']}\n"
+    until(lambda: attached(here, server) == [])
+    assert main(["reconcile", "volumes", "--apply", found["id"]]) == 1
+
+
+@pytest.mark.parametrize("words", [["--apply", "a"], ["--apply-all"], ["guests", "--no-limit"]])
+def test_options_that_lack_another_are_refused(words, capsys):
+    assert main(["reconcile", *words]) == 1
+    assert " needs " in capsys.readouterr().err

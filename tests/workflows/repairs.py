@@ -1,0 +1,39 @@
+"""Runs reconcilers as time passes, and lists and applies their findings as an operator does."""
+
+from __future__ import annotations
+
+from kilonova.bus.calls import Reconcile
+from kilonova.conductor.reconciler_loop import RECONCILERS
+from kilonova.conductor.reconcilers.idle_servers import GRACE_S
+
+
+def by_hand(cloud, name, **choices):
+    """The response to `kilonova reconcile NAME`, after the workflows that it starts have ended."""
+    response = cloud.rounds.handlers()["reconcile"](cloud.context, Reconcile(name, **choices))
+    cloud.run()
+    return response
+
+
+def pending(cloud, name):
+    """The findings of a reconciler that wait for an operator."""
+    return [one for one in by_hand(cloud, name, dry_run=True).left if one.reason]
+
+
+def run_twice(cloud, *names):
+    """Run reconcilers, all by default, before and after the time of grace. Returns the number of repairs."""
+    count = 0
+    for seconds in (0, GRACE_S + 1):
+        cloud.clock.seconds += seconds
+        cloud.work()
+        for name in names or [row.name for row in RECONCILERS]:
+            count += cloud.rounds.run(name)
+            cloud.run()
+    return count
+
+
+def applied(cloud, name):
+    """Check that a reconciler repairs nothing by itself, then apply its findings. Returns their number."""
+    assert run_twice(cloud, name) == 0
+    chosen = tuple(one.id for one in pending(cloud, name))
+    assert chosen
+    return len(by_hand(cloud, name, apply=chosen).done)
