@@ -23,7 +23,7 @@ from kilonova.embedded.resource import lists
 from kilonova.workflows import accelerators, disks
 from tests.workflows import moving
 from tests.workflows.census import allocations, assert_stable, attachments, guests, living, ports, volumes
-from tests.workflows.cloud import QUOTAS
+from tests.workflows.cloud import PROJECT, QUOTAS
 from tests.workflows.repairs import applied, by_hand, pending, run_twice
 from tests.workflows.stories import (
     attach,
@@ -42,6 +42,7 @@ from tests.workflows.stories import (
 from tests.workflows.test_restored_databases import restore, save
 
 MANY = ComputeSettings().max_affected_servers + 1
+BEYOND_THE_LIMIT = [(1, 0), pytest.param(MANY, MANY - 1, marks=pytest.mark.full)]
 NO_PORTS = ("/ports", 200, b'{"ports": []}')
 
 
@@ -254,24 +255,74 @@ def test_recorded_deletes_are_completed_beyond_the_limit_while_other_repairs_sto
     assert running(cloud) == len(guests(cloud)) == MANY
 
 
-def test_leftovers_of_interrupted_detachments_are_repaired_beyond_the_limit(clouds):
-    cloud = clouds(settings=settings(max_affected_servers=0))
-    made, given = booted(cloud)[0], booted(cloud, networks=[{"port": port(cloud)}])[0]
-    disk = volume(cloud)
-    attach(cloud, made, disk)
+@pytest.mark.parametrize(("count", "limit"), BEYOND_THE_LIMIT)
+def test_leftovers_of_interrupted_detachments_are_repaired_beyond_the_limit(clouds, count, limit):
+    cloud = clouds(settings=settings(max_affected_servers=limit))
+    uuids = [*booted(cloud, count), *booted(cloud, networks=[{"port": port(cloud)}])]
+    cloud.volumes._rest.call("PUT", f"/os-quota-sets/{PROJECT}", json={"quota_set": {"volumes": -1}})
+    own = {uuid: volume(cloud) for uuid in uuids}
+    for uuid, disk in own.items():
+        attach(cloud, uuid, disk)
     cloud.run()
-    detach(cloud, made, disk)
-    for uuid in (made, given):
+    for uuid, disk in own.items():
+        detach(cloud, uuid, disk)
         detach_interface(cloud, uuid)
     cloud.away = {"network", "volume"}
     cloud.run()
     cloud.away = set()
-    assert (len(ports(cloud)), len(attachments(cloud))) == (2, 1)
+    assert (len(ports(cloud)), len(attachments(cloud))) == (count + 1, count + 1)
     with cloud.files["cell1"].write() as connection:  # the outage has lasted longer than the journal keeps workflows
         connection.execute(sa.delete(cell_schema.workflows))
-    assert run_twice(cloud, "ports", "volumes") >= 3
-    assert not [key for uuid in (made, given) for key in server_of(cloud, uuid).system_metadata if "unreleased" in key]
-    assert (ports(cloud), attachments(cloud), volumes(cloud)[disk][0]) == ({}, {}, "available")
+    assert run_twice(cloud, "ports", "volumes") >= 2 * (count + 1)
+    assert not [key for uuid in uuids for key in server_of(cloud, uuid).system_metadata if "unreleased" in key]
+    assert (ports(cloud), attachments(cloud), {status for status, _ in volumes(cloud).values()}) == (
+        {},
+        {},
+        {"available"},
+    )
+
+
+@pytest.mark.parametrize(("count", "limit"), BEYOND_THE_LIMIT)
+def test_evacuations_are_completed_beyond_the_limit(clouds, count, limit):
+    cloud = clouds(settings=settings(max_affected_servers=limit))
+    first, *others = cloud.driver.hosts()
+    for host in others:
+        moving.force_down(cloud, host)
+    uuids = booted(cloud, count, networks="none")
+    for host in cloud.driver.hosts():
+        moving.force_down(cloud, host, down=host == first)
+    cloud.kill(whole=True)  # the scheduler reads the hosts again
+    cloud.run()
+    for uuid in uuids:
+        moving.evacuate(cloud, uuid)
+    cloud.run()
+    assert len(cloud.driver.guests(first)) == count
+    run_twice(cloud)
+    assert (list(cloud.driver.guests(first)), len(guests(cloud))) == ([], count)
+
+
+def test_the_attachment_of_a_moves_source_is_deleted_after_the_journal_has_dropped_the_move(cloud):
+    (uuid,) = booted(cloud, devices=from_volume())
+    moving.migrate(cloud, uuid)
+    cloud.run()
+    before = attachments(cloud)
+    ((disk, _),) = before.values()
+    left = cloud.volumes.create_attachment(None, disk, uuid, connector={"host": "sim-0001"})
+    cloud.volumes.complete_attachment(None, left["id"])
+    with cloud.files["cell1"].write() as connection:
+        connection.execute(sa.delete(cell_schema.workflows))
+    assert run_twice(cloud, "volumes") == 1
+    assert attachments(cloud) == before
+
+
+def test_a_users_port_that_a_failed_build_has_kept_is_unbound(cloud):
+    own = port(cloud)
+    cloud.fatal_hosts = set(cloud.driver.hosts())
+    (uuid,) = boot(cloud, networks=[{"port": own}])
+    cloud.run()
+    bind(cloud, own, uuid, "sim-0001")
+    assert run_twice(cloud, "ports") == 1
+    assert cloud.network.show_port(own)["device_id"] == ""
 
 
 def test_moves_are_completed_beyond_the_limit(clouds):

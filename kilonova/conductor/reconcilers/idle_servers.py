@@ -56,3 +56,8 @@ def _recorded_as_deleted(api: ApiContext, uuids: list[str]) -> set[str]:
 def is_gone(row: Standing | None) -> bool:
     """Whether the server does not exist any more."""
     return row is None or row.deleted
+
+
+def has_ended(row: Standing) -> bool:
+    """Whether the server is deleted, or its build has failed. Either way no guest will use its ports and volumes."""
+    return row.deleted or (row.host is None and row.vm_state == states.ERROR)

@@ -23,7 +23,7 @@ from kilonova.compute.servers.port_binding import unbind
 from kilonova.compute.servers.ports import MADE_FOR, Port
 from kilonova.conductor.reconcilers import evidence
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.idle_servers import idle_servers
+from kilonova.conductor.reconcilers.idle_servers import has_ended, idle_servers
 from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.core import ids
 from kilonova.db.queries import leftovers, servers
@@ -129,7 +129,7 @@ def _unused_ports(api: ApiContext, ports: Sequence[Port]) -> Iterator[Finding]:
 
 def _removal(api: ApiContext, port: Port, server: Standing | None, *, ours: bool) -> Finding:
     uuid = _server_of(port)
-    proven = server is not None and (server.deleted or _is_leftover(api, port, uuid))
+    proven = server is not None and (has_ended(server) or _is_leftover(api, port, uuid))
     why = "is in no cell" if server is None else "is deleted" if server.deleted else "does not have it"
     what, then = ("was made", "deleted") if ours else ("is bound", "unbound")
     text = f"Port {port['id']} {what} for server {uuid}, which {why}; it is {then}"

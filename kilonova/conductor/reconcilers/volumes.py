@@ -20,9 +20,9 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.conductor.reconcilers import evidence
 from kilonova.conductor.reconcilers import volume_repairs as repairs
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.idle_servers import idle_servers, is_gone
+from kilonova.conductor.reconcilers.idle_servers import has_ended, idle_servers, is_gone
 from kilonova.conductor.reconcilers.memory import Memory
-from kilonova.db.queries import hosts, leftovers
+from kilonova.db.queries import hosts, leftovers, repair_evidence
 from kilonova.db.queries.leftovers import Attached, Standing
 from kilonova.workflows.disks import OUR_KEY
 
@@ -76,7 +76,9 @@ def _of_volume_service(api: ApiContext, memory: Memory, page: list[Doc]) -> Iter
 
 def _removal(api: ApiContext, attachment: Doc, server: Standing | None) -> Finding:
     uuid = attachment["instance"]
-    proven = server is not None and (server.deleted or _is_leftover(api, attachment))
+    proven = server is not None and (
+        has_ended(server) or _is_leftover(api, attachment) or _is_replaced(api, attachment)
+    )
     why = "is in no cell" if server is None else "is deleted" if server.deleted else "does not have it"
     what = f"Volume {attachment['volume_id']} is attached to server {uuid}, which {why}"
     text = f"{what}; attachment {attachment['id']} is deleted"
@@ -94,6 +96,20 @@ def _is_leftover(api: ApiContext, attachment: Doc) -> bool:
         return True
     named = attachment["volume_id"] if attachment["status"] in _HALF_DONE else attachment["id"]
     return evidence.is_unreleased(api, server, attachment["id"]) or evidence.is_in_journal(api, server, named)
+
+
+def _is_replaced(api: ApiContext, attachment: Doc) -> bool:
+    """Whether a server that has moved has the volume by another attachment, which still exists.
+
+    A later move would have deleted that one, so the server's row is not out of date.
+    """
+    server, own = attachment["instance"], set[tuple[str, str]]()
+    for cell in api.cells:
+        with cell.database.read() as connection:
+            if repair_evidence.hosts_of_last_migration(connection, server):
+                own |= leftovers.attachments_of(connection, [server])
+    listed = api.volumes.list_attachments(None, all_tenants=True, volume_id=attachment["volume_id"]) if own else []
+    return any((server, one["id"]) in own and one["status"] == "attached" for one in listed)
 
 
 def _of_unknown_server(api: ApiContext, memory: Memory, attachment: Doc) -> Iterator[Finding]:

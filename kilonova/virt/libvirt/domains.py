@@ -34,10 +34,10 @@ def find(host: Hypervisor, server: str) -> Domain | None:
 
 def is_foreign(host: Hypervisor, server: str) -> bool:
     """Whether the host has a domain with the server's uuid that Kilonova did not create."""
-    foreign = False
+    domain, xml_text = _look_up(host, server), None
     with ignoring(libvirt.VIR_ERR_NO_DOMAIN):
-        foreign = (domain := _look_up(host, server)) is not None and record.from_xml(domain.XMLDesc()) is None
-    return foreign
+        xml_text = None if domain is None else domain.XMLDesc()
+    return xml_text is not None and record.from_xml(xml_text) is None
 
 
 def _has_record(domain: Domain) -> bool:
