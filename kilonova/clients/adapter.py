@@ -44,7 +44,6 @@ class TransportAdapter(BaseAdapter):
         response.url = str(request.url)
         response.request = request
         response.raw = io.BytesIO(content)
-        response._content = content
         response.encoding = "utf-8"
         return response
 

@@ -104,7 +104,7 @@ class DeferredHandler(logging.Handler):
         self._pause = threading.Event()  # never set: its wait takes real time, also in a simulation
         self._writing = threading.RLock()  # reentrant, because a garbage collection during a write may log
         self._thread: threading.Thread | None = None
-        self._unreported, self._reason, self._closed = 0, "", False
+        self._unreported, self._reason, self._stopping = 0, "", False
         self.dropped = 0
         atexit.register(self.flush)
 
@@ -140,7 +140,7 @@ class DeferredHandler(logging.Handler):
             self.flush()
 
     def _run(self) -> None:
-        while not self._closed:
+        while not self._stopping:
             self._has_lines.wait()
             self._pause.wait(_DELAY)
             self._has_lines.clear()
@@ -170,7 +170,7 @@ class DeferredHandler(logging.Handler):
     def close(self) -> None:
         """Write the queued lines, close the file and end the thread."""
         atexit.unregister(self.flush)
-        self._closed = True
+        self._stopping = True
         self._has_lines.set()
         self.flush()
         with self._writing:

@@ -5,25 +5,46 @@ When a test fails, a new release has changed such a part: adapt the module that 
 
 from __future__ import annotations
 
+import asyncio
 import importlib
 import inspect
+import logging
+import socket
 import threading
 import tomllib
+from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
+import sqlalchemy as sa
+from sqlalchemy.dialects import postgresql
 
 PARTS = {
-    "oslo_policy._checks": ("_check", "TrueCheck", "FalseCheck", "AndCheck", "OrCheck", "NotCheck", "RuleCheck"),
+    "oslo_policy._checks": (
+        "_check",
+        "TrueCheck",
+        "FalseCheck",
+        "AndCheck",
+        "OrCheck",
+        "NotCheck",
+        "RuleCheck",
+        "RoleCheck",
+        "GenericCheck",
+    ),
     "oslo_context.context": ("_request_store",),
     "uvicorn.protocols.http.httptools_impl": ("HttpToolsProtocol", "RequestResponseCycle"),
+    "uvicorn.protocols.websockets.websockets_sansio_impl": ("WebSocketsSansIOProtocol",),
+    "sys": ("_current_frames",),
 }
 USERS = {
     "oslo_policy._checks": "kilonova/http/policy.py",
     "oslo_context.context": "kilonova/core/context.py and kilonova/http/middleware.py",
     "uvicorn.protocols.http.httptools_impl": "kilonova/http/connections.py",
+    "uvicorn.protocols.websockets.websockets_sansio_impl": "kilonova/http/server.py",
+    "sys": "kilonova/core/stack_dump.py",
 }
-BOUNDED = ("oslo.context", "oslo.messaging", "oslo.policy", "uvicorn")
+BOUNDED = ("keystonemiddleware", "oslo.context", "oslo.messaging", "oslo.policy", "PyMySQL", "SQLAlchemy", "uvicorn")
 
 
 @pytest.mark.parametrize("module", PARTS)
@@ -44,6 +65,94 @@ def test_the_request_context_is_stored_by_thread() -> None:
     from oslo_context import context
 
     assert isinstance(context._request_store, threading.local), "adapt kilonova/core/context.py"
+
+
+def test_logging_skips_the_search_for_the_caller_without_its_source_file(monkeypatch, caplog) -> None:
+    monkeypatch.setattr(logging, "_srcfile", None)
+    logging.getLogger(__name__).error("Who calls?")
+    assert caplog.records[0].lineno == 0, "adapt kilonova/core/log.py"
+
+
+def test_compiled_statements_have_the_same_attributes() -> None:
+    """They are used in kilonova/sql/statement.py."""
+    key, size = sa.Column("id", sa.Integer, primary_key=True), sa.Column("size", sa.Integer, default=1, onupdate=2)
+    table = sa.Table("disks", sa.MetaData(), key, size, sa.Column("name", sa.Text))
+    options = {"dialect": postgresql.dialect(paramstyle="format"), "column_keys": ["name"], "for_executemany": False}
+    insert, update = table.insert().compile(**options), table.update().compile(**options)
+    assert (insert.isinsert, insert.isupdate, update.isinsert, update.isupdate) == (True, False, False, True)
+    assert list(insert.positiontup) == ["size", "name"]
+    assert set(insert.bind_names.values()) == {"size", "name"}
+    assert list(insert.insert_prefetch) == list(update.update_prefetch) == [size]
+    assert list(insert.effective_returning) == [key]
+    assert not table.insert()._returning
+    assert list(table.insert().returning(size)._returning) == [size]
+    select = sa.select(key).where(key.in_(sa.bindparam("ids", expanding=True))).compile(dialect=options["dialect"])
+    state = select.construct_expanded_state({"ids": [1, 2]})
+    assert list(state.positiontup) == state.parameter_expansion["ids"] == ["ids_1", "ids_2"]
+
+
+@pytest.mark.parametrize("kind", ["read", "write"])
+def test_pymysql_takes_timeouts_and_socket_from_its_attributes(kind: str) -> None:
+    """They are used in kilonova/sql/server_watch.py."""
+    import pymysql
+
+    connection = pymysql.Connection(defer_connect=True, read_timeout=5, write_timeout=5)
+    assert (getattr(connection, f"_{kind}_timeout"), connection._sock) == (5, None)
+    ours, theirs = socket.socketpair()
+    with ours, theirs, ours.makefile("rb") as received:
+        setattr(connection, f"_{kind}_timeout", 77)
+        connection._sock, connection._rfile, connection._current_timeout = ours, received, None
+        connection._next_seq_id = 0
+        theirs.sendall(bytes([1, 0, 0, 0, 0]))  # a packet of one byte
+        connection._read_packet() if kind == "read" else connection._write_bytes(b"x")
+        assert ours.gettimeout() == 77
+
+
+def test_keystonemiddleware_makes_its_session_in_the_method_that_we_override() -> None:
+    import requests
+    from keystonemiddleware import auth_token
+    from oslo_config import cfg
+
+    sessions = []
+
+    class Protocol(auth_token.AuthProtocol):
+        def _create_session(self, **options):
+            sessions.append(super()._create_session(**options))
+            return sessions[-1]
+
+    conf = cfg.ConfigOpts()
+    conf([], default_config_files=[], default_config_dirs=[])
+    Protocol(None, {"oslo_config_config": conf, "www_authenticate_uri": "http://127.0.0.1/"})
+    assert [isinstance(made.session, requests.Session) for made in sessions] == [True], "adapt kilonova/http/auth.py"
+
+
+def test_the_listener_of_oslo_messaging_keeps_the_messages_that_it_has_taken() -> None:
+    """They are used in kilonova/bus/amqp.py."""
+    from oslo_messaging._drivers import amqpdriver, base
+
+    driver = Mock(prefetch_size=1)
+    listener = amqpdriver.RpcAMQPListener(driver, Mock())
+    assert base.PollStyleListenerAdapter(listener, 1, None)._poll_style_listener.incoming == []
+
+
+def test_the_http_protocol_of_uvicorn_has_what_we_override_and_none_of_our_own_names() -> None:
+    """It is the base class in kilonova/http/connections.py."""
+    from uvicorn import Config
+    from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
+    from uvicorn.server import ServerState
+
+    from kilonova.http.connections import Connection
+
+    with closing(asyncio.new_event_loop()) as loop:
+        config = Config(Mock(), log_config=None, interface="asgi3", ws="none")
+        options = {"config": config, "server_state": ServerState(), "app_state": {}, "_loop": loop}
+        base, ours = HttpToolsProtocol(**options), Connection(table=Mock(), **options)
+    assert {"connections", "headers", "loop", "parser", "pipeline", "tasks", "transport"} <= vars(base).keys()
+    assert {name for name in vars(Connection) if hasattr(base, name) and not name.startswith("__")} == {
+        "connection_lost", "connection_made", "data_received", "on_body", "on_header", "on_headers_complete",
+        "on_message_begin", "shutdown",
+    }  # fmt: skip
+    assert set(Connection.__init__.__code__.co_names) & vars(ours).keys() & vars(base).keys() == set()
 
 
 @pytest.mark.parametrize("name", BOUNDED)
