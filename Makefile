@@ -59,6 +59,9 @@ list-parts:  ## Print the parts of test-full, each of which is a target
 servers: $(VENV)/.dev $(PEERS)/.done  ## Run the tests on PostgreSQL, MariaDB and RabbitMQ, and slower ones that need no server
 	$(PYTEST) -n 2 --tier integration $(OWN_TARGETS) $(ARGS)
 
+first-minute: $(VENV)/.dev  ## Follow the README with the newest and with the oldest Python and dependencies, outside the checkout
+	$(PYTEST) --tier integration tests/suites/installs/test_first_minute.py $(ARGS)
+
 browser: $(VENV)/.dev $(PEERS)/.done  ## Test the web page in Chromium
 	$(PYTEST) tests/browser $(ARGS)
 
@@ -127,8 +130,8 @@ interop: $(VENV)/.dev $(CLIENT)/.done $(INTEROP)/.done  ## Use a cloud with some
 examples: $(VENV)/.dev $(CLIENT)/.done $(EXAMPLES)/.done $(TOOLS)/.done  ## Run examples/ with OpenTofu, Ansible, gophercloud and openstacksdk
 	$(PYTEST) tests/suites/test_examples.py $(ARGS)
 
-installs: $(VENV)/.dev $(EXAMPLES)/.done $(TOOLS)/.done  ## Install with pip, pipx and uvx from a local index, and run the GitHub action
-	$(PYTEST) tests/suites/installs --ignore=tests/suites/installs/test_container.py $(ARGS)
+installs: $(VENV)/.dev $(EXAMPLES)/.done $(TOOLS)/.done  ## Install with pip, pipx and uvx, and with the extras, and run the GitHub action
+	$(PYTEST) --tier full tests/suites/installs --ignore=tests/suites/installs/test_container.py $(ARGS)
 
 container: $(VENV)/.dev $(CLIENT)/.done  ## Build the Containerfile on Debian's packages and use it (needs root, podman, runc, slirp4netns, mmdebstrap)
 	$(PYTEST) -rP tests/suites/installs/test_container.py $(ARGS)
@@ -180,7 +183,7 @@ lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also ta
 	$(UV_COMPILE) --group examples -o requirements-examples.lock
 
 clean:  ## Remove virtual environments and caches (never a cloud's state)
-	rm -rf $(VENV) $(CLIENT) $(PEERS) $(SUITES) $(INTEROP) $(EXAMPLES) $(TOOLS) .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
+	rm -rf $(VENV) $(CLIENT) $(PEERS) $(SUITES) $(INTEROP) $(EXAMPLES) $(TOOLS) .venv-pythons .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
 
 # With PYTHON, the script always runs, and replaces an environment of another Python, together with its stamps.
 .PHONY: always

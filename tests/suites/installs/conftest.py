@@ -1,4 +1,4 @@
-"""A package index on the loopback address, with Kilonova and the locked versions of its dependencies."""
+"""A wheel, and a package index on the loopback address with Kilonova and the locked versions of its dependencies."""
 
 from __future__ import annotations
 
@@ -34,3 +34,9 @@ def index(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         yield f"http://127.0.0.1:{server.server_port}/"
         server.shutdown()
+
+
+@pytest.fixture(scope="session")
+def wheel(tmp_path_factory):
+    """The path of a wheel of the working tree."""
+    return next(file for file in build(ROOT, tmp_path_factory.mktemp("dist")) if file.suffix == ".whl")

@@ -1,0 +1,59 @@
+"""The extras work with their lowest and their newest versions, each without the others.
+
+`libvirt` is left out: it is compiled against the headers of the host's libvirt.
+"""
+
+import pytest
+
+from tests.ports import free_port
+from tests.suites.installs import unlocked
+from tests.suites.programs import Shell, without
+
+pytestmark = pytest.mark.full
+
+_CONNECT = """
+from kilonova.sql.engine import Database, unreachable
+try:
+    with Database("{}://nobody@127.0.0.1:{{port}}/none").read():
+        raise SystemExit("connected")
+except Exception as error:
+    assert unreachable(error), repr(error)
+"""
+USES = {
+    "postgresql": _CONNECT.format("postgresql"),
+    "mysql": _CONNECT.format("mysql"),
+    "rabbitmq": """
+import kilonova.bus.notifier
+from kilonova.bus.amqp import messaging_options
+from kilonova.conf.load import load
+assert messaging_options(load([], dict(transport_url="rabbit://127.0.0.1:{port}/"))).control_exchange == "kilonova"
+""",
+    "volumes": """
+import pathlib
+from kilonova.virt.libvirt import brick
+assert brick._load(pathlib.Path.cwd()).InitiatorConnector.factory("ISCSI", None).connect_volume
+""",
+    "pytest": """
+import pathlib, pytest
+pathlib.Path("test_boot.py").write_text('''
+def test_boot(cloud):
+    server = cloud.create_server("a", image="cirros-0.6.3-x86_64-disk", flavor="m1.nano", network="private", wait=True)
+    assert server.status == "ACTIVE"
+''')
+raise SystemExit(pytest.main(["test_boot.py"]))
+""",
+}
+"""A program for each extra. port: one on which nothing listens."""
+
+
+@pytest.mark.parametrize("lowest", [True, False], ids=["lowest", "newest"])
+@pytest.mark.parametrize("extra", sorted(unlocked.PROJECT["optional-dependencies"].keys() - {"libvirt"}))
+def test_an_extra_can_be_used(tmp_path, wheel, extra, lowest):
+    shell, requirements = Shell(tmp_path, without("VIRTUAL_ENV")), unlocked.PROJECT["optional-dependencies"][extra]
+    python = tmp_path / "venv/bin/python"
+    shell(unlocked.UV, "venv", "--python", unlocked.find_python(unlocked.OLDEST if lowest else unlocked.NEWEST), "venv")
+    direct = ["--resolution=lowest-direct", *unlocked.PROJECT["dependencies"], *requirements] if lowest else []
+    shell(unlocked.UV, "pip", "install", "--python", python, f"{wheel}[{extra}]", *direct)
+    wanted = unlocked.lower_bounds(requirements) if lowest else unlocked.newest_versions(shell, requirements, python)
+    assert unlocked.installed_versions(shell, requirements, python) == wanted
+    shell(python, "-c", USES[extra].format(port=free_port()))
