@@ -185,6 +185,12 @@ def test_a_port_of_novas_server_on_a_host_of_the_same_name_has_no_repair(cloud):
     assert foreign in ports(cloud)
 
 
+def test_a_port_of_another_kind_of_device_on_our_host_is_no_finding(cloud):
+    body = {"device_id": ids.new_uuid(), "device_owner": "trunk:subport", "binding:host_id": "sim-0001"}
+    cloud.network.update_port(port(cloud), body)
+    assert by_hand(cloud, "ports", dry_run=True).left == ()
+
+
 def test_a_delete_unbinds_a_bound_port_without_a_record_and_deletes_an_unmarked_one_of_the_row(cloud):
     (uuid,) = booted(cloud)
     server, own = server_of(cloud, uuid), port(cloud)

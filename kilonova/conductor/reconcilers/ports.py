@@ -31,7 +31,7 @@ from kilonova.db.queries.leftovers import Quiet, Standing
 from kilonova.workflows.moves.alignment import bind_ports
 
 _HOSTS = 100  # in one call
-_FIELDS = ["id", "device_id", "binding:host_id", "binding:profile"]
+_FIELDS = ["id", "device_id", "device_owner", "binding:host_id", "binding:profile"]
 
 
 def find(api: ApiContext, memory: Memory) -> Iterator[Finding]:
@@ -122,7 +122,7 @@ def _unused_ports(api: ApiContext, ports: Sequence[Port]) -> Iterator[Finding]:
             ours = MADE_FOR in _profile(port) or port["id"] in made
             if ours or standing[uuid] is not None or uuid in mapped:
                 yield _removal(api, port, standing[uuid], ours=ours)
-            else:
+            elif port["device_owner"].startswith("compute:"):  # routers and trunks have ports on compute hosts too
                 text = f"Port {port['id']} is bound to host {port['binding:host_id']} for the unknown server {uuid}"
                 yield Finding(f"foreign {port['id']}", text, None)
 

@@ -38,7 +38,8 @@ class Ironic:
         _, _, _, *path = environ["PATH_INFO"].split("/")
         found = self.nodes
         marker = parse_qs(environ["QUERY_STRING"]).get("marker")
-        body: Any = {"nodes": found[:1], "next": "http://ironic/"} if marker is None else {"nodes": found[1:]}
+        following = f"http://ironic/v1/nodes?limit=1&marker={found[0]['uuid']}"
+        body: Any = {"nodes": found[:1], "next": following} if marker is None else {"nodes": found[1:]}
         if path:
             body = next((one for one in found if one["uuid"] == path[0]), None)
         if path[1:] == ["ports"]:
