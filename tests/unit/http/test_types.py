@@ -6,6 +6,8 @@ import re
 import subprocess
 import sys
 from pathlib import Path
+
+import pytest
 from typing import get_args, get_type_hints
 
 from kilonova.api.compute.rows import OPS
@@ -63,6 +65,7 @@ CONFIGURATION = "[mypy]\nstrict = true\nfollow_imports = silent\n" + "".join(
 )
 
 
+@pytest.mark.integration  # needs mypy
 def test_misspelt_attributes_and_rows_that_do_not_fit_are_refused(tmp_path: Path) -> None:
     (tmp_path / "mypy.ini").write_text(CONFIGURATION)
     (tmp_path / "snippets.py").write_text(SNIPPETS)

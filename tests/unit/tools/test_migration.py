@@ -11,6 +11,7 @@ from kilonova.embedded.network import migrations
 from tools.migration import write_revision
 
 
+@pytest.mark.integration  # the tool formats with ruff
 def test_the_tool_writes_the_revision_that_follows_the_newest_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
