@@ -34,6 +34,8 @@ runs:
         # Only the commands get into PATH, so that the job keeps its own python and pip.
         home=$RUNNER_TEMP/kilonova
         mkdir -p "$home/bin"
+        # The job may use this variable for something else, such as a version in its matrix.
+        "${PYTHON:-false}" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || unset PYTHON
         sh "$GITHUB_ACTION_PATH/tools/venv.sh" "$home/cloud" requirements.lock editable
         ln -sf "$home/cloud/bin/kilonova" "$home/bin"
         if [ "$CLIENT" = true ]; then

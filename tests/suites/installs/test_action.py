@@ -51,7 +51,7 @@ class Job:
 
 def test_the_steps_after_the_action_use_its_cloud_and_no_other(tmp_path: Path) -> None:
     copy_tracked(ROOT, tmp_path / "action")
-    job = Job(tmp_path, OS_CLOUD="production", OS_PROJECT_ID="of-production")
+    job = Job(tmp_path, OS_CLOUD="production", OS_PROJECT_ID="of-production", PYTHON="3.12")
     outputs = job.use(tmp_path / "action", arguments='--hosts 3\n--admin-password "two $(words)"', admin="true")
     try:
         assert "::add-mask::two $(words)\n" in job.log
