@@ -6,9 +6,9 @@ import re
 import subprocess
 import sys
 from pathlib import Path
+from typing import get_args, get_type_hints
 
 import pytest
-from typing import get_args, get_type_hints
 
 from kilonova.api.compute.rows import OPS
 
