@@ -15,7 +15,7 @@ from xdist.scheduler import LoadScopeScheduling
 from tests import exchanges
 from tests.databases import Shared
 from tests.databases import shared as shared_databases
-from tests.support.tiers import RANDOM
+from tests.support.seeds import RANDOM
 
 pytest_plugins = ["pytester", "tests.provoked", "tests.support.background_errors", "tests.support.tiers"]
 

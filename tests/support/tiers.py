@@ -9,8 +9,6 @@ from pathlib import Path
 import pytest
 
 TIERS = ("fast", "integration", "full")
-RANDOM = bool(os.environ.get("KILONOVA_TEST_RANDOM"))
-"""Whether tests take random seeds, which only the last tier asks for."""
 FOLDERS = {
     "tests/browser/": "integration",
     "tests/deploy/": "integration",

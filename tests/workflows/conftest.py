@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.support.tiers import RANDOM
+from tests.support.seeds import RANDOM
 from tests.workflows.cloud import Cloud, new_cloud
 from tests.workflows.folders import quick_folder
 from tests.workflows.walk import Walk
