@@ -136,7 +136,7 @@ def test_who_dies_with_a_long_call_is_noticed_before_a_short_call_would_end(
     bus: AmqpBus, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(amqp, "_SILENCE", 2)
-    bus._seconds.update(short=86400, long=86400)
+    bus._seconds.update(short=86400, long=2 * 86400)
     bus.serve("scheduler", {"select_destinations": lambda ctx, r: calls.Destinations(())})()
     with pytest.raises(NoAnswer):
         bus.call(calls.select_destinations, CHOICE)
