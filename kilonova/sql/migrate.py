@@ -222,9 +222,9 @@ def _engine(database: Database) -> sa.Engine:
     delete the rows that refer to it. The transaction holds the file's write lock from the start.
     """
     if database.dialect != "sqlite":
-        return sa.create_engine(database.url, poolclass=NullPool, paramstyle=own.POSITIONAL)
+        return sa.create_engine(database.url, poolclass=NullPool, paramstyle=own.POSITIONAL, **JSON_CODEC)
     settings = {"isolation_level": None, "timeout": _LOCK_SECONDS}
-    engine = sa.create_engine(database.url, poolclass=NullPool, connect_args=settings)
+    engine = sa.create_engine(database.url, poolclass=NullPool, connect_args=settings, **JSON_CODEC)
     event.listen(engine, "begin", lambda connection: connection.exec_driver_sql("BEGIN IMMEDIATE"))
     return engine
 

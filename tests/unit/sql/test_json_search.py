@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 import sqlalchemy as sa
 
+from kilonova.sql import migrate
 from kilonova.sql.engine import Database
 from kilonova.sql.json_search import array_contains, object_contains
 from kilonova.sql.types import Json
@@ -55,6 +56,13 @@ def test_a_text_is_found_in_the_one_row_that_has_it(documents: Database) -> None
                 )
             ]
             assert found == [[number]] * 3, text
+
+
+@pytest.mark.parametrize("url", ["sqlite:///unused.db", "mysql+pymysql://127.0.0.1/unused"])
+def test_migrations_write_json_without_escapes_as_all_other_code_does(url):
+    """MariaDB does not find escaped text, and the first engine of a process compiles the statements of all others."""
+    dialect = migrate._engine(Database(url)).dialect
+    assert Json.dialect_impl(dialect).bind_processor(dialect)(["á"]) == '["á"]'
 
 
 def test_what_no_row_has_is_not_found(documents: Database) -> None:
