@@ -139,7 +139,13 @@ def refused(state: Path, *said: str, options: tuple[str, ...] = ()) -> None:
     assert contents(state) == was
 
 
-@pytest.mark.parametrize("damage", DAMAGES.values(), ids=list(DAMAGES))
+@pytest.mark.parametrize(
+    "damage",
+    [
+        pytest.param(damage, id=name, marks=pytest.mark.full if number % 5 else ())  # each takes a start
+        for number, (name, damage) in enumerate(DAMAGES.items())
+    ],
+)
 def test_a_damaged_cloud_is_refused_in_one_sentence(tmp_path: Path, clouds: Path, damage: Damage) -> None:
     shutil.copytree(clouds / "one", tmp_path / "state")
     damage.do(tmp_path / "state", clouds / "other")

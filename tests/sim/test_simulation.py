@@ -1,4 +1,4 @@
-"""A hundred stories of a whole cloud, each another one, and proof that they would find mistakes.
+"""Stories of a whole cloud, each another one, and proof that they would find mistakes.
 
 They run in processes of their own: the simulation replaces what the product takes from `threading`.
 """
@@ -38,7 +38,7 @@ def test_no_image_of_a_server_is_left_half_made() -> None:
 
 @pytest.mark.integration
 def test_servers_that_can_be_restored_are_as_the_last_order_says() -> None:
-    assert "0 of 30 seeds failed" in run("--first", KEEPING, "--seeds", 30)
+    assert "0 of 15 seeds failed" in run("--first", KEEPING, "--seeds", 15)
 
 
 @pytest.mark.integration
@@ -48,7 +48,13 @@ def test_a_live_migration_leaves_everything_on_one_host() -> None:
 
 @pytest.mark.integration
 def test_servers_that_move_are_as_the_last_order_says() -> None:
-    assert "0 of 30 seeds failed" in run("--first", MOVING.start, "--seeds", 30)
+    assert "0 of 15 seeds failed" in run("--first", MOVING.start, "--seeds", 15)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("first", [IMAGING.start, KEEPING, LIVE.start, MOVING.start])
+def test_more_seeds_of_each_kind(first):
+    assert "0 of 100 seeds failed" in run("--first", first + 15, "--seeds", 100)
 
 
 @pytest.mark.integration

@@ -14,7 +14,7 @@ from tests.workflows.faults import DELETE, TAKE_OVER, disturb, failures_of, over
 from tests.workflows.harness import _flat
 from tests.workflows.workflow_stories import STORIES, without_story
 
-SAMPLE = 4
+SAMPLE = 3
 """How many faults of each kind the integration tier makes in a story."""
 ONE_PER_WORKFLOW = list({story.runs: story for story in reversed(STORIES)}.values())
 

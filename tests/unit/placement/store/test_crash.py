@@ -19,6 +19,7 @@ from kilonova.placement.store.inventories import Inventory
 from kilonova.placement.store.reshape import NewInventories
 from kilonova.placement.store.transactions import Transaction
 from kilonova.sql.connection import Connection, Observer
+from tests.deploy.servers import SERVERS
 from tests.unit.placement.store.conftest import INCOMPLETE, Store
 
 ROOT, CHILD, LEAF, OTHER, SPARE = (f"0000000{n}-0000-4000-8000-000000000000" for n in range(1, 6))
@@ -225,6 +226,7 @@ def _trees_are_whole(store: Store) -> None:
 
 
 @pytest.mark.integration
+@pytest.mark.parametrize("kind", ["sqlite", *(pytest.param(kind, marks=pytest.mark.full) for kind in SERVERS)])
 @pytest.mark.parametrize("name", WRITES)
 def test_a_write_that_dies_at_a_statement_leaves_nothing_and_at_the_end_all(store: Store, name: str) -> None:
     _world(store)
