@@ -38,7 +38,8 @@ log_file = {directory}/placement.log
 [placement_database]
 connection = {database}
 max_pool_size = 2
-max_overflow = 4
+# Each of its eight threads can need two connections at once.
+max_overflow = 14
 [api]
 auth_strategy = keystone
 [keystone_authtoken]
@@ -57,7 +58,8 @@ log_file = {directory}/placement.log
 [placement_database]
 connection = {database}
 max_pool_size = 2
-max_overflow = 4
+# Each of its eight threads can need two connections at once.
+max_overflow = 14
 [api]
 auth_strategy = noauth2
 """

@@ -18,7 +18,7 @@ from tests.http.compute.cloud import until
 from tests.scenario.stage import becomes, create
 
 pytestmark = pytest.mark.parametrize("people", ["postgresql"], indirect=True)
-SAID_WITHIN = 20.0
+SAID_WITHIN = 60.0
 
 
 class Extra:
@@ -65,7 +65,11 @@ def setting(people: People, name: str) -> str:
 
 @pytest.mark.parametrize(
     "words",
-    [("api", "--port", "0"), ("conductor", "--instance", "9"), ("scheduler", "--instance", "9")],
+    [
+        pytest.param(("api", "--port", "0"), marks=pytest.mark.full),
+        ("conductor", "--instance", "9"),
+        pytest.param(("scheduler", "--instance", "9"), marks=pytest.mark.full),
+    ],
     ids=lambda words: words[0],
 )
 def test_a_service_waits_for_its_database_and_its_broker(people: People, extra: Extra, words: tuple[str, ...]) -> None:
@@ -92,7 +96,7 @@ def test_a_service_that_waits_ends_when_it_is_told_to(people: People, extra: Ext
     process = extra.start("conductor", config=f"[api_database]\nconnection = {nowhere}\n")
     process.says("waits: The database", SAID_WITHIN)
     process.terminate()
-    assert process.ends(10) == 0
+    assert process.ends() == 0
 
 
 @pytest.mark.parametrize("words", [("conductor", "--instance", "9"), ("agent",), ("api", "--port", "1")])

@@ -15,6 +15,8 @@ from tests.deploy.people import People, clear, quiet
 from tests.rabbitmq import OwnBroker
 from tests.scenario.stage import becomes, create
 
+pytestmark = pytest.mark.full
+
 BUILDS = 30
 AWAY = 12.0  # seconds
 STABLE_WITHIN = 120.0

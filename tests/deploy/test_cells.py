@@ -14,6 +14,8 @@ from tests.http.compute.cloud import Client, until
 from tests.scenario.moving import equipped
 from tests.scenario.stage import becomes, create
 
+pytestmark = pytest.mark.full
+
 CELLS = ("cell1", "cell2")
 
 

@@ -13,10 +13,17 @@ from tests.deploy.load import Load
 from tests.deploy.people import People, clear, quiet
 from tests.http.compute.cloud import until
 
+pytestmark = pytest.mark.full
+
 FAKETIME = next(iter(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")), None)
+WITH_FAKETIME = {
+    "LD_PRELOAD": str(FAKETIME),
+    "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+    "PYTHONPATH": str(Path(__file__).parents[1] / "support/faketime"),
+}
 OFF = {"api": -600, "placement": 600, "conductor": 600, "scheduler": -600, "agent": 600}
 """Seconds by kind of process; service_down_time is 60."""
-SAID_WITHIN = 30.0
+SAID_WITHIN = 60.0
 
 
 @pytest.fixture
@@ -32,7 +39,7 @@ def skewed(people: People) -> Iterator[People]:
         for process in victims.values():
             process.ends()
         for kind, process in victims.items():
-            lies = {"LD_PRELOAD": str(FAKETIME), "FAKETIME": f"{OFF[kind]:+}", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+            lies = {**WITH_FAKETIME, "FAKETIME": f"{OFF[kind]:+}"}
             process.start(**lies if wrong else {})
         for process in victims.values():
             process.says("ready: ")

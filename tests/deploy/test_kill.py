@@ -16,7 +16,9 @@ ALONE = ("agent", "embedded")
 """Nobody else can do their work."""
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize(
+    "kind", [pytest.param(kind, marks=() if kind == "conductor" else pytest.mark.full) for kind in KINDS]
+)
 @pytest.mark.parametrize("people", ["postgresql"], indirect=True)
 def test_a_killed_process_leaves_no_server_in_between(people: People, kind: str) -> None:
     victim = people.made.first(kind)

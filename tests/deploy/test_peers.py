@@ -11,6 +11,8 @@ from tests.deploy.load import Load
 from tests.deploy.people import People, amiss, clear, quiet
 from tests.scenario.stage import becomes, create, delete
 
+pytestmark = pytest.mark.full
+
 BUILDS = 20
 
 

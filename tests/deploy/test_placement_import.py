@@ -24,6 +24,8 @@ from tests.deploy import peers
 from tests.deploy.processes import end
 from tests.deploy.servers import databases
 
+pytestmark = pytest.mark.full
+
 AGGREGATE = "aaaaaaaa-0000-4000-8000-000000000000"
 PARTS = ("inventories", "usages", "aggregates", "traits", "allocations")
 TIMELESS = re.compile(r"/usages|/allocation_candidates|/aggregates|^/resource_providers/.*/(allocations|traits)")

@@ -7,6 +7,8 @@ import pytest
 from tests.deploy.load import Load
 from tests.deploy.people import People, clear, quiet
 
+pytestmark = pytest.mark.full
+
 ORDER = ("embedded", "placement", "api", "scheduler", "conductor", "agent")
 MOST = 400  # builds
 PAUSE = 1.0  # seconds between two builds of a user

@@ -10,6 +10,8 @@ import pytest
 from tests.deploy.load import Load
 from tests.deploy.people import People, clear, quiet
 
+pytestmark = pytest.mark.full
+
 BUILDS = 50
 STALL = 18.0  # seconds; a conductor's lease is 15
 

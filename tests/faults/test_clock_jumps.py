@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.deploy.test_clocks import FAKETIME
+from tests.deploy.test_clocks import FAKETIME, WITH_FAKETIME
 from tests.faults.trouble import SECONDS
 from tests.http.compute.cloud import Client
 from tests.scenario.stage import becomes, create
@@ -37,10 +37,9 @@ class Jumping:
         self.set("+0")
         (place / "kilonova.conf").write_text(CONFIG)
         lies = {
-            "LD_PRELOAD": str(FAKETIME),
+            **WITH_FAKETIME,
             "FAKETIME_TIMESTAMP_FILE": str(self._offset),
             "FAKETIME_NO_CACHE": "1",
-            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
         }
         command = [
             "up",
