@@ -26,6 +26,11 @@ ACTIONS: Final = {
     "sync": "create or upgrade the tables, and correct derived ones; safe to repeat",
     "version": "show the schema revision of each database",
 }
+_API_REVISION_OF_FIRST_RELEASE: Final = "0003"
+_STOP_CONDUCTORS: Final = (
+    "kilonova: In this upgrade, stop all old conductors before you start a new one:"
+    " they cannot run the workflows that new conductors create."
+)
 
 
 @dataclass(frozen=True)
@@ -161,6 +166,7 @@ def _registered(conf: Any, patience: float) -> dict[str, str]:
 
 
 def _synced(target: DatabaseTarget, patience: float) -> str:
+    from kilonova.db.prepare import API_REVISIONS
     from kilonova.sql import connectivity, migrate
     from kilonova.sql.address import masked
 
@@ -172,8 +178,10 @@ def _synced(target: DatabaseTarget, patience: float) -> str:
     where = masked(target.database.url)
     if before == after:
         return f"{where} is at revision {after} already"
-    if before in (None, migrate.INCOMPLETE):
+    if before is None or before == migrate.INCOMPLETE:
         return f"{where} created at revision {after}"
+    if target.revisions == API_REVISIONS and before <= _API_REVISION_OF_FIRST_RELEASE:
+        print(_STOP_CONDUCTORS, file=sys.stderr, flush=True)
     return f"{where} upgraded from revision {before} to {after}"
 
 

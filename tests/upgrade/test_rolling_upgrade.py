@@ -11,9 +11,9 @@ import pytest
 from kilonova.cmd.main import main
 from tests.deploy.deployment import HOSTS, POOL, deployment
 from tests.deploy.people import FLAVOR, People, quiet
-from tests.deploy.processes import command
+from tests.deploy.processes import command, end
 from tests.deploy.servers import databases
-from tests.scenario.stage import act, becomes, image, network, server_gone, volume, volume_becomes
+from tests.scenario.stage import act, becomes, create, image, network, server_gone, volume, volume_becomes
 from tests.upgrade.keep import people, up
 from tools.released import environment_of, release_names
 
@@ -82,6 +82,7 @@ def test_what_the_old_version_writes_after_db_sync_is_counted_by_the_new_one(rel
             demo = people(state)[1]
             servers = [boot(demo, "42") for _ in range(2)]
             assert main(["db", "sync", "--config-file", str(config)]) == 0
+            assert ("stop all old conductors" in capsys.readouterr().err) == (release == "66f92a6")
             servers += [boot(demo, "42") for _ in range(4)]
             delete(demo, servers.pop(0))
             recording = str(tmp_path / "scheduling.json")
@@ -98,6 +99,11 @@ def test_what_the_old_version_writes_after_db_sync_is_counted_by_the_new_one(rel
             assert_derived_data(admin, demo, 1)
         assert database_states(capsys, config) == {"up to date": 4}
     assert main(["replay", recording]) == 0
+
+
+def start(process):
+    process.start()
+    process.says("ready: ")
 
 
 class Users:
@@ -139,12 +145,21 @@ def test_processes_are_replaced_one_by_one_while_users_work(release, kind, code_
         cloud.settle_in(2 * HOSTS)
         users = Users(cloud)
         assert main(["db", "sync", "--config-file", str(made.config)]) == 0
-        for process in (one for service in ORDER for name, one in made.processes.items() if name.startswith(service)):
-            users.work()
-            process.terminate()
-            assert process.ends() == 0
-            process.start()
-            process.says("ready: ")
+        for service in ORDER:
+            processes = [one for name, one in made.processes.items() if name.startswith(service)]
+            if (release, service) == ("66f92a6", "conductor"):  # see the upgrade notes
+                users.work()
+                assert set(end(processes).values()) == {0}
+                waiting = create(cloud.demo)
+                for process in processes:
+                    start(process)
+                delete(cloud.demo, becomes(cloud.demo, waiting, "ACTIVE", PATIENCE)["id"])
+                continue
+            for process in processes:
+                users.work()
+                process.terminate()
+                assert process.ends() == 0
+                start(process)
         assert database_states(capsys, made.config) == {"up to date": 4}
         assert_derived_data(cloud.admin, cloud.demo, 3)
         users.work()
