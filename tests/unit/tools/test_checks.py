@@ -12,7 +12,7 @@ from tools import run_parts
 
 ROOT = Path(__file__).parents[3]
 SAMPLES = """
-import logging, threading, time
+import logging, threading, time, warnings
 import pytest
 from kilonova.core import threads
 from kilonova.core.pool import Pool
@@ -53,6 +53,9 @@ def test_pool(): in_pool(lambda: 1 / 0)
 def test_logged():
     in_pool(lambda: logging.getLogger("kilonova.sample").error("failed", exc_info=KeyError()))
 
+@pytest.mark.parametrize("module", ["kilonova.sample", "library"])
+def test_deprecated(module): warnings.warn_explicit("old", DeprecationWarning, "sample.py", 1, module)
+
 @pytest.mark.background_errors
 def test_on_purpose(): in_pool(lambda: 1 / 0)
 """
@@ -66,8 +69,16 @@ def test_the_first_tier_fails_for_timeouts_skips_and_exceptions_in_threads(pytes
     result = pytester.runpytest_subprocess(*plugins, *options, pytester.makepyfile(test_samples=SAMPLES))
     outcomes = re.findall(r"^(PASSED|FAILED|ERROR) \S+::test_(\S+)", result.stdout.str(), re.MULTILINE)
     failed = {name for outcome, name in outcomes if outcome != "PASSED"}
-    assert failed == {"hangs", "skips", "bare_thread", "supervised_thread", "pool", "logged"}
-    assert {name for _, name in outcomes} - failed == {"plain", "kinds[sqlite]", "on_purpose"}
+    assert failed == {
+        "hangs",
+        "skips",
+        "bare_thread",
+        "supervised_thread",
+        "pool",
+        "logged",
+        "deprecated[kilonova.sample]",
+    }
+    assert {name for _, name in outcomes} - failed == {"plain", "kinds[sqlite]", "on_purpose", "deprecated[library]"}
 
 
 @pytest.mark.parametrize(
