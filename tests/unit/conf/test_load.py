@@ -143,6 +143,7 @@ OURS = {
 
 OUR_GROUPS = {
     "archive",
+    "reconcilers",
     "simulated",
     "embedded",
     "prometheus",
