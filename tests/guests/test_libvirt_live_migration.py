@@ -116,7 +116,7 @@ def test_a_guest_stays_if_the_destination_cannot_take_it(hosts: Hosts) -> None:
 
 
 @pytest.mark.parametrize(
-    ("victim", "host"), [("qemu, gently", "two"), ("libvirtd", "one"), long("qemu", "two"), long("libvirtd", "two")]
+    ("victim", "host"), [long("qemu, gently", "two"), ("libvirtd", "one"), long("qemu", "two"), long("libvirtd", "two")]
 )
 def test_a_guest_runs_on_after_a_break_in_the_middle(endless: LiveMove, yard: Yard, victim: str, host: str) -> None:
     kill(yard, victim, host)
@@ -134,6 +134,7 @@ def test_a_guest_that_dies_in_the_middle_keeps_its_disk_on_the_source(endless: L
     assert endless.pair.driver.power("one", endless.spec.uuid, "running", 0).power_state == states.RUNNING
 
 
+@pytest.mark.full
 def test_a_new_agent_aborts_a_migration_that_it_has_paused(endless: LiveMove) -> None:
     endless.pair.restart_agent()
     assert endless.pair.driver.outgoing("one") == {endless.id: "pre-copy"}
@@ -145,6 +146,7 @@ def test_a_new_agent_aborts_a_migration_that_it_has_paused(endless: LiveMove) ->
     endless.roll_back()
 
 
+@pytest.mark.full
 def test_a_guest_that_is_too_busy_arrives_when_forced_though_nobody_sees_it(endless: LiveMove, yard: Yard) -> None:
     domain = endless.pair.domain("one", endless.spec)
     eventually(lambda: endless.look() and domain.jobStats()["memory_iteration"] > 3)

@@ -46,6 +46,7 @@ def test_stop_lets_the_guest_save_its_files(guest: Guest) -> None:
         assert guest.act("os-start").booted().run("cat ~/unsynced") == "cached"
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(("kind", "shutdowns"), [("SOFT", 1), ("HARD", 0)])
 def test_only_a_soft_reboot_asks_the_guest(guest: Guest, kind: str, shutdowns: int) -> None:
     before = guest.console().count("GUEST: shutting down")
@@ -54,6 +55,7 @@ def test_only_a_soft_reboot_asks_the_guest(guest: Guest, kind: str, shutdowns: i
     assert guest.console().count("GUEST: shutting down") == before + shutdowns
 
 
+@pytest.mark.full
 def test_a_rescue_system_repairs_the_disk_of_the_guest(guest: Guest) -> None:
     with booting(guest, 1) as note:
         guest.act("rescue", {}, then="RESCUE").booted("RESCUE")

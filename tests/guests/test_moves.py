@@ -90,6 +90,7 @@ def test_a_server_from_a_snapshot_has_the_files_of_that_moment(cloud: GuestCloud
     twin.delete()
 
 
+@pytest.mark.full
 def test_a_shelved_guest_comes_back_with_its_files_and_moves_on_without_its_image(guest: Guest) -> None:
     write(guest, "asleep")
     boots = guest.boots()
