@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.target import Api, log_in, openrc
-from tests.http.compute.cloud import until
+from tests.support.waiting import until
 
 Call = Callable[..., Any]
 """Sends a request as an administrator at 2.96: (method, path, body) to the document."""

@@ -15,8 +15,9 @@ import sqlalchemy as sa
 from kilonova.db.queries.journal import LIVE
 from kilonova.sql.engine import Database
 from tests.deploy.deployment import Deployment
-from tests.http.compute.cloud import COMPUTE, Answer, Client, until
+from tests.http.compute.cloud import COMPUTE, Answer, Client
 from tests.scenario.stage import NETWORK, PLACEMENT, VOLUME
+from tests.support.waiting import until
 
 FLAVOR = {"name": "m1.nano", "id": "42", "ram": 192, "disk": 1, "vcpus": 1}
 LARGER = FLAVOR | {"name": "m1.tiny", "id": "1", "ram": 512}

@@ -14,8 +14,8 @@ from tests.deploy.balancer import Balancer
 from tests.deploy.deployment import HOSTS
 from tests.deploy.people import People, clear
 from tests.deploy.processes import Process, end
-from tests.http.compute.cloud import until
 from tests.scenario.stage import becomes, create
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.parametrize("people", ["postgresql"], indirect=True)
 SAID_WITHIN = 60.0

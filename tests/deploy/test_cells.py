@@ -10,9 +10,10 @@ import sqlalchemy as sa
 from kilonova.sql.engine import Database
 from tests.deploy.deployment import HOSTS, deployment
 from tests.deploy.people import People, amiss, clear, quiet
-from tests.http.compute.cloud import Client, until
+from tests.http.compute.cloud import Client
 from tests.scenario.moving import equipped
 from tests.scenario.stage import becomes, create
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.full
 

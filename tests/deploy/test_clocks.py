@@ -11,7 +11,7 @@ import pytest
 
 from tests.deploy.load import Load
 from tests.deploy.people import People, clear, quiet
-from tests.http.compute.cloud import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.full
 

@@ -14,8 +14,9 @@ from kilonova.cmd import scheduler_api
 from kilonova.cmd.main import main
 from kilonova.core import ids
 from tests.deploy.test_bad_input import extra, free_port
-from tests.http.compute.cloud import BASE, until
+from tests.http.compute.cloud import BASE
 from tests.scenario.stage import PLACEMENT
+from tests.support.waiting import until
 
 __all__ = ["extra"]
 pytestmark = [pytest.mark.full, pytest.mark.parametrize("people", ["postgresql"], indirect=True)]

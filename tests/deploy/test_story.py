@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from tests.deploy.people import People, amiss
-from tests.http.compute.cloud import until
 from tests.scenario.stage import becomes, create, delete
+from tests.support.waiting import until
 
 
 def test_a_server_is_made_and_deleted_and_leaves_nothing(people: People) -> None:

@@ -16,8 +16,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kilonova.http.transport import WsgiTransport
-from tests.http.compute.cloud import Answer, login, until
+from tests.http.compute.cloud import Answer, login
 from tests.scenario.stage import Stage, becomes, delete, image, stage
+from tests.support.waiting import until
 
 SECONDS = float(os.environ.get("KILONOVA_TEST_FAULT_SECONDS", "3"))
 WORKERS = 8  # threads that ask, as many as an HTTP server may have

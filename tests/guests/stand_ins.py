@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 import socket
-import time
 import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -18,6 +17,7 @@ from kilonova.embedded.network.wires.service import Wires
 from kilonova.sql.engine import Database
 from kilonova.yard.client import Yard
 from tests.http.network.conftest import Client, Remembered
+from tests.support.waiting import until
 
 Doc = dict[str, Any]
 METADATA = "169.254.169.254"
@@ -31,13 +31,6 @@ ip address add $ip/$mask dev eth0
 set -- $staticroutes
 while [ $# -gt 0 ]; do ip route replace $1 via $2 dev eth0; shift 2; done
 """
-
-
-def until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 30
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
 
 
 def _who_asks(environ: Doc, start_response: Callable[..., Any]) -> list[bytes]:

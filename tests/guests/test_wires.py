@@ -15,8 +15,9 @@ from kilonova.embedded.network.wires import forward_list, names
 from kilonova.yard import uplink
 from kilonova.yard.client import Yard
 from tests.guests.outside import MACHINE, OTHER_METADATA
-from tests.guests.stand_ins import METADATA, SILENCE, Site, StandIn, until
+from tests.guests.stand_ins import METADATA, SILENCE, Site, StandIn
 from tests.http.network.conftest import Client
+from tests.support.waiting import until
 
 
 @pytest.fixture(scope="module")

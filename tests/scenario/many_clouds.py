@@ -8,8 +8,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from kilonova.clients.rest import Transport
-from tests.http.compute.cloud import BASE, Client, login, until
+from tests.http.compute.cloud import BASE, Client, login
 from tests.scenario.stage import IMAGE, NETWORK, Stage
+from tests.support.waiting import until
 
 LAB = "/lab"
 

@@ -10,8 +10,8 @@ import pytest
 
 from kilonova.core import ids
 from kilonova.http.server import HttpServer
-from tests.http.compute.cloud import until
 from tests.scenario.stage import NOTHING, PLACEMENT, Stage, becomes, create, delete, image, stage
+from tests.support.waiting import until
 from tests.workflows.cyborg import Cyborg
 
 SCHEDULER = "/scheduler"

@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from tests.databases import Places
-from tests.http.compute.cloud import Client, until
+from tests.http.compute.cloud import Client
 from tests.scenario.stage import NETWORK, NOTHING, Stage, boot, delete, network, stage
+from tests.support.waiting import until
 
 
 @pytest.fixture(scope="module")

@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.http.compute.cloud import boot, until
+from tests.http.compute.cloud import boot
 from tests.scenario.stage import becomes, create
+from tests.support.waiting import until
 from tests.upgrade.keep import people, up
 
 PASSWORD = "SeenNowhereOnTheDisk42"

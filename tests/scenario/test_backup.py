@@ -15,8 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.http.compute.cloud import BASE, Client, until
+from tests.http.compute.cloud import BASE, Client
 from tests.scenario.stage import IMAGE, NETWORK, VOLUME, create
+from tests.support.waiting import until
 from tests.upgrade.keep import people, up
 from tests.upgrade.test_old_state import unpack
 

@@ -11,8 +11,8 @@ import pytest
 
 from kilonova.scheduler import board as scheduler_board
 from tests.databases import Places
-from tests.http.compute.cloud import until
 from tests.scenario.stage import Stage, boot, delete, stage
+from tests.support.waiting import until
 
 SERVICE = "/scheduler"
 FLAVORS = {

@@ -11,8 +11,8 @@ import pytest
 
 from tests.chaos.one_process import one_process
 from tests.deploy.people import People, amiss
-from tests.http.compute.cloud import until
 from tests.scenario.stage import act, becomes, create
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.full
 

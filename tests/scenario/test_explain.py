@@ -14,8 +14,9 @@ from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd import scheduler_api
 from kilonova.cmd.main import main
 from tests.databases import Places
-from tests.http.compute.cloud import BASE, until
+from tests.http.compute.cloud import BASE
 from tests.scenario.stage import NOTHING, Stage, becomes, boot, create, delete, flavor, stage
+from tests.support.waiting import until
 
 SERVICE = "/scheduler"
 CONFIG = "[quota]\ninstances = -1\ncores = -1\nram = -1\n[simulated]\nmemory_mb = 4096\nvcpus = 4\n"

@@ -17,9 +17,9 @@ from kilonova.core import clock
 from kilonova.http.transport import WsgiTransport
 from kilonova.lab.faults import active
 from kilonova.wiring import all_in_one
-from tests.http.compute.cloud import until
 from tests.scenario.laboratory import LAB, add_fault, clear_faults, command, listening
 from tests.scenario.stage import IMAGE, NETWORK, PLACEMENT, VOLUME, Stage, act, becomes, boot, create, delete, settings
+from tests.support.waiting import until
 
 HOST = "OS-EXT-SRV-ATTR:host"
 

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import threading
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from kilonova.core.errors import KilonovaError
+from kilonova.virt.simulated_faults import FaultPlan
 from tests.databases import Places
-from tests.http.compute.cloud import Client, until
+from tests.http.compute.cloud import Client
 from tests.scenario.stage import Stage, becomes, delete, image, stage
+from tests.scenario.test_explain import decided
+from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.locking
 
@@ -50,6 +55,22 @@ def host_of(server: dict[str, Any]) -> str:
     return str(server["OS-EXT-SRV-ATTR:host"])
 
 
+@pytest.fixture
+def builds_fail_together(monkeypatch):
+    """Delay the first of two injected failures until the second, so that they cannot both hit one server."""
+    both, check = threading.Barrier(2), FaultPlan.check
+
+    def check_and_wait(plan, command, host):
+        try:
+            check(plan, command, host)
+        except KilonovaError:
+            both.wait(TIMEOUT)
+            raise
+
+    monkeypatch.setattr(FaultPlan, "check", check_and_wait)
+
+
+@pytest.mark.usefixtures("builds_fail_together")
 def test_members_that_are_to_be_apart_do_not_meet_on_an_alternate_host(tmp_path: Path, places: Places) -> None:
     config = "[simulated]\nfaults = spawn@1-2\n"
     with stage(tmp_path / "state", places, hosts=3, config=config) as here:
@@ -62,8 +83,9 @@ def test_members_that_are_to_be_apart_do_not_meet_on_an_alternate_host(tmp_path:
             "left."
         )
         assert f"forbids {host_of(there)}: it has 1 of at most 1 members of the group" in lost["fault"]["details"]
-        decision = admin.get(f"/decisions/{lost['id']}?host={host_of(there)}", service="/scheduler")["decision"]
-        assert (decision["outcome"], decision["explanation"]) == ("no_alternate", lost["fault"]["details"])
+        until(lambda: decided(here, lost["id"])["outcome"] == "no_alternate")  # a background thread writes decisions
+        decision = decided(here, lost["id"], f"?host={host_of(there)}")
+        assert decision["explanation"] == lost["fault"]["details"]
         assert decision["fate"]["text"].startswith("server group policy anti-affinity dropped it")
 
         recording = until(lambda: admin.get("/recording", service="/scheduler")["recording"]["requests"])

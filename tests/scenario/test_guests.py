@@ -15,8 +15,9 @@ from kilonova.cmd.main import main
 from kilonova.core import json
 from kilonova.virt.simulated import SimulatedDriver
 from kilonova.virt.simulated_store import GuestStore
-from tests.http.compute.cloud import Client, until
+from tests.http.compute.cloud import Client
 from tests.scenario.stage import Stage, act, becomes, boot, create, delete, stage
+from tests.support.waiting import until
 
 
 @pytest.fixture(scope="module")

@@ -15,9 +15,10 @@ import pytest
 
 from kilonova.wiring import lab_clouds
 from kilonova.wiring.up import AllClouds
-from tests.http.compute.cloud import login, until
+from tests.http.compute.cloud import login
 from tests.scenario.many_clouds import LAB, Extra, built, lab_cloud, order, reset, restore, save
 from tests.scenario.stage import NETWORK, VOLUME, Stage, stage
+from tests.support.waiting import until
 
 
 @pytest.fixture(scope="module")

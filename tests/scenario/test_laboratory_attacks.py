@@ -19,10 +19,11 @@ import pytest
 
 from kilonova.core import json
 from kilonova.lab.state_files import StateFiles
-from tests.http.compute.cloud import PASSWORD, Client, login, until
+from tests.http.compute.cloud import PASSWORD, Client, login
 from tests.scenario.laboratory import LAB, command, listening
 from tests.scenario.many_clouds import lab_cloud, reset, restore, save
 from tests.scenario.stage import IMAGE, Stage, stage
+from tests.support.waiting import until
 
 IDENTITY = "/identity/v3"
 

@@ -10,10 +10,11 @@ from typing import Any
 import pytest
 
 from tests.databases import Places
-from tests.http.compute.cloud import Client, until
+from tests.http.compute.cloud import Client
 from tests.scenario import test_explain, test_notifications, test_pinned_servers
 from tests.scenario.stage import NOTHING, Stage, act, becomes, boot, delete, stage
 from tests.scenario.test_explain import Command
+from tests.support.waiting import until
 
 ONE, TWO, HOST = "sim-0001", "sim-0002", "OS-EXT-SRV-ATTR:host"
 AUTO = {"host": None, "block_migration": "auto"}

@@ -10,9 +10,9 @@ import pytest
 
 from tests.chaos.one_process import one_process
 from tests.deploy.people import OFFLOADED, People, quiet
-from tests.http.compute.cloud import until
 from tests.scenario.moving import HOST
 from tests.scenario.stage import create
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.full
 

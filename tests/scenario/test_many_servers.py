@@ -12,8 +12,9 @@ import pytest
 
 from kilonova.core import clock
 from tests.databases import Places
-from tests.http.compute.cloud import Client, until
+from tests.http.compute.cloud import Client
 from tests.scenario.stage import NOTHING, Stage, delete, flavor, image, network, stage
+from tests.support.waiting import until
 
 VERSION = "2.96"
 

@@ -6,10 +6,11 @@ import json
 from pathlib import Path
 from typing import Any
 
-from tests.http.compute.cloud import remove, until
+from tests.http.compute.cloud import remove
 from tests.http.compute.test_guest_orders import newest
 from tests.http.compute.test_rescue import act, becomes
 from tests.scenario.stage import Stage, boot, stage
+from tests.support.waiting import until
 
 CONFIG = """
 [oslo_messaging_notifications]

@@ -13,8 +13,9 @@ from kilonova.core.numa.topology import HostTopology
 from kilonova.core.numa.wire import read_host
 from kilonova.core.pci.pools import from_text
 from tests.databases import Places
-from tests.http.compute.cloud import Client, until
+from tests.http.compute.cloud import Client
 from tests.scenario.stage import NOTHING, Stage, becomes, boot, create, delete, image, stage
+from tests.support.waiting import until
 
 DEVICES = '{"vendor_id": "10de", "product_id": "20b5"}', '{"vendor_id": "8086"}'
 CONFIG = f"""

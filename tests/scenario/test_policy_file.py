@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from kilonova.http import policy
-from tests.http.compute.cloud import until
 from tests.scenario.stage import stage
+from tests.support.waiting import until
 
 
 def test_a_changed_policy_file_counts_without_a_restart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,8 +13,9 @@ from kilonova.cmd.main import main
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers import memory
 from kilonova.core import clock
-from tests.http.compute.cloud import BASE, until
+from tests.http.compute.cloud import BASE
 from tests.scenario.stage import VOLUME, becomes, boot, image, stage, volume, volume_becomes
+from tests.support.waiting import until
 
 IDENTITY = "/identity/v3"
 

@@ -9,9 +9,9 @@ import pytest
 
 from kilonova.virt.simulated import SimulatedDriver
 from tests.databases import Places
-from tests.http.compute.cloud import until
 from tests.scenario.moving import done, equipped, host_of, last_events, refusal
 from tests.scenario.stage import IMAGE, NOTHING, Stage, boot, delete, stage, volume, volume_becomes
+from tests.support.waiting import until
 
 OFFLOADED = "SHELVED_OFFLOADED"
 

@@ -8,10 +8,11 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import Client, boot, login, until
+from tests.http.compute.cloud import Client, boot, login
 from tests.http.compute.test_guest_orders import console, newest
 from tests.http.compute.test_rescue import IMAGE, act, becomes
 from tests.scenario.stage import VOLUME, Stage, stage
+from tests.support.waiting import until
 
 
 @pytest.fixture(scope="module")

@@ -16,8 +16,9 @@ from kilonova.core.errors import Unavailable
 from kilonova.db.queries import journal_history
 from kilonova.workflows import ports
 from tests.databases import Places
-from tests.http.compute.cloud import BASE, COMPUTE, Client, until
+from tests.http.compute.cloud import BASE, COMPUTE, Client
 from tests.scenario.stage import Stage, act, becomes, boot, create, delete, flavor, stage
+from tests.support.waiting import until
 
 SERVICE = "/scheduler"
 CONFIG = "[quota]\ninstances = -1\ncores = -1\nram = -1\n[simulated]\nmemory_mb = 4096\nfaults = spawn@1\n"

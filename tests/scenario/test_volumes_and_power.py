@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.databases import Places
-from tests.http.compute.cloud import Client, until
+from tests.http.compute.cloud import Client
 from tests.scenario.stage import (
     IMAGE,
     NOTHING,
@@ -24,6 +24,7 @@ from tests.scenario.stage import (
     volume_becomes,
     volume_gone,
 )
+from tests.support.waiting import until
 
 
 @pytest.fixture(scope="module")

@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 
 from tests.databases import Places
-from tests.http.compute.cloud import Client, until
+from tests.http.compute.cloud import Client
 from tests.scenario.stage import NOTHING, Stage, becomes, boot, create, delete, image, stage
+from tests.support.waiting import until
 
 VERSION = "2.96"
 

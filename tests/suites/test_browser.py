@@ -15,11 +15,12 @@ from kilonova.sql.engine import Database
 from kilonova.virt.simulated_font import GLYPHS
 from kilonova.virt.simulated_screen import CELL_HEIGHT, CELL_WIDTH, COLUMNS, HEIGHT, LINES, WIDTH
 from kilonova.wiring import all_in_one
-from tests.http.compute.cloud import Client, login, until
+from tests.http.compute.cloud import Client, login
 from tests.http.compute.test_consoles import open_console
 from tests.ports import free_port
 from tests.scenario.stage import boot, settings
 from tests.suites.chromium import Page, page
+from tests.support.waiting import until
 
 SECONDS = 60  # a browser is slow on a busy machine
 REFUSED = "The console cannot be opened. Its address may have expired: get a new one."

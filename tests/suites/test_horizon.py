@@ -13,10 +13,11 @@ from typing import Any
 import pytest
 import requests
 
-from tests.http.compute.cloud import PASSWORD, until
+from tests.http.compute.cloud import PASSWORD
 from tests.ports import free_port
 from tests.scenario.stage import Stage, image, network, serving, stage
 from tests.suites.tempest.__main__ import PROGRAMS, ROOT
+from tests.support.waiting import until
 
 PAGE = ROOT / "docs/operate/horizon.md"
 DJANGO = PROGRAMS / "django-admin"

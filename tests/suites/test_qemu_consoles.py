@@ -14,9 +14,9 @@ from kilonova.compute.servers.remote_consoles import FoundConsole
 from kilonova.consoleproxy.app import ConsoleProxy
 from kilonova.consoleproxy.settings import ProxySettings
 from kilonova.db.queries.console_tokens import ConsoleToken
-from tests.http.compute.cloud import until
 from tests.suites.chromium import Page, page
 from tests.suites.test_browser import SECONDS, STATUS
+from tests.support.waiting import until
 from tests.unit.http.listening import listening
 
 PROGRAM = "qemu-system-x86_64"

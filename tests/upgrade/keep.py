@@ -25,7 +25,7 @@ from typing import Any
 from kilonova import __version__
 from kilonova.clients.rest import Body
 from kilonova.http.transport import SocketTransport
-from tests.http.compute.cloud import BASE, Client, login, until
+from tests.http.compute.cloud import BASE, Client, login
 from tests.scenario.stage import (
     IMAGE,
     NETWORK,
@@ -40,6 +40,7 @@ from tests.scenario.stage import (
     volume,
     volume_becomes,
 )
+from tests.support.waiting import until
 from tools.released import RELEASES, environment_of, export
 
 SNAPSHOT = "kept"

@@ -15,8 +15,9 @@ from typing import Any
 import pytest
 
 from kilonova.cmd.main import main
-from tests.http.compute.cloud import Client, until
+from tests.http.compute.cloud import Client
 from tests.scenario.stage import IMAGE, NETWORK, VOLUME, act, becomes, delete, image, volume_becomes
+from tests.support.waiting import until
 from tests.upgrade.keep import SNAPSHOT, people, seen, up
 from tools.released import RELEASES, release_names
 

@@ -17,7 +17,8 @@ from typing import Any
 from kilonova.http.op import AnyOp
 from kilonova.http.versions import Version, Versions, show
 from tests.contract.roles.accounts import Accounts
-from tests.http.compute.cloud import Answer, Client, until
+from tests.http.compute.cloud import Answer, Client
+from tests.support.waiting import until
 
 _NAME = re.compile(r"<([a-z 0-9]+)>")
 

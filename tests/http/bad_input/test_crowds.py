@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import PASSWORD, Answer, Client, login, until
+from tests.http.compute.cloud import PASSWORD, Answer, Client, login
+from tests.support.waiting import until
 
 CROWD = 100
 

@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 
 from tests.http.bad_input.services import UNKNOWN
-from tests.http.compute.cloud import Client, remove, until
+from tests.http.compute.cloud import Client, remove
+from tests.support.waiting import until
 
 
 def traces(client: Client) -> dict[str, list[str]]:

@@ -11,7 +11,8 @@ from kilonova.core import ids, json
 from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices
 from kilonova.sql.engine import Database
-from tests.http.compute.cloud import Client, until
+from tests.http.compute.cloud import Client
+from tests.support.waiting import until
 
 VOLUMES = "/volume/v3"
 PATH = "/os-assisted-volume-snapshots"

@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from kilonova.virt.simulated_store import GuestStore
-from tests.http.compute.cloud import until
 from tests.scenario.stage import stage
+from tests.support.waiting import until
 
 
 def test_the_hosts_of_an_aggregate_load_the_images(tmp_path: Path) -> None:

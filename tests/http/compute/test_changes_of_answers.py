@@ -11,8 +11,9 @@ from typing import Any, Final
 import pytest
 
 from kilonova.api.compute.versions import VERSIONS
-from tests.http.compute.cloud import Client, boot, remove, until
+from tests.http.compute.cloud import Client, boot, remove
 from tests.scenario.stage import NETWORK, VOLUME
+from tests.support.waiting import until
 
 EVERY: Final = list(VERSIONS.lines)
 TYPED: Final = ("id", "swap", "cpu_info")

@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import Client, boot, remove, until
+from tests.http.compute.cloud import Client, boot, remove
 from tests.scenario.stage import VOLUME
+from tests.support.waiting import until
 
 
 @pytest.fixture(scope="module")

@@ -13,8 +13,9 @@ from kilonova.bus.consoles import ConsoleAddress
 from kilonova.db.cell_schema import console_auth_tokens, instances
 from kilonova.sql.engine import Database
 from kilonova.virt.simulated import SimulatedDriver
-from tests.http.compute.cloud import BASE, Client, boot, remove, until
+from tests.http.compute.cloud import BASE, Client, boot, remove
 from tests.scenario.stage import stage
+from tests.support.waiting import until
 
 
 def open_console(client: Client, server: dict[str, Any], protocol: str, console_type: str) -> str:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.http.compute.cloud import Client, boot, remove, until
+from tests.http.compute.cloud import Client, boot, remove
+from tests.support.waiting import until
 
 ZEROS = ("octets", "errors", "drop", "packets", "rate")
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.http.compute.cloud import Client, until
+from tests.http.compute.cloud import Client
+from tests.support.waiting import until
 
 VOLUME = "/volume/v3"
 

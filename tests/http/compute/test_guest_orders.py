@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.http.compute.cloud import Client, until
+from tests.http.compute.cloud import Client
 from tests.http.compute.test_rescue import act, becomes
+from tests.support.waiting import until
 
 
 def console(client: Client, server: dict[str, Any]) -> str:

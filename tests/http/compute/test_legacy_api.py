@@ -11,7 +11,8 @@ from kilonova.api.compute.rows import OPS
 from kilonova.http.fields import Schema
 from kilonova.http.validate import tolerated
 from kilonova.http.versions import at
-from tests.http.compute.cloud import BASE, Client, remove, until
+from tests.http.compute.cloud import BASE, Client, remove
+from tests.support.waiting import until
 
 LEGACY = "/compute/v2"
 UNKNOWN = "no-such-member"

@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import Client, boot, remove, until
+from tests.http.compute.cloud import Client, boot, remove
 from tests.http.compute.test_interfaces import attach, detach
+from tests.support.waiting import until
 
 NET, PLACEMENT = "/networking/v2.0", "/placement"
 BANDWIDTH = "NET_BW_EGR_KILOBIT_PER_SEC"

@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.http.compute.cloud import Client, boot, remove, until
+from tests.http.compute.cloud import Client, boot, remove
+from tests.support.waiting import until
 
 IMAGE = "/image/v2"
 

@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import Client, boot, remove, until
+from tests.http.compute.cloud import Client, boot, remove
+from tests.support.waiting import until
 
 HOST, DOOMED = "sim-0002", "sim-0005"
 

@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.http.compute.cloud import Client, boot, remove, until
+from tests.http.compute.cloud import Client, boot, remove
 from tests.scenario.stage import stage
+from tests.support.waiting import until
 from tests.unit.http.listening import listening
 from tests.workflows.manila import Manila, share
 

@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.http.compute.cloud import BASE, COMPUTE, Client, until
+from tests.http.compute.cloud import BASE, COMPUTE, Client
+from tests.support.waiting import until
 
 VOLUMES = "/os-volumes"
 

@@ -10,7 +10,8 @@ import pytest
 
 from kilonova.embedded.volumes.tables import VOLUMES
 from kilonova.sql.engine import Database
-from tests.http.compute.cloud import Client, until
+from tests.http.compute.cloud import Client
+from tests.support.waiting import until
 
 VOLUME: dict[str, Any] = {"service": "/volume/v3"}
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from kilonova.api.compute.volumes_boot import OPS
-from tests.http.compute.cloud import BASE, COMPUTE, Client, until
+from tests.http.compute.cloud import BASE, COMPUTE, Client
+from tests.support.waiting import until
 
 PATH = "/os-volumes_boot"
 

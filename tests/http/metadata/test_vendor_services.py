@@ -19,9 +19,10 @@ from kilonova.metadata import config_drive, openstack
 from kilonova.metadata.app import MetadataApp
 from kilonova.metadata.reading import Reading
 from kilonova.metadata.settings import MetadataSettings
-from tests.http.compute.cloud import PASSWORD, until
+from tests.http.compute.cloud import PASSWORD
 from tests.http.metadata.conftest import USER_DATA, Guest, Place
 from tests.http.metadata.vendor import configured, serving
+from tests.support.waiting import until
 from tests.unit.http.listening import listening
 
 PATH = "/openstack/latest/vendor_data2.json"

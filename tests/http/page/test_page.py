@@ -16,8 +16,9 @@ from kilonova.compute import host_map
 from kilonova.http.transport import WsgiTransport
 from kilonova.page import files, keys
 from kilonova.wiring import all_in_one
-from tests.http.compute.cloud import BASE, PASSWORD, Answer, Client, boot, login, remove, until
+from tests.http.compute.cloud import BASE, PASSWORD, Answer, Client, boot, login, remove
 from tests.scenario.stage import settings
+from tests.support.waiting import until
 
 BROWSER = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"
 JAVA = "text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2"

@@ -16,8 +16,8 @@ from kilonova.embedded.events import AppWithEvents
 from kilonova.embedded.volumes.app import make_app
 from kilonova.embedded.volumes.file_backend import FileBackend
 from kilonova.sql.engine import Database
-from tests.http.compute.cloud import until
 from tests.http.volumes.conftest import IMAGE, SERVER, Client
+from tests.support.waiting import until
 
 
 class OneImage:

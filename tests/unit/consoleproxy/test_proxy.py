@@ -21,7 +21,7 @@ from kilonova.consoleproxy.settings import ProxySettings
 from kilonova.core import clock
 from kilonova.core.errors import NotFound
 from kilonova.db.queries.console_tokens import ConsoleToken
-from tests.http.compute.cloud import until
+from tests.support.waiting import until
 from tests.unit.http.listening import listening
 
 

@@ -17,7 +17,7 @@ from kilonova.http.error_format import ComputeErrorFormat
 from kilonova.http.op import SAID, AnyOp, Op, Request
 from kilonova.http.server_settings import ServerSettings
 from kilonova.http.task_waits import TaskWaits
-from tests.http.compute.cloud import until
+from tests.support.waiting import until
 from tests.unit.http.listening import client, listening, until_closed
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from kilonova.virt.driver import HypervisorSilent
 from kilonova.virt.libvirt import connection
-from tests.http.compute.cloud import until
+from tests.support.waiting import until
 
 
 def test_callers_do_not_pile_up_behind_a_daemon_that_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
