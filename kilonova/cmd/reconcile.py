@@ -42,10 +42,12 @@ def run(arguments: argparse.Namespace) -> int:
     """Print the list, or what was found. Raises ReconcileUsageInvalid."""
     if arguments.no_limit and not arguments.apply_all:
         raise ReconcileUsageInvalid(option="--no-limit", needed="--apply-all")
-    if (arguments.apply or arguments.apply_all) and arguments.name is None:
-        raise ReconcileUsageInvalid(
-            option="--apply" if arguments.apply else "--apply-all", needed="a reconciler's name"
-        )
+    if arguments.name is None and not arguments.pending:
+        for option in ("apply", "apply_all", "dry_run"):
+            if getattr(arguments, option):
+                raise ReconcileUsageInvalid(
+                    option=f"--{option.replace('_', '-')}", needed="a reconciler's name before it"
+                )
     client = scheduler_api.client(arguments)
     if arguments.pending:
         return _show_pending(client, arguments.name, arguments.format)
@@ -58,8 +60,14 @@ def run(arguments: argparse.Namespace) -> int:
     if arguments.format == "json":
         print(json.dumps(found, indent=2))
     else:
-        print(*_lines(found, dry_run=arguments.dry_run), sep="\n")
-    return 1 if arguments.apply and found["left"] and not arguments.dry_run else 0
+        print(*_lines(found, dry_run=arguments.dry_run, apply_all=arguments.apply_all), sep="\n")
+    unapplied = found["left"] if arguments.apply else arguments.apply_all and any(map(_is_too_new, found["left"]))
+    return 1 if unapplied and not arguments.dry_run else 0
+
+
+def _is_too_new(left: dict[str, Any]) -> bool:
+    """Whether --apply-all leaves a finding out, because the conductor's own runs have not found it for a minute."""
+    return bool(left.get("reason") and left["repairable"] and left["seconds"])
 
 
 def _list(client: RestClient) -> list[dict[str, Any]]:
@@ -67,9 +75,13 @@ def _list(client: RestClient) -> list[dict[str, Any]]:
 
 
 def _reconcile(client: RestClient, name: str, **body: Any) -> dict[str, Any]:
-    return dict(
-        scheduler_api.call(client, "POST", f"/reconcilers/{quote(name, safe='')}", {"reconcile": body})["reconciled"]
-    )
+    from kilonova.clients.rest import RemoteConflict, RemoteNotFound
+
+    try:
+        found = scheduler_api.call(client, "POST", f"/reconcilers/{quote(name, safe='')}", {"reconcile": body})
+    except (RemoteNotFound, RemoteConflict) as error:  # their text names the scheduler, whose API only passes them on
+        raise type(error)(error.details["reason"]) from error
+    return dict(found["reconciled"])
 
 
 def _show_pending(client: RestClient, name: str | None, form: str) -> int:
@@ -83,13 +95,18 @@ def _show_pending(client: RestClient, name: str | None, form: str) -> int:
             failed = True
             continue
         rows += [(one, row["id"], row["reason"], row["text"]) for row in left if row.get("reason")]
-    tables.show(("Reconciler", "ID", "Reason", "Finding"), rows, form)
+    if rows or not failed:
+        tables.show(("Reconciler", "ID", "Reason", "Finding"), rows, form)
     return int(failed)
 
 
-def _lines(found: dict[str, Any], *, dry_run: bool) -> list[str]:
+def _lines(found: dict[str, Any], *, dry_run: bool, apply_all: bool) -> list[str]:
     lines = [f"done: {text}" for text in found["done"]]
     for left in found["left"]:
+        if apply_all and _is_too_new(left):
+            advice = f"try again in {left['seconds']:.0f} seconds or later, or use --apply {left['id']}"
+            lines.append(f"not applied, because it is too new ({advice}): {left['text']}")
+            continue
         if left.get("reason") or not left["repairable"]:
             which = f" [{left['id']}, {left['reason']}]" if left.get("reason") else ""
             lines.append(f"needs an operator: {left['text']}{which}")

@@ -83,8 +83,8 @@ class TooManyServersAffected(Conflict):
 
     code = "too_many_servers_affected"
     message = (
-        "These repairs would remove something from more than {limit} running servers. Nothing was changed. "
-        "Choose findings by their ids, or use --no-limit."
+        "These repairs would remove something from more than {limit} running servers "
+        "([reconcilers] max_affected_servers). Nothing was changed. Choose findings by their ids, or use --no-limit."
     )
 
 

@@ -91,9 +91,12 @@ def test_an_operator_has_a_lost_volume_detached(here, loops, monkeypatch, capsys
     server, disk = server_with_volume(here)
     assert here.admin.status("POST", f"/volumes/{disk}/action", {"os-force_delete": {}}, service=VOLUME) == 202
     until(lambda: here.demo.status("GET", f"/volumes/{disk}", service=VOLUME) == 404)
+    assert main(["reconcile", "volumes", "--apply-all"]) == 1
+    assert capsys.readouterr().out.startswith("not applied, because it is too new")
     run_twice(loops, monkeypatch, "volumes")
     (found,) = pending(capsys)
     assert (found["reason"], attached(here, server)) == ("missing evidence", [disk])
+    assert found["finding"].endswith("Repair: detach the volume")
     assert main(["reconcile", "volumes"]) == 0
     assert capsys.readouterr().out == f"needs an operator: {found['finding']} [{found['id']}, missing evidence]\n"
 
@@ -102,9 +105,17 @@ def test_an_operator_has_a_lost_volume_detached(here, loops, monkeypatch, capsys
     assert capsys.readouterr().out == f"done: {found['finding']}\n"
     until(lambda: attached(here, server) == [])
     assert main(["reconcile", "volumes", "--apply", found["id"]]) == 1
+    assert capsys.readouterr().err.startswith("kilonova: Reconciler volumes does not find")
 
 
-@pytest.mark.parametrize("words", [["--apply", "a"], ["--apply-all"], ["guests", "--no-limit"]])
+def test_a_healthy_cloud_has_no_finding_in_report_only_mode(tmp_path):
+    with stage(tmp_path / "state", config="[reconcilers]\nreport_only = true\n") as here:
+        for row in here.admin.get("/reconcilers", service="/scheduler")["reconcilers"]:
+            found = here.admin.ok("POST", f"/reconcilers/{row['name']}", {"reconcile": {}}, service="/scheduler")
+            assert found["reconciled"] == {"done": [], "left": []}, row["name"]
+
+
+@pytest.mark.parametrize("words", [["--apply", "a"], ["--apply-all"], ["--dry-run"], ["guests", "--no-limit"]])
 def test_options_that_lack_another_are_refused(words, capsys):
     assert main(["reconcile", *words]) == 1
     assert " needs " in capsys.readouterr().err

@@ -116,6 +116,15 @@ def find_console(api: ApiContext, token: str) -> FoundConsole:
     return FoundConsole(found, server.project_id, host_agent.ask(api, ctx, server, console_address, question).address)
 
 
+def any_expired(api: ApiContext) -> bool:
+    """Return whether a cell has a token that has expired."""
+    for cell in api.cells:
+        with cell.database.read() as connection:
+            if console_tokens.any_expired(connection, _now()):
+                return True
+    return False
+
+
 def delete_expired(api: ApiContext) -> bool:
     """Delete the tokens of all cells that have expired; returns whether there were any."""
     deleted = 0

@@ -13,5 +13,6 @@ from kilonova.conductor.reconcilers.memory import Memory
 
 def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
     """All of them in one finding; no fault, because expiring is what tokens are meant to do."""
-    text = "Console tokens that have expired are deleted"
-    yield Finding("expired", text, partial(remote_consoles.delete_expired, api), grace=0, routine=True)
+    if remote_consoles.any_expired(api):
+        text = "Console tokens that have expired are deleted"
+        yield Finding("expired", text, partial(remote_consoles.delete_expired, api), grace=0, routine=True)

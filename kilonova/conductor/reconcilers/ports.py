@@ -74,12 +74,16 @@ def _missing_ports(api: ApiContext, cell: Cell, server: Quiet, missing: list[str
     listed = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid, fields=_FIELDS)}
     for port in missing:
         if port not in listed:
-            text = f"The network service does not list port {port} for server {server.uuid}; the interface is removed"
+            text = (
+                f"The network service does not list port {port} for server {server.uuid}. Repair: remove the interface"
+            )
             repair = partial(_remove_interface, api, cell, server.uuid, port)
             yield Finding(f"interface {server.uuid} {port}", text, repair, unproven=True, affects=server.uuid)
         elif (host := listed[port]["binding:host_id"]) != server.host:
             proven = not host or evidence.last_move_involved(api, server.uuid, host)
-            text = f"Port {port} of server {server.uuid} is bound to {host or 'no host'}; it is bound to {server.host}"
+            text = (
+                f"Port {port} of server {server.uuid} is bound to {host or 'no host'}. Repair: bind it to {server.host}"
+            )
             repair = partial(_rebind, api, cell, server.uuid, port)
             affects = None if proven else server.uuid
             yield Finding(f"binding {port} {server.host}", text, repair, unproven=not proven, affects=affects)
@@ -131,8 +135,8 @@ def _removal(api: ApiContext, port: Port, server: Standing | None, *, ours: bool
     uuid = _server_of(port)
     proven = server is not None and (has_ended(server) or _is_leftover(api, port, uuid))
     why = "is in no cell" if server is None else "is deleted" if server.deleted else "does not have it"
-    what, then = ("was made", "deleted") if ours else ("is bound", "unbound")
-    text = f"Port {port['id']} {what} for server {uuid}, which {why}; it is {then}"
+    what, then = ("was made", "delete") if ours else ("is bound", "unbind")
+    text = f"Port {port['id']} {what} for server {uuid}, which {why}. Repair: {then} the port"
     repair = partial(_remove, api, port, ours=ours)
     return Finding(f"port {port['id']} {uuid}", text, repair, unproven=not proven, affects=None if proven else uuid)
 

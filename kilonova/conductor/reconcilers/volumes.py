@@ -22,7 +22,7 @@ from kilonova.conductor.reconcilers import volume_repairs as repairs
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import has_ended, idle_servers, is_gone
 from kilonova.conductor.reconcilers.memory import Memory
-from kilonova.db.queries import hosts, leftovers, repair_evidence
+from kilonova.db.queries import block_devices, hosts, leftovers, repair_evidence
 from kilonova.db.queries.leftovers import Attached, Standing
 from kilonova.workflows.disks import OUR_KEY
 
@@ -81,7 +81,7 @@ def _removal(api: ApiContext, attachment: Doc, server: Standing | None) -> Findi
     )
     why = "is in no cell" if server is None else "is deleted" if server.deleted else "does not have it"
     what = f"Volume {attachment['volume_id']} is attached to server {uuid}, which {why}"
-    text = f"{what}; attachment {attachment['id']} is deleted"
+    text = f"{what}. Repair: delete attachment {attachment['id']}"
     repair = partial(repairs.free, api, attachment)
     return Finding(f"stray {attachment['id']}", text, repair, unproven=not proven, affects=None if proven else uuid)
 
@@ -172,6 +172,7 @@ def _without_attachment(api: ApiContext, cell: Cell, row: Attached) -> Iterator[
 
 
 def _loss(api: ApiContext, cell: Cell, row: Attached, what: str) -> Finding:
-    text = f"{what}; it is detached from the guest, or the server is set to ERROR if it boots from it"
+    is_root = any(one.uuid == row.device and one.boot_index == 0 for one in block_devices.of(cell.database, row.server))
+    text = f"{what}. Repair: {'set the server to ERROR, as this is its root disk' if is_root else 'detach the volume'}"
     repair = partial(repairs.remove_lost, api, cell, row)
     return Finding(f"lost {row.device} {row.attachment}", text, repair, unproven=True, affects=row.server)

@@ -46,7 +46,9 @@ _OF_SERVER = _C.instance_uuid == sa.bindparam("b_server")
 _DELETE_OF = sa.delete(console_auth_tokens).where(_OF_SERVER)
 _TOO_OLD = sa.select(_C.id).where(_OF_SERVER).order_by(_C.id.desc()).offset(MOST).limit(1)
 _DELETE_OLD = sa.delete(console_auth_tokens).where(_OF_SERVER, _C.id <= sa.bindparam("b_id"))
-_DELETE_EXPIRED = sa.delete(console_auth_tokens).where(_C.expires <= sa.bindparam("b_now"))
+_EXPIRED = _C.expires <= sa.bindparam("b_now")
+_ANY_EXPIRED = sa.select(_C.id).where(_EXPIRED).limit(1)
+_DELETE_EXPIRED = sa.delete(console_auth_tokens).where(_EXPIRED)
 
 
 def insert(connection: Connection, token: ConsoleToken) -> None:
@@ -61,6 +63,11 @@ def find(connection: Connection, token_hash: str, now: int) -> ConsoleToken | No
     """The token with this hash, unless it has expired or its server is deleted."""
     row = connection.execute(_FIND, {"b_hash": token_hash, "b_now": now}).first()
     return None if row is None else ConsoleToken(*row)
+
+
+def any_expired(connection: Connection, now: int) -> bool:
+    """Return whether a token has expired."""
+    return connection.execute(_ANY_EXPIRED, {"b_now": now}).first() is not None
 
 
 def delete_expired(connection: Connection, now: int) -> int:
