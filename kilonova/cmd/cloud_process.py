@@ -28,6 +28,7 @@ class CloudProcess:
     url: str | None = None
     hosts: int | None = None
     health: dict[str, Any] = field(default_factory=dict)
+    config_options: str = ""  # its --config-file options, quoted for a shell
 
 
 def read_state(path: Path) -> CloudProcess:
@@ -39,7 +40,8 @@ def read_state(path: Path) -> CloudProcess:
         return CloudProcess("starting")
     health = read_health(process["url"])
     state = "silent" if health is None else "ready"
-    return CloudProcess(state, process["pid"], process["url"], process.get("hosts"), health or {})
+    options = process.get("config_options", "")
+    return CloudProcess(state, process["pid"], process["url"], process.get("hosts"), health or {}, options)
 
 
 def read_health(url: str, *, timeout: float = 5) -> dict[str, Any] | None:

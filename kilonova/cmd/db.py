@@ -11,9 +11,11 @@ import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd import configuration, db_archive, tables
+from kilonova.cmd.process import BadConfiguration
 from kilonova.core.errors import KilonovaError
 
 if TYPE_CHECKING:
@@ -85,10 +87,15 @@ def sync(arguments: argparse.Namespace) -> int:
 
 
 def version(arguments: argparse.Namespace) -> int:
-    """Print the revision of each database."""
+    """Print the revision of each database. Raises BadConfiguration."""
     from kilonova.sql import connectivity, migrate
     from kilonova.sql.address import masked
 
+    if not configuration.files(arguments) and not Path(configuration.load(arguments).state_path).exists():
+        raise BadConfiguration(
+            "No database is configured: name the deployment's file with --config-file."
+            " A cloud of `kilonova up` does not need this command, because each start upgrades its databases."
+        )
     rows = []
     for target in targets(arguments):
         known = migrate.revisions(target.revisions)

@@ -10,6 +10,7 @@ import errno
 import gc
 import os
 import resource
+import shlex
 import signal
 import socket
 import threading
@@ -178,9 +179,11 @@ def _serve(settings: AllInOne, directory: StateDir, become_ready: Callable[[], N
             authority = settings.certificate.authority if settings.certificate else None
             write_client_files(directory.path, cloud.base_url, settings.secrets, authority)
             process = {"pid": os.getpid(), "url": cloud.base_url, "host": settings.host, "hosts": settings.hosts}
+            if options := "".join(f" --config-file {shlex.quote(str(path))}" for path in settings.config_files):
+                process["config_options"] = options
             directory.write("process.json", process)
         lines = greeting(settings, cloud.base_url, clock.monotonic() - _started, detached=detached)
-        print(*lines, sep="\n", flush=True)
+        print(*lines, *_option_warnings(settings), sep="\n", flush=True)
         become_ready()
         wait_until(stopped)
     finally:
@@ -188,6 +191,15 @@ def _serve(settings: AllInOne, directory: StateDir, become_ready: Callable[[], N
         directory.remove("process.json")
     threads.check()
     return 0
+
+
+def _option_warnings(settings: AllInOne) -> list[str]:
+    """A line for each configured option that has no effect. The log has them too, but users may not read it."""
+    if not settings.config_files:
+        return []
+    from kilonova.conf.load import COMPUTE, without_effect
+
+    return [f"Warning: {line}" for line in without_effect(map(str, settings.config_files), COMPUTE)]
 
 
 @contextmanager

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import json
 import logging
+import os
 import re
 import socket
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -155,10 +157,7 @@ def load(
     rows = APPLICATIONS[application]
     for group, options in rows.items():
         conf.register_opts(options, group=None if group == "DEFAULT" else group)
-    try:
-        conf([], project="kilonova", default_config_files=paths, default_config_dirs=[])
-    except (cfg.ConfigFileParseError, cfg.ConfigFilesNotFoundError, cfg.ConfigFilesPermissionDeniedError) as error:
-        raise ConfigError(f"The configuration cannot be read: {' '.join(str(error).split())}") from None
+    _read(conf, paths)
     if application == "compute":
         conf.set_default("host", socket.gethostname())
         conf.set_default("my_ip", _my_ip())
@@ -169,6 +168,29 @@ def load(
     if warn:
         warn_without_effect(paths, application=application)
     return conf
+
+
+def _read(conf: cfg.ConfigOpts, paths: list[str]) -> None:
+    """Read the files. Raises ConfigError, which never quotes a line, because that could contain a secret."""
+    for path in filter(os.path.isfile, paths):
+        with suppress(OSError):  # oslo.config reports it
+            _check_encoding(path)
+    try:
+        conf([], project="kilonova", default_config_files=paths, default_config_dirs=[])
+    except (cfg.ConfigFileParseError, cfg.ConfigFilesNotFoundError, cfg.ConfigFilesPermissionDeniedError) as error:
+        text = re.sub(r"(at .+?:\d+, .+?): [\"'].*", r"\1", " ".join(str(error).split()))
+        raise ConfigError(f"The configuration cannot be read: {text}") from None
+    known = {option.dest for option in reconcilers.OPTS}
+    for group, name in _named_in(paths):
+        if group == "reconcilers" and name not in known:  # a warning is not enough for what prevents deletions
+            raise ConfigError(f"[reconcilers] has no option {name}, only {' and '.join(sorted(known))}.")
+
+
+def _check_encoding(path: str) -> None:
+    with suppress(UnicodeDecodeError):
+        if not Path(path).read_text(encoding="utf-8").startswith("\ufeff"):
+            return
+    raise ConfigError(f"The configuration cannot be read: save {path} as UTF-8 without a byte order mark.")
 
 
 def warn_without_effect(files: Iterable[str | Path], *, application: str = "compute") -> None:
@@ -208,15 +230,14 @@ def without_effect(files: Iterable[str], rows: Options) -> list[str]:
     declared |= {("DEFAULT", name) for name in _log_options()}
     lines: list[str] = []
     for group, name in _named_in(files):
-        key = name.replace("-", "_")
-        if (group, key) in declared or group in _LIBRARY_GROUPS or (group == "DEFAULT" and key in _LIBRARY_DEFAULTS):
+        if (group, name) in declared or group in _LIBRARY_GROUPS or (group == "DEFAULT" and name in _LIBRARY_DEFAULTS):
             continue
-        if key in _CREDENTIALS and group in _CREDENTIAL_GROUPS:
+        if name in _CREDENTIALS and group in _CREDENTIAL_GROUPS:
             continue
         where = f"Option {name} in [{group}]"
-        if (group, key) in _NOT_NEEDED:
-            lines.append(f"{where} is not needed and has no effect: {_NOT_NEEDED[group, key]}.")
-        elif key in known.get(group, ()) or group.startswith(("oslo_", "healthcheck", "profiler", "cache")):
+        if (group, name) in _NOT_NEEDED:
+            lines.append(f"{where} is not needed and has no effect: {_NOT_NEEDED[group, name]}.")
+        elif name in known.get(group, ()) or group.startswith(("oslo_", "healthcheck", "profiler", "cache")):
             lines.append(f"{where} is known to Nova, not read by Kilonova; it has no effect.")
         else:
             lines.append(f"{where} is unknown; is it a misspelling?")
@@ -250,7 +271,9 @@ def _named_in(files: Iterable[str]) -> list[tuple[str, str]]:
     for path in files:
         sections: dict[str, dict[str, list[str]]] = {}
         cfg.ConfigParser(path, sections).parse()
-        named.update(((group, name), None) for group, options in sections.items() for name in options)
+        for section, options in sections.items():
+            group = section if section == "DEFAULT" else section.lower()  # as oslo.config reads it
+            named.update(dict.fromkeys((group, name) for name in options))
     return list(named)
 
 

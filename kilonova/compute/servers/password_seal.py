@@ -19,6 +19,7 @@ class KeyUnusable(Invalid):
     code = "password_key_unusable"
     message = (
         "Key {number} of [DEFAULT] password_keys is not 32 bytes in base64. Make one with `openssl rand -base64 32`."
+        " Separate keys with commas, and put comments on lines of their own."
     )
 
 

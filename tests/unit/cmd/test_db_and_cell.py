@@ -447,3 +447,11 @@ def test_deleted_servers_are_archived_and_the_archive_is_emptied(synced: Site) -
     assert "--all" in site.err
     assert site.manage("db", "purge", "--all", "--verbose", code=0) == "6 archived rows deleted\n"
     site.manage("db", "purge", "--all", code=3)
+
+
+def test_version_creates_no_databases_where_nothing_is_configured(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr("kilonova.cmd.configuration.DEFAULT_FILE", tmp_path / "absent.conf")
+    monkeypatch.setattr("kilonova.conf.default.STATE_PATH.default", str(tmp_path / "state"))
+    assert main(["db", "version"]) == 1
+    assert "No database is configured" in capsys.readouterr().err
+    assert list(tmp_path.iterdir()) == []

@@ -102,6 +102,32 @@ alice = 1
 """
 
 
+@pytest.mark.parametrize("name", ["report-only", "REPORT_ONLY", "reportonly"])
+def test_a_misspelt_option_of_reconcilers_is_refused(tmp_path, name):
+    with pytest.raises(ConfigError, match=f"has no option {name}, only max_affected_servers and report_only"):
+        load([conf_file(tmp_path, f"[Reconcilers]\n{name} = true\n")])
+
+
+def test_warnings_match_names_as_the_parser_does(tmp_path, caplog):
+    conf = load([conf_file(tmp_path, "[Quota]\ncores = 7\nkey-pairs = 7\n")])
+    assert (conf.quota.cores, conf.quota.key_pairs) == (7, 100)
+    assert caplog.messages == ["Option key-pairs in [quota] is unknown; is it a misspelling?"]
+
+
+@pytest.mark.parametrize("encoding", ["latin-1", "utf-16", "utf-8-sig"])
+def test_a_file_in_another_encoding_is_named(tmp_path, encoding):
+    (tmp_path / "other.conf").write_text("# café\n[quota]\ncores = 7\n", encoding=encoding)
+    with pytest.raises(ConfigError, match=r"other\.conf as UTF-8"):
+        load([tmp_path / "other.conf"])
+
+
+@pytest.mark.parametrize("line", [" password_keys = hidden", "password_keys hidden", "= it's hidden"])
+def test_a_line_that_cannot_be_parsed_is_not_quoted(tmp_path, line):
+    with pytest.raises(ConfigError, match=r"kilonova\.conf:2") as refusal:
+        load([conf_file(tmp_path, f"[DEFAULT]\n{line}\n")])
+    assert "hidden" not in str(refusal.value)
+
+
 def test_options_without_effect_are_said_once_each_and_misspelt_ones_otherwise(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -115,7 +141,7 @@ def test_options_without_effect_are_said_once_each_and_misspelt_ones_otherwise(
     assert words == {
         "known to Nova": {"force_raw_images"},
         "not needed": {"sync_on_startup", "disable_group_policy_check_upcall"},
-        "unknown": {"reprot_interval", "alice"},
+        "unknown": {"reprot_interval", "alice", "key-pairs", "service-type"},
     }
     assert len(caplog.records) == 5
 
