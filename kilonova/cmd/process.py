@@ -5,13 +5,12 @@ from __future__ import annotations
 import argparse
 import logging
 import signal
-import threading
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from kilonova.cmd.signals import wait_until
+from kilonova.cmd.signals import SignalEvent
 from kilonova.core import errors, threads
 
 if TYPE_CHECKING:
@@ -62,10 +61,10 @@ def run(name: str, arguments: argparse.Namespace, build: Callable[[Any], Cloud],
         raise BadConfiguration(str(error)) from error
     log.setup(conf, f"kilonova-{name}")
     warn_without_effect(arguments.config_file, application=application)
-    stopped = threading.Event()
+    stopped = SignalEvent()
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: stopped.set())
-    reload_requested = threading.Event()
+    reload_requested = SignalEvent()
     if reloads:
         signal.signal(signal.SIGHUP, lambda *_: reload_requested.set())
     service = _started(name, conf, build, stopped)
@@ -75,14 +74,14 @@ def run(name: str, arguments: argparse.Namespace, build: Callable[[Any], Cloud],
         threads.start("reload", partial(reloading, service.reload, reload_requested))
     try:
         print(f"ready: kilonova {name}{f' at {service.base_url}' if service.base_url else ''}", flush=True)
-        wait_until(stopped)
+        stopped.wait()
     finally:
         service.stop()
     threads.check()
     return 0
 
 
-def reloading(reload: Callable[[], None], reload_requested: threading.Event) -> None:
+def reloading(reload: Callable[[], None], reload_requested: SignalEvent) -> None:
     """Call `reload` each time the event is set. After a failure, which is logged, the service keeps its old data."""
     while reload_requested.wait():
         reload_requested.clear()
@@ -94,7 +93,7 @@ def reloading(reload: Callable[[], None], reload_requested: threading.Event) -> 
             LOG.info("Reloaded after SIGHUP")
 
 
-def _started(name: str, conf: Any, build: Callable[[Any], Cloud], stopped: threading.Event) -> Cloud | None:
+def _started(name: str, conf: Any, build: Callable[[Any], Cloud], stopped: SignalEvent) -> Cloud | None:
     """Start the service when everything that it needs is available. Returns None if a signal came first.
 
     Raises BadConfiguration, AddressUnusable, errors of databases and credentials that do not pass by waiting, and the

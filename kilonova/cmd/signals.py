@@ -2,14 +2,45 @@
 
 from __future__ import annotations
 
-import threading
+import math
+from contextlib import suppress
+from queue import Empty, SimpleQueue
+from typing import Final
+
+_LONGEST_WAIT: Final = 1.0  # seconds
 
 
-def wait_until(stopped: threading.Event) -> None:
-    """Wait until a signal handler has set the event.
+class SignalEvent:
+    """An event that a signal handler may set, for one waiting thread.
 
-    The kernel may deliver a signal to another thread, which does not wake this one. So it checks the event every
-    second.
+    `threading.Event` would deadlock: a handler can interrupt the main thread while `wait` holds the event's lock.
     """
-    while not stopped.wait(1):
-        pass
+
+    def __init__(self) -> None:
+        self._is_set = False
+        self._wakeups: SimpleQueue[None] = SimpleQueue()  # its `put` is reentrant
+
+    def set(self) -> None:
+        """Set the event, and wake the thread that waits."""
+        self._is_set = True
+        self._wakeups.put(None)
+
+    def clear(self) -> None:
+        """Reset the event."""
+        self._is_set = False
+
+    def is_set(self) -> bool:
+        """Return whether the event is set."""
+        return self._is_set
+
+    def wait(self, seconds: float = math.inf) -> bool:
+        """Wait until the event is set, and return whether it is.
+
+        The kernel may deliver a signal to another thread, which does not wake this one. So it checks every second.
+        """
+        while not self._is_set and seconds > 0:
+            with suppress(Empty):
+                self._wakeups.get(timeout=min(seconds, _LONGEST_WAIT))
+                continue
+            seconds -= _LONGEST_WAIT
+        return self._is_set

@@ -13,7 +13,6 @@ import resource
 import shlex
 import signal
 import socket
-import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, replace
@@ -26,7 +25,7 @@ from kilonova.cmd.client_files import write_client_files
 from kilonova.cmd.deferred_imports import deferred
 from kilonova.cmd.detach import in_background
 from kilonova.cmd.greeting import greeting
-from kilonova.cmd.signals import wait_until
+from kilonova.cmd.signals import SignalEvent
 from kilonova.cmd.state_dir import StateDir
 from kilonova.conf.all_in_one import (
     DEFAULT_HOST,
@@ -185,7 +184,7 @@ def _serve(settings: AllInOne, directory: StateDir, become_ready: Callable[[], N
         lines = greeting(settings, cloud.base_url, clock.monotonic() - _started, detached=detached)
         print(*lines, *_option_warnings(settings), sep="\n", flush=True)
         become_ready()
-        wait_until(stopped)
+        stopped.wait()
     finally:
         cloud.stop()
         directory.remove("process.json")
@@ -291,12 +290,12 @@ def _settings(
     )
 
 
-def _stop_on_signals() -> threading.Event:
+def _stop_on_signals() -> SignalEvent:
     """An event that the first SIGINT, SIGTERM or SIGHUP sets.
 
     The second one ends the process at once, which does no harm.
     """
-    stopped = threading.Event()
+    stopped = SignalEvent()
 
     def handle(number: int, _frame: object) -> None:
         if stopped.is_set():
