@@ -105,7 +105,7 @@ def _without_server(api: ApiContext, cell: Cell, agent: Agent, answer: Guests) -
         if server is not None:
             if server.attended or guest.server in moving:
                 continue
-            if _arrived_unnoticed(cell, guest, server):
+            if _arrived_unnoticed(api, cell, guest, server):
                 text = f"{what} is there since a failed live migration; it is kept while its server is in ERROR"
                 yield Finding(key, text, None, grace=0)
             else:
@@ -123,12 +123,14 @@ def _without_server(api: ApiContext, cell: Cell, agent: Agent, answer: Guests) -
             yield Finding(key, f"{what} is of no server in cell {cell.name}", None, grace=0)
 
 
-def _arrived_unnoticed(cell: Cell, guest: Guest, server: Standing) -> bool:
+def _arrived_unnoticed(api: ApiContext, cell: Cell, guest: Guest, server: Standing) -> bool:
     """Whether hypervisors may have completed a live migration while their agents were silent."""
     if server.deleted or server.vm_state != states.ERROR or server.host == guest.host:
         return False
     with cell.database.read() as connection:
-        return leftovers.was_sent_live_to(connection, guest.server, guest.host)
+        if not leftovers.was_sent_live_to(connection, guest.server, guest.host):
+            return False
+    return guest.power_state == states.RUNNING or not stray_guests.runs_on(api, server.host, guest.server)
 
 
 def _of_server(api: ApiContext, agent: Agent, guest: Guest, server: Standing, key: str, what: str) -> Iterable[Finding]:

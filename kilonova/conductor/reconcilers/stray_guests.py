@@ -40,7 +40,20 @@ def _has_data_elsewhere(api: ApiContext, server: Server) -> bool:
     if server.vm_state == states.SHELVED_OFFLOADED:
         image = server.system_metadata.get(SHELVED_IMAGE)
         return not image or api.images.show(image)["status"] == "active"
-    if server.host is None or (agent := hosts.agent_now(api, server.host)) is None or not agent.alive:
+    return _power_state(api, server.host, server.uuid) != states.NOSTATE
+
+
+def runs_on(api: ApiContext, host: str | None, server: str) -> bool:
+    """Whether the agent of a host confirms that the server's guest runs there."""
+    try:
+        return _power_state(api, host, server) == states.RUNNING
+    except KilonovaError:
         return False
-    there = api.bus.call(list_guests, GuestList((server.host,)), to=agent.agent).guests
-    return any(guest.server == server.uuid and guest.power_state != states.NOSTATE for guest in there)
+
+
+def _power_state(api: ApiContext, host: str | None, server: str) -> int:
+    """The state of a server's guest on a host; NOSTATE if it has none there, or the agent is down."""
+    if host is None or (agent := hosts.agent_now(api, host)) is None or not agent.alive:
+        return states.NOSTATE
+    there = api.bus.call(list_guests, GuestList((host,)), to=agent.agent).guests
+    return next((guest.power_state for guest in there if guest.server == server), states.NOSTATE)
