@@ -407,7 +407,7 @@ def _quoted(names: Iterable[str]) -> str:
 
 
 def _former(aliases: Mapping[str, str]) -> str:
-    return ", ".join(f"`{name}`" if ":" in now else f"`{name}` (now `{now}`)" for name, now in aliases.items())
+    return ", ".join(f"`{name}`" if ":" in now else f"`{name}` (now `{now}`)" for name, now in sorted(aliases.items()))
 
 
 def table(head: Iterable[str], rows: Iterable[Row]) -> Iterator[str]:

@@ -18,7 +18,7 @@ FOLDERS = {
     "tests/suites/": "full",
 }
 """The earliest tier of the tests in a folder. The first match counts."""
-PROGRAMS = ("postgresql", "mariadb", "zsh", "fish")
+PROGRAMS = ("postgresql", "mariadb", "rabbitmq", "zsh", "fish")
 """Values of parameters that name a server, or another program that the first tier does without."""
 TIMEOUTS = {"fast": 180, "integration": 600, "full": 3600}
 """Seconds after which a test fails, with its fixtures. A marker `timeout` overrides them."""

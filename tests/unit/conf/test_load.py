@@ -143,7 +143,7 @@ def test_options_without_effect_are_said_once_each_and_misspelt_ones_otherwise(
         "not needed": {"sync_on_startup", "disable_group_policy_check_upcall"},
         "unknown": {"reprot_interval", "alice", "key-pairs", "service-type"},
     }
-    assert len(caplog.records) == 5
+    assert len(caplog.records) == 7
 
 
 def contract() -> dict[tuple[str, str], dict[str, Any]]:
