@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import os
 import subprocess
+import tempfile
 from collections.abc import Collection
 from pathlib import Path
-from typing import Final
+from typing import IO, Final
 
 _DIES_WITH_PARENT: Final = ("setpriv", "--pdeathsig", "KILL", "--no-new-privs")
 _LONGEST_MESSAGE: Final = 500
@@ -20,7 +21,7 @@ def run(*argv: str | Path, limits: Collection[str] = (), accepted: Collection[in
     """Run a program and return its output. limits: options of prlimit. accepted: exit codes. Raises ProgramFailed."""
     environment = {"PATH": os.environ.get("PATH", os.defpath) + ":/usr/sbin:/sbin", "LC_ALL": "C"}
     # The output goes to files in memory, because a limit on the size of files does not apply to pipes.
-    with open(os.memfd_create("output"), "rb") as output, open(os.memfd_create("errors"), "rb") as errors:
+    with _memory_file() as output, _memory_file() as errors:
         command = [*_DIES_WITH_PARENT, "prlimit", "--core=0", *limits, "--", *argv]
         code = subprocess.call(command, stdin=subprocess.DEVNULL, stdout=output, stderr=errors, env=environment)
         if code not in accepted:
@@ -28,3 +29,10 @@ def run(*argv: str | Path, limits: Collection[str] = (), accepted: Collection[in
             raise ProgramFailed(message or f"{argv[0]} ended with status {code}")
         output.seek(0)
         return output.read()
+
+
+def _memory_file() -> IO[bytes]:
+    """Open a file without a name that works also when the disks are full."""
+    if hasattr(os, "memfd_create"):  # Pythons that were built for an old glibc, as those of conda-forge, lack it
+        return open(os.memfd_create("output"), "rb")
+    return tempfile.TemporaryFile(dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None)

@@ -49,7 +49,7 @@ _HOSTS = (
 )
 _UPDATE = (
     sa.update(usage_audits)
-    .where(*_OF_HOST, sa.bindparam("b_touched") == _LAST_TOUCHED, _A.state == RUNNING)
+    .where(*_OF_HOST, sa.bindparam("b_touched", type_=_A.created_at.type) == _LAST_TOUCHED, _A.state == RUNNING)
     .values({
         name: sa.bindparam(f"v_{name}", type_=_A[name].type)
         for name in ("state", "instances", "errors", "message", "updated_at")

@@ -31,7 +31,7 @@ def found(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Stage, str
 
 def lose(cloud: Stage, server: str) -> None:
     """Move a server to a cell whose database refuses connections."""
-    values = {"uuid": CELL, "server": server, "now": clock.utcnow()}
+    values = {"uuid": CELL, "server": server, "now": str(clock.utcnow())}
     for name, statement in ("api", _ADD_CELL), ("api", _MOVE), ("cell1", _HIDE):
         database = Database(f"sqlite:///{cloud.directory}/databases/{name}.db")
         with database.write() as connection:
