@@ -135,6 +135,17 @@ def at_rest(here: Stage) -> bool:
     return all(row["OS-EXT-STS:task_state"] is None and row["status"] != "BUILD" for row in rows)
 
 
+def apply_pending(here, reconciler):
+    """Apply the repairs that wait for an operator: those of ports and allocations that are newer than a cell's dump."""
+
+    def reconcile(**body):
+        return here.admin.ask("POST", f"/reconcilers/{reconciler}", {"reconcile": body}, service="/scheduler").body
+
+    for finding in reconcile(dry_run=True)["reconciled"]["left"]:
+        if finding["reason"] and finding["repairable"]:
+            print("applying", finding["text"], reconcile(apply=[finding["id"]]))
+
+
 @pytest.mark.usefixtures("impatient")
 def test_a_cloud_on_a_database_server_is_restored_without_contradictions(
     kind: str, url: Callable[[str], str], follow: Callable[[str], None], tmp_path: Path
@@ -163,5 +174,6 @@ def test_a_cloud_on_a_database_server_is_restored_without_contradictions(
         for _ in range(4):
             for reconciler in RECONCILERS:
                 repairs.run(reconciler.name)
+                apply_pending(after, reconciler.name)
             until(lambda: at_rest(after))
         assert contradictions(after) == {}
