@@ -87,7 +87,7 @@ def _orphans(api: ApiContext, consumers: set[str]) -> Iterator[Finding]:
     for one in orphans:
         release = partial(_release, api, one)
         if one in unknown:
-            text = f"Consumer {one} is no server or migration in any cell; its allocations are released"
+            text = f"Consumer {one} is no server or migration in any cell. Repair: release its allocations"
             yield Finding(f"unknown {one}", text, release, unproven=True, affects=one)
         else:
             yield Finding(

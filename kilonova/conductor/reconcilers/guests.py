@@ -157,7 +157,7 @@ def _of_server(api: ApiContext, agent: Agent, guest: Guest, server: Standing, ke
 
 
 def _unproven_removal(api: ApiContext, agent: Agent, guest: Guest, key: str, what: str) -> Finding:
-    text, running = f"{what}; it is removed with its local disks", guest.server if guest_power.is_on(guest) else None
+    text, running = f"{what}. Repair: remove it with its disks", guest.server if guest_power.is_on(guest) else None
     return Finding(key, text, partial(_remove, api, agent, guest), unproven=True, affects=running)
 
 

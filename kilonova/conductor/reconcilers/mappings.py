@@ -44,7 +44,7 @@ def _without_row(api: ApiContext, memory: Memory) -> Iterator[Finding]:
         after = batch[-1][0]
         for uuid, row in idle_servers(api, [uuid for _, uuid, _ in batch]).items():
             if row is None:
-                text = f"Server {uuid} is in no cell; it is recorded as deleted, and loses its guest and devices"
+                text = f"Server {uuid} is in no cell. Repair: record it as deleted, which frees its guest and devices"
                 yield Finding(f"missing {uuid}", text, partial(_forget, api, uuid), unproven=True, affects=uuid)
             elif row.deleted:
                 text = f"Server {uuid} is deleted; it is no longer counted"
