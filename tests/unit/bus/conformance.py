@@ -208,6 +208,7 @@ class Conformance:
         assert caught.value.details == {"host": "h1", "count": 9}
         assert caught.value.status == 409
 
+    @pytest.mark.background_errors
     def test_an_unexpected_error_crosses_as_internal_without_its_words(self, line: Line) -> None:
         def handler(_ctx: Context, _request: Any) -> Any:
             raise ZeroDivisionError("secret")
@@ -268,6 +269,7 @@ class Conformance:
         line.client.call(calls.console_output, _console(), to="a1", ctx=_ctx())
         database.dispose()
 
+    @pytest.mark.background_errors
     def test_a_wrong_request_or_reply_type_or_kind_of_sending_is_refused(self, line: Line) -> None:
         line.server.serve("agent", {"console_output": lambda ctx, r: calls.BeatReply()}, address="a1")
         with pytest.raises(TypeError):
