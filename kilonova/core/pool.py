@@ -11,6 +11,7 @@ from typing import Any, Final, Protocol
 
 from kilonova.core import log, threads, turns
 from kilonova.core.context import preserved
+from kilonova.core.errors import Unavailable
 
 LOG = logging.getLogger(__name__)
 
@@ -18,6 +19,12 @@ _Task = tuple[Callable[..., object], tuple[Any, ...]]
 
 failures: Final[Counter[str]] = Counter()
 """Number of tasks that ended with an exception, by pool name, since the start of the process."""
+
+
+class PoolClosed(Unavailable, RuntimeError):
+    """Work has arrived during a shutdown. It is no defect: the journal has the work, and the next start repeats it."""
+
+    code, message = "pool_closed", "The service is stopping: pool {name} is closed."
 
 
 class Executor(Protocol):
@@ -43,10 +50,10 @@ class Pool:
         self._closed = False
 
     def submit(self, function: Callable[..., object], *arguments: Any) -> None:
-        """Run `function(*arguments)` in one of the threads. RuntimeError when the pool is closed."""
+        """Run `function(*arguments)` in one of the threads. Raises PoolClosed."""
         with self._lock:
             if self._closed:
-                raise RuntimeError(f"pool {self._name} is closed")
+                raise PoolClosed(name=self._name)
             if self._idle > 0 or len(self._threads) >= self._size or not self._grow():
                 self._idle -= 1
             self._queue.put((function, arguments))
@@ -80,6 +87,8 @@ class Pool:
             try:
                 with preserved(), turns.turn():
                     function(*arguments)
+            except PoolClosed as error:
+                LOG.info("Work in pool %s was left unfinished: %s", self._name, error.text)
             except BaseException:  # a SystemExit must not end the thread either
                 failures[self._name] += 1
                 LOG.exception("work in pool %s failed", self._name)

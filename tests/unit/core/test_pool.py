@@ -7,7 +7,9 @@ import threading
 
 import pytest
 
+import kilonova.core.pool
 from kilonova.core.context import Context, current
+from kilonova.core.errors import Unavailable
 from kilonova.core.pool import Pool, failures
 
 
@@ -93,3 +95,13 @@ def test_tasks_that_end_with_an_exception_are_counted() -> None:
         pool.submit(task)
     pool.close(60)
     assert failures.pop("counted") == 2
+
+
+def test_work_for_a_closed_pool_is_refused_as_unavailable_and_is_no_failure_of_its_sender():
+    closed, sender = Pool("closed", 1), Pool("sender", 1)
+    closed.close()
+    with pytest.raises(Unavailable, match="pool closed is closed"):
+        closed.submit(print)
+    sender.submit(closed.submit, print)
+    sender.close(60)
+    assert kilonova.core.pool.failures["sender"] == 0
