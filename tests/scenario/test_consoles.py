@@ -118,6 +118,7 @@ def test_a_token_has_few_connections_at_the_same_time(demo: Client, server: dict
         assert status(url) == 403
 
 
+@pytest.mark.integration
 def test_a_connection_ends_with_the_server(demo: Client) -> None:
     server = boot(demo)
     url = open_console(demo, server, "serial", "serial")

@@ -104,6 +104,7 @@ def _work(cloud: Extra, polls: int) -> list[Any]:
     return [seen, [[one[name] for name in fields] for one in servers], ports, services, demo.project]
 
 
+@pytest.mark.integration
 def test_a_seed_repeats_ids_passwords_hosts_and_addresses_however_often_clients_poll(main: Stage) -> None:
     with lab_cloud(main, seed=7) as one, lab_cloud(main, seed=7) as same, lab_cloud(main, seed=8) as other:
         first = _work(one, polls=0)

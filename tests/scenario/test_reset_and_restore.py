@@ -48,6 +48,7 @@ def test_a_reset_leaves_what_the_first_start_made_and_tokens_stay_valid(main: St
     assert built(main.demo) == {"new": "ACTIVE"}
 
 
+@pytest.mark.integration
 def test_builds_that_a_snapshot_interrupts_go_on_after_each_restore(main: Stage) -> None:
     main.admin.ok("POST", "/faults", {"fault": {"kind": "server-hold", "server": "held"}}, service=LAB)
     order(main.demo, "held")

@@ -57,6 +57,7 @@ class Region:
         return {consumer: uuid for uuid in self.uuids for consumer in self.client.provider_allocations(uuid)}
 
 
+@pytest.mark.integration
 @settings(max_examples=12, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(
     slots=st.lists(st.integers(1, 3), min_size=1, max_size=5),

@@ -15,6 +15,7 @@ from tests.workflows.stories import tell_through_kills
 HOST = "sim-0001"
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("joins", [True, False], ids=["joins", "leaves"])
 def test_placement_knows_the_aggregates_of_a_host_that(cloud: Cloud, joins: bool) -> None:
     made = aggregates.create(cloud.api, "some", None)

@@ -116,6 +116,7 @@ def large(admin: Client) -> Iterator[str]:
     admin.ok("DELETE", f"/flavors/{made}", status=202)
 
 
+@pytest.mark.integration
 @pytest.mark.usefixtures("nothing_left")
 def test_creates_at_once_never_pass_the_capacity(
     crowd: Client, admin: Client, large: str, quota: Callable[..., None]

@@ -136,6 +136,7 @@ def _as_in_1_28(query: Query) -> Query:
     return replace(query, groups=groups, root_required=frozenset(), root_forbidden=frozenset())
 
 
+@pytest.mark.integration
 @fuzz
 @given(api=worlds(), asked=st.lists(queries(nested=False).map(_as_in_1_28), min_size=3, max_size=3))
 def test_before_nesting_the_answers_are_those_of_trying_everything(

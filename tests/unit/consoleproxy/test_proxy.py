@@ -103,6 +103,7 @@ def test_the_number_of_open_consoles_is_limited(port: int) -> None:
     until(lambda: opens(port, "long"))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("method", "path", "status", "kind"),
     [

@@ -95,6 +95,7 @@ def test_an_answer_that_nobody_takes_is_given_up(app: App) -> None:
         assert len(until_closed(reading)) < 50_000_000
 
 
+@pytest.mark.integration
 def test_a_client_that_reads_at_its_own_pace_gets_everything(app: App) -> None:
     with listening(app, ServerSettings(transfer_seconds=10)) as port:
         reading = client(port, END.replace(b" /", b" /large", 1))

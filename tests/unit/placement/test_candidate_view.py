@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import HealthCheck, given, settings
 
 from kilonova.core import json
@@ -50,6 +51,7 @@ def _built(answers: Candidates, snapshot: Snapshot) -> list[dict[str, Any]]:
     return found
 
 
+@pytest.mark.integration
 @fuzz
 @given(worlds(), queries())
 def test_answers_of_every_pattern_are_encoded_in_their_order(api: list[ProviderRecord], query: Query) -> None:

@@ -35,6 +35,7 @@ def fails(database: Database) -> tuple[Exception, float]:
     return error.value, time.monotonic() - began
 
 
+@pytest.mark.integration
 def test_a_write_waits_two_seconds_for_another_process(database: Database, tmp_path: Path) -> None:
     with closing(sqlite3.connect(tmp_path / "x.db", isolation_level=None)) as other:
         other.execute("BEGIN IMMEDIATE")

@@ -57,6 +57,7 @@ def test_before_nesting_an_answer_never_takes_two_providers_of_one_tree(
     assert set(found) == reference.find(api, query, SHARES)
 
 
+@pytest.mark.integration
 @both_ways
 @fuzz
 @given(api=worlds(), query=queries(), limit=st.integers(1, 4))
@@ -71,6 +72,7 @@ def test_a_limit_gives_that_many_of_the_answers_or_all(
     assert set(found) <= every
 
 
+@pytest.mark.integration
 @both_ways
 @fuzz
 @given(api=worlds(), query=queries(), steps=st.integers(0, 60))
@@ -87,6 +89,7 @@ def test_a_search_that_is_cut_gives_answers_all_the_same_and_says_so(
     assert answers.truncated or set(found) == every
 
 
+@pytest.mark.integration
 @both_ways
 @fuzz
 @given(api=worlds(), query=queries())

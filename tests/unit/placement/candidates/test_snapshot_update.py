@@ -6,6 +6,7 @@ from dataclasses import replace
 from itertools import pairwise
 
 import numpy as np
+import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -33,6 +34,7 @@ def _tree_change(before: list[ProviderRecord], after: list[ProviderRecord]) -> t
     return [one for one in after if one.root_id in roots], {one.id for one in before} - set(new)
 
 
+@pytest.mark.integration
 @fuzz
 @given(st.lists(worlds(), min_size=2, max_size=4), queries())
 def test_changes_give_the_same_answers_as_building_anew(history: list[list[ProviderRecord]], query: object) -> None:
@@ -46,6 +48,7 @@ def test_changes_give_the_same_answers_as_building_anew(history: list[list[Provi
     assert _seen(snapshot, query) == _seen(fresh, query)
 
 
+@pytest.mark.integration
 @fuzz
 @given(worlds(), worlds(size=9), queries(), st.data())
 def test_an_edit_in_place_equals_building_anew_and_never_changes_the_old_snapshot(
