@@ -3,6 +3,7 @@ from __future__ import annotations
 import sqlite3
 import stat
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -143,7 +144,8 @@ def test_hosts_keep_their_names_and_uuids_when_their_number_grows(tmp_path: Path
     few, many = (SimulatedDriver(str(tmp_path / f"{count}.db"), hosts=count) for count in (2, 12000))
     assert list(few.hosts()) == ["sim-0001", "sim-0002"] == list(many.hosts())[:2]
     assert many.hosts()[-1] == "sim-12000"
-    assert few.identity(HOST) == many.identity(HOST)
+    first, second = few.identity(HOST), many.identity(HOST)
+    assert replace(first, booted_at=second.booted_at) == second  # a second may have passed between the two starts
     assert len({many.identity(host).uuid for host in many.hosts()}) == 12000
 
 
