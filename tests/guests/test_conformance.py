@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
 
 import pytest
 
+from kilonova.core.errors import KilonovaError
 from kilonova.virt import conformance
 from kilonova.virt.conformance import Rule
 from kilonova.virt.driver import Shares
@@ -38,3 +41,20 @@ def driver(hosts: Hosts) -> Iterator[LibvirtDriver]:
 @pytest.mark.parametrize("rule", RULES)
 def test_the_driver_keeps_the_rule(rule: Rule, hosts: Hosts, driver: LibvirtDriver) -> None:
     rule.check(bench_for(rule, hosts, driver))
+
+
+@pytest.mark.full
+def test_nothing_is_left_whenever_a_removal_comes_during_a_start(hosts: Hosts, driver: LibvirtDriver) -> None:
+    def start(spec):
+        with suppress(KilonovaError):
+            driver.start("one", spec)
+
+    with ThreadPoolExecutor(1) as pool:
+        for step in range(120):
+            spec = hosts.guest(vifs=(hosts.port(),))
+            starting = pool.submit(start, spec)
+            time.sleep(0.0001 * 1.075**step)  # up to half a second
+            driver.remove("one", spec.uuid, ())
+            starting.result()
+            driver.remove("one", spec.uuid, ())
+            assert hosts.clear(driver) == [], step

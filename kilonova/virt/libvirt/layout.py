@@ -11,9 +11,9 @@ A file whose name ends in `.part` is being written.
 
 from __future__ import annotations
 
+import errno
 import shutil
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -26,6 +26,7 @@ CACHE_RECORDS: Final = "_base_records"
 PARTIAL: Final = ".part"
 RESCUE_FILES: Final = "*.rescue"
 
+_DELETE_ATTEMPTS: Final = 100
 _OWNER: Final = "owner"
 _LENDER: Final = "lender"
 _VERSION: Final = "version"
@@ -159,9 +160,17 @@ class GuestDirectory:
 
 
 def delete(path: Path) -> None:
-    """Delete a file or a tree. One that is not there is done."""
-    with suppress(FileNotFoundError):
-        if path.is_dir() and not path.is_symlink():
-            shutil.rmtree(path)
-        else:
-            path.unlink()
+    """Delete a file or a tree. One that is not there is done.
+
+    A removal does not wait for a start, so files may appear in a tree and disappear from it during the deletion.
+    """
+    for attempts_left in reversed(range(_DELETE_ATTEMPTS)):
+        try:
+            if path.is_dir() and not path.is_symlink():
+                shutil.rmtree(path)
+            else:
+                path.unlink(missing_ok=True)
+            return
+        except OSError as error:
+            if error.errno not in (errno.ENOENT, errno.ENOTEMPTY) or not attempts_left:
+                raise
