@@ -131,11 +131,11 @@ def test_a_scheduler_that_cannot_be_asked_is_asked_again_then_the_server_is_in_c
 def test_fifty_servers_at_once_are_all_active_and_wait_without_threads(clouds: Callable[..., Cloud]) -> None:
     cloud = clouds(slow_plug=True)
     cloud.hold_events = True
-    before = threading.active_count()
+    before = set(threading.enumerate())
     boot(cloud, 50)
     cloud.work()
     assert len(guests(cloud)) == 50
-    assert threading.active_count() == before
+    assert set(threading.enumerate()) <= before
     assert not cloud.process.pool.tasks
     cloud.hold_events = False
     cloud.run()

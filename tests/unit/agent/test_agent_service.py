@@ -23,7 +23,7 @@ from kilonova.db.queries import compute_nodes, hosts, services
 from kilonova.sql.engine import Database
 from kilonova.virt.driver import GuestUnharmed
 from kilonova.virt.simulated import SimulatedDriver
-from tests.support.waiting import until
+from tests.support.waiting import TIMEOUT, until
 from tests.unit.agent.fakes import Placement, spawn, ticket
 from tests.unit.conftest import CELL
 
@@ -87,7 +87,7 @@ def cloud(directory: Path, bus: LocalBus, placement: Placement) -> Cloud:
 def agent(cloud: Cloud) -> Iterator[Agent]:
     made = cloud.agent()
     made.start()
-    assert made.wait_ready(5)
+    assert made.wait_ready(TIMEOUT)
     yield made
     made.stop()
 
@@ -112,7 +112,7 @@ def test_a_restart_tells_nothing_anew_and_has_a_higher_epoch(cloud: Cloud, agent
     cloud.placement.writes.clear()
     again = cloud.agent()
     again.start()
-    assert again.wait_ready(5)
+    assert again.wait_ready(TIMEOUT)
     again.stop()
     assert again.epoch > agent.epoch
     assert (cloud.reported, cloud.placement.writes) == ([], [])
@@ -123,7 +123,7 @@ def test_more_hosts_after_a_restart_are_told_and_the_old_ones_not(cloud: Cloud, 
     cloud.reported.clear()
     again = cloud.agent(4)
     again.start()
-    assert again.wait_ready(5)
+    assert again.wait_ready(TIMEOUT)
     again.stop()
     assert "sim-0004" in cloud.reported
     assert cloud.node("sim-0004").vcpus == 32
@@ -140,7 +140,7 @@ def test_hosts_that_are_gone_after_a_restart_are_no_longer_the_agents(cloud: Clo
     agent.stop()
     again = cloud.agent(2)
     again.start()
-    assert again.wait_ready(5)
+    assert again.wait_ready(TIMEOUT)
     again.stop()
     with cloud.cell.read() as connection:
         found = services.list_services(connection)
@@ -161,7 +161,7 @@ def test_an_agent_waits_for_its_conductor(directory: Path, bus: LocalBus, placem
     agent.start()
     assert not agent.wait_ready(0.15)
     cloud.conduct()
-    assert agent.wait_ready(5)
+    assert agent.wait_ready(TIMEOUT)
     agent.stop()
 
 
@@ -188,7 +188,7 @@ def test_usage_that_was_not_reported_before_a_kill_is_reported_after_it(cloud: C
     agent.stop()
     again = cloud.agent()
     again.start()
-    assert again.wait_ready(5)
+    assert again.wait_ready(TIMEOUT)
     again.stop()
     assert cloud.node().running_vms == 1
 
@@ -222,7 +222,7 @@ def test_a_host_disabled_while_the_agent_was_away_gets_the_trait(cloud: Cloud, a
     cloud.disable("sim-0003")
     again = cloud.agent()
     again.start()
-    assert again.wait_ready(5)
+    assert again.wait_ready(TIMEOUT)
     until(lambda: again.settled)
     again.stop()
     assert "COMPUTE_STATUS_DISABLED" in traits(cloud, "sim-0003")
@@ -251,12 +251,13 @@ def test_an_agent_goes_on_after_its_driver_could_not_say_what_its_hosts_do(
 
 
 def test_threads_do_not_grow_with_the_hosts(cloud: Cloud) -> None:
-    before = threading.active_count()
+    before = set(threading.enumerate())
     agent = cloud.agent(300)
     agent.start()
-    assert agent.wait_ready(10)
-    assert threading.active_count() - before <= 3
+    assert agent.wait_ready(TIMEOUT)
+    assert len(agent._tracker._threads) <= 2  # they end when Placement has all hosts
     until(lambda: agent.settled)
+    until(lambda: len(set(threading.enumerate()) - before) <= 2)
     agent.stop()
 
 
@@ -287,7 +288,7 @@ def test_a_host_is_disabled_while_its_hypervisor_is_silent(cloud: Cloud) -> None
     agent = Agent("a1", cloud.bus, driver, cloud.placement, AgentSettings(report_interval=0.05), cloud.directory)
     agent.start()
     try:
-        assert agent.wait_ready(5)
+        assert agent.wait_ready(TIMEOUT)
         until(lambda: disabled() == [True, True, False])
         cloud.disable("sim-0002")
         silent.clear()

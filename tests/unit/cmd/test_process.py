@@ -16,6 +16,7 @@ from kilonova.cmd import process
 from kilonova.conf.load import ConfigError
 from kilonova.core.errors import Unavailable
 from kilonova.sql.engine import Database
+from tests.support.waiting import TIMEOUT
 
 
 class Service:
@@ -117,7 +118,7 @@ def test_a_service_that_can_reads_again_each_time_it_is_asked_to(caplog: pytest.
     threading.Thread(target=process.reloading, args=(reload, asked), daemon=True).start()
     for _ in range(2):
         asked.set()
-        assert done.acquire(timeout=10), "the one that failed did not end it"
+        assert done.acquire(timeout=TIMEOUT), "the one that failed did not end it"
 
 
 SERVICE = """
@@ -140,4 +141,4 @@ def test_sighup_makes_those_read_again_that_can_and_ends_the_others(kind: str, s
         made.send_signal(signal.SIGHUP)
         assert made.stdout.readline().strip() == said
         made.terminate()
-        assert made.wait(20) == code
+        assert made.wait(TIMEOUT) == code

@@ -11,13 +11,14 @@ import kilonova.core.pool
 from kilonova.core.context import Context, current
 from kilonova.core.errors import Unavailable
 from kilonova.core.pool import Pool, failures
+from tests.support.waiting import TIMEOUT
 
 
 def test_no_more_threads_than_its_size_and_all_work_is_done() -> None:
     pool, seen, together = Pool("sized", 3), [], threading.Barrier(3)
 
     def meet() -> None:
-        together.wait(5)  # passes only if three run at once
+        together.wait(TIMEOUT)  # passes only if three run at once
         seen.append(threading.current_thread().name)
 
     for _ in range(9):
@@ -32,7 +33,7 @@ def test_an_idle_thread_is_used_before_another_is_made() -> None:
     for _ in range(20):
         done = threading.Event()
         pool.submit(done.set)
-        assert done.wait(5)
+        assert done.wait(TIMEOUT)
         while pool._idle == 0:
             threading.Event().wait(0.001)
     assert len(pool._threads) == 1
@@ -50,7 +51,7 @@ def test_an_error_stops_neither_the_thread_nor_what_follows_and_no_context_leaks
     pool.submit(fail)
     pool.submit(lambda: seen.append(current()))
     pool.submit(done.set)
-    assert done.wait(5)
+    assert done.wait(TIMEOUT)
     assert seen == [None]
     pool.close()
     assert failures.pop("failing") == 1
@@ -68,7 +69,7 @@ def test_work_that_raises_system_exit_does_not_end_the_thread() -> None:
     pool, done = Pool("exiting", 1), threading.Event()
     pool.submit(sys.exit)
     pool.submit(done.set)
-    assert done.wait(5)
+    assert done.wait(TIMEOUT)
     assert len(pool._threads) == 1
     pool.close()
     assert failures.pop("exiting") == 1
@@ -79,12 +80,12 @@ def test_work_waits_for_the_threads_there_are_when_the_system_has_no_more(monkey
         raise RuntimeError("can't start new thread")
 
     pool, first, gate, done = Pool("starved", 4), threading.Event(), threading.Event(), threading.Event()
-    pool.submit(lambda: (first.set(), gate.wait(5)))
-    assert first.wait(5)
+    pool.submit(lambda: (first.set(), gate.wait(TIMEOUT)))
+    assert first.wait(TIMEOUT)
     monkeypatch.setattr("kilonova.core.threads.start", refuse)
     pool.submit(done.set)
     gate.set()
-    assert done.wait(5)
+    assert done.wait(TIMEOUT)
     pool.close()
 
 

@@ -11,6 +11,7 @@ from contextlib import suppress
 import pytest
 
 from kilonova.core import threads
+from tests.support.waiting import TIMEOUT
 
 
 @pytest.mark.background_errors
@@ -25,8 +26,8 @@ def test_a_thread_that_ends_by_an_exception_runs_again_and_is_counted(error: typ
         done.set()
 
     thread = threads.start("hen", run)
-    assert done.wait(5)
-    thread.join(5)
+    assert done.wait(TIMEOUT)
+    thread.join(TIMEOUT)
     assert not thread.is_alive()
     assert threads.restarts.pop("hen") == 2
 
