@@ -2,8 +2,9 @@
 
 An urgent command does not wait for the one that is running for its server, and those behind follow it.
 A command that is sent twice is done once and reported twice. A ticket older than one already seen is dropped without a
-report: its sender has lost the workflow, and a report would only confuse its successor. What a fault of the machine
-stands in the way of (`errors.TryAgain`) is not reported either, but done a moment later. Knows no command by name.
+report: its sender has lost the workflow, and a report would only confuse its successor. A command of an overridden
+workflow is reported as failed. What a fault of the machine stands in the way of (`errors.TryAgain`) is not reported,
+but done a moment later. Knows no command by name.
 """
 
 from __future__ import annotations
@@ -122,8 +123,12 @@ class Dispatch:
             return
         try:
             admitted = self._state.admit(ticket)
+            overridden = not admitted and self._state.overridden(ticket)
         except TryAgain as error:
             self._wait(error, partial(self._receive, job))
+            return
+        if overridden:
+            self._refuse_overridden(job)
             return
         if not admitted:
             LOG.warning("Command %s for server %s is of the past epoch %s", ticket.id, ticket.server, ticket.epoch)
@@ -139,6 +144,14 @@ class Dispatch:
                 return
             line = self._lines[ticket.server] = self._line_of(job, line)
         self._run_line(line)
+
+    def _refuse_overridden(self, job: _Job) -> None:
+        """Usually the command is a late duplicate. But a workflow in a restored database waits for this report."""
+        ticket: Ticket = job.asked.ticket
+        LOG.warning("Command %s for server %s is of an overridden workflow", ticket.id, ticket.server)
+        text = "The host has already carried out a later action on this server. The database may have been restored."
+        report = CommandReport(ticket, False, error_code=calls.WORKFLOW_OVERRIDDEN, error=text, retriable=False)
+        self._report(report, job.ctx)
 
     def _line_of(self, job: _Job, passed: _Line | None) -> _Line:
         """Under the lock: a line that begins with the job. Commands waiting in the line that it passes come behind it,

@@ -95,6 +95,11 @@ class AgentState:
         with self._file.connection() as db:
             return ticket.epoch < _newest(db, ticket)
 
+    def overridden(self, ticket: Ticket) -> bool:
+        """Whether a later workflow has ended the ticket's, so that no epoch of it is admitted."""
+        with self._file.connection() as db:
+            return _newest(db, ticket) == _OVER
+
     def handled(self, servers: Collection[str]) -> dict[str, int]:
         """Those of the servers for which a ticket was admitted and is not forgotten, with `Guest.last_workflow`."""
         with self._file.connection() as db:

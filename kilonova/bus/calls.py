@@ -47,6 +47,8 @@ class Events(msgspec.Struct, frozen=True):
     events: tuple[Event, ...]
 
 
+WORKFLOW_OVERRIDDEN = "workflow_overridden"
+"""The error_code of a report on a command that was refused, because a later workflow has ended the command's."""
 GUEST_UNHARMED = "guest_unharmed"
 """The error_code of a report where the guest is as it was before the command."""
 GUEST_NOT_FOUND = "guest_not_found"

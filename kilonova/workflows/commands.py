@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from kilonova.bus.call import Call
-from kilonova.bus.calls import COMMANDS, CommandReport
+from kilonova.bus.calls import COMMANDS, WORKFLOW_OVERRIDDEN, CommandReport
 from kilonova.bus.guest_commands import Ticket
 from kilonova.workflows.step import (
     COMMAND,
@@ -50,6 +50,8 @@ def command(
         ticket = run.ticket(where)
         report = run.event(COMMAND, ticket.id)
         if report is not None:
+            if run.undoing and report.payload["error_code"] == WORKFLOW_OVERRIDDEN:
+                return Done()  # the database was restored; the host did its part before the later workflow began
             result = _result(report)
             return done(api, run, result) if done else Done()
         left = seconds - run.elapsed

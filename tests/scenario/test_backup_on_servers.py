@@ -129,10 +129,17 @@ def contradictions(here: Stage) -> dict[str, Any]:
     return {name: which for name, which in found.items() if which}
 
 
-def at_rest(here: Stage) -> bool:
-    """Whether nothing is done to any server."""
-    rows = here.demo.get("/servers/detail")["servers"]
-    return all(row["OS-EXT-STS:task_state"] is None and row["status"] != "BUILD" for row in rows)
+def wait_until_idle(here: Stage, repair: Callable[[], int] = lambda: 0) -> None:
+    """Wait until there is nothing to repair and no server has a task. A failure shows the log of those that have."""
+
+    def busy() -> list[str]:
+        rows = here.demo.get("/servers/detail")["servers"]
+        return [row["id"] for row in rows if row["OS-EXT-STS:task_state"] or row["status"] == "BUILD"]
+
+    try:
+        until(lambda: repair() == 0 and not busy())
+    except AssertionError:
+        pytest.fail(f"still busy: { {server: here.log(server) for server in busy()} }")
 
 
 def apply_pending(here, reconciler):
@@ -170,10 +177,10 @@ def test_a_cloud_on_a_database_server_is_restored_without_contradictions(
         assert isinstance(after.cloud.app, AllClouds)
         repairs = next(part for part in after.cloud.app.main.current.cloud._parts if isinstance(part, ReconcilerLoop))
         # A server that was copied while its cell took it over stays in BUILD until this reconciler has run.
-        until(lambda: repairs.run("stuck_boots") == 0 and at_rest(after))
+        wait_until_idle(after, lambda: repairs.run("stuck_boots"))
         for _ in range(4):
             for reconciler in RECONCILERS:
                 repairs.run(reconciler.name)
                 apply_pending(after, reconciler.name)
-            until(lambda: at_rest(after))
+            wait_until_idle(after)
         assert contradictions(after) == {}

@@ -383,5 +383,6 @@ def test_a_command_of_a_workflow_that_another_one_has_overridden_is_not_carried_
     desk.send(guest_commands.guest_power, Power(new, "reboot-hard"))
     desk.restart()
     desk.send(guest_commands.guest_power, Power(old, "paused"))
-    assert [report.ticket.workflow for report in desk.reports[1:]] == ["w-new"]
+    outcomes = [(report.ticket.workflow, report.error_code) for report in desk.reports[1:]]
+    assert outcomes == [("w-new", ""), ("w-old", "workflow_overridden")]
     assert desk.driver.guest("sim-0001", "s1").power_state == states.RUNNING
