@@ -65,7 +65,7 @@ first-minute: $(VENV)/.dev  ## Follow the README with the newest and with the ol
 browser: $(VENV)/.dev $(PEERS)/.done  ## Test the web page in Chromium
 	$(PYTEST) tests/browser $(ARGS)
 
-guests: $(VENV)/.dev $(SUITES)/.done  ## Test with real guests, as an ordinary user
+guests: $(VENV)/.dev  ## Test with real guests, as an ordinary user
 	tests/guests/run $(PYTEST) --tier integration -m "not root" tests/guests $(ARGS)
 
 guests-system: $(VENV)/.volumes  ## Test the libvirt driver as on an operator's hosts (needs root)
@@ -109,7 +109,7 @@ attacks: $(VENV)/.dev  ## Attack and break a cloud for minutes
 growth: $(VENV)/.dev  ## Compare what each request costs in a small and a larger cloud (ARGS="--sizes 1000 100000")
 	$(VENV)/bin/python -m benchmarks.growth $(or $(ARGS),--sizes 100 3000 --hosts 20 --rounds 1 --ceiling 3)
 
-guests-long: $(VENV)/.dev $(CLIENT)/.done  ## Run the tests with real guests that take too long for every change
+guests-long: $(VENV)/.dev $(CLIENT)/.done $(SUITES)/.done  ## Run the tests with real guests that take too long for every change
 	tests/guests/run $(PYTEST) --tier full -m "not root" tests/guests $(ARGS)
 
 guests-system-long: $(VENV)/.volumes  ## The same for the tests that need root

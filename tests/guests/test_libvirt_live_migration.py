@@ -115,8 +115,9 @@ def test_a_guest_stays_if_the_destination_cannot_take_it(hosts: Hosts) -> None:
         move.roll_back()
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
-    ("victim", "host"), [long("qemu, gently", "two"), ("libvirtd", "one"), long("qemu", "two"), long("libvirtd", "two")]
+    ("victim", "host"), [("qemu, gently", "two"), ("libvirtd", "one"), ("qemu", "two"), ("libvirtd", "two")]
 )
 def test_a_guest_runs_on_after_a_break_in_the_middle(endless: LiveMove, yard: Yard, victim: str, host: str) -> None:
     kill(yard, victim, host)

@@ -57,6 +57,7 @@ def test_an_ssh_session_goes_on_over_a_live_migration_there_and_back(guest: Gues
     assert on_disk == [str(number) for number in range(1, max(2, len(on_disk)) + 1)]
 
 
+@pytest.mark.full
 def test_a_revert_forgets_what_happened_after_the_resize(guest: Guest) -> None:
     write(guest, "small")
     boots, host = guest.boots(), guest.host
@@ -79,6 +80,7 @@ def test_a_confirmation_keeps_the_larger_guest_running(guest: Guest) -> None:
     assert len(list(guest.cloud.directory.glob(f"hosts/*/instances/{guest.id}*"))) == 1
 
 
+@pytest.mark.full
 def test_a_server_from_a_snapshot_has_the_files_of_that_moment(cloud: GuestCloud, guest: Guest) -> None:
     write(guest, "before")
     boots, action = guest.boots(), {"createImage": {"name": "moment"}}

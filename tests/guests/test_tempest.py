@@ -12,10 +12,11 @@ from tests.guests.tempest import suite
 from tests.suites.tempest.__main__ import PROGRAMS
 
 pytestmark = pytest.mark.skipif(
-    not (PROGRAMS.exists() and shutil.which("ping")), reason="This needs ping, and tempest from `make guests`."
+    not (PROGRAMS.exists() and shutil.which("ping")), reason="This needs ping, and tempest from `make guests-long`."
 )
 
 
+@pytest.mark.full
 def test_tempest_logs_in_from_inside(cloud: GuestCloud, tmp_path: Path) -> None:
     suite.configure(cloud, tmp_path)
     results = list(suite.run(cloud, tmp_path, "tempest.scenario.test_server_basic_ops"))

@@ -23,10 +23,7 @@ def run(*options: object) -> str:
     return done.stdout
 
 
-@pytest.mark.parametrize(
-    ("first", "count"),
-    [(0, 10), pytest.param(10, 30, marks=pytest.mark.integration), pytest.param(40, 60, marks=pytest.mark.full)],
-)
+@pytest.mark.parametrize(("first", "count"), [(0, 10), pytest.param(10, 90, marks=pytest.mark.full)])
 def test_whatever_happens_at_once_and_breaks_all_is_as_the_surviving_servers_need_it(first, count):
     assert f"0 of {count} seeds failed" in run("--first", first, "--seeds", count)
 
