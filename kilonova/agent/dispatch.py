@@ -148,7 +148,7 @@ class Dispatch:
     def _refuse_overridden(self, job: _Job) -> None:
         """Usually the command is a late duplicate. But a workflow in a restored database waits for this report."""
         ticket: Ticket = job.asked.ticket
-        LOG.warning("Command %s for server %s is of an overridden workflow", ticket.id, ticket.server)
+        LOG.warning("Command %s for server %s belongs to an overridden workflow", ticket.id, ticket.server)
         text = "The host has already carried out a later action on this server. The database may have been restored."
         report = CommandReport(ticket, False, error_code=calls.WORKFLOW_OVERRIDDEN, error=text, retriable=False)
         self._report(report, job.ctx)
