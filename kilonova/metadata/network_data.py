@@ -27,8 +27,8 @@ def network_data(vifs: Sequence[Doc], subnets: Mapping[str, Doc]) -> Doc:
             if mode:
                 dynamic.add(subnet["id"])  # DHCP and SLAAC configure all addresses of the subnet at once
             entry = {"id": f"network{len(networks)}", "link": _link_id(vif), "network_id": vif["network"]["id"]}
-            kind = f"ipv{subnet['ip_version']}"
-            networks.append(entry | ({"type": f"{kind}_{mode}"} if mode else {"type": kind, **_fixed(fixed, subnet)}))
+            entry["type"] = f"ipv{subnet['ip_version']}" + (f"_{mode}" if mode else "")
+            networks.append(entry if mode == "dhcp" else entry | _fixed(fixed, subnet))
     return {"links": [_link(vif) for vif in vifs], "networks": networks, "services": _services(subnets.values())}
 
 

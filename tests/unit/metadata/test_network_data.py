@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from kilonova.metadata.network_data import network_data
 
 VIF = {
@@ -52,10 +54,18 @@ def test_ipv6_without_autoconfiguration_is_told_as_well() -> None:
     assert network["routes"] == [{"network": "::", "netmask": "::", "gateway": "2001:db8::1"}]
 
 
-def test_with_dhcp_or_autoconfiguration_only_the_way_is_told() -> None:
-    four, six = of(FOUR | {"enable_dhcp": True}, SIX)["networks"]
-    assert (four["type"], six["type"]) == ("ipv4_dhcp", "ipv6_slaac")
+def test_with_dhcp_only_the_way_is_told() -> None:
+    four, six = of(FOUR | {"enable_dhcp": True}, SIX | {"ipv6_address_mode": None})["networks"]
+    assert (four["type"], six["type"]) == ("ipv4_dhcp", "ipv6_dhcp")
     assert "ip_address" not in four.keys() | six.keys()
+
+
+@pytest.mark.parametrize("mode", ["slaac", "dhcpv6-stateful", "dhcpv6-stateless"])
+def test_a_subnet_with_an_ipv6_address_mode_has_address_and_routes_too(mode: str) -> None:
+    network = of(FOUR, SIX | {"ipv6_address_mode": mode})["networks"][1]
+    assert (network["type"], network["ip_address"]) == (f"ipv6_{mode}", "2001:db8::5")
+    assert network["netmask"] == "ffff:ffff:ffff:ffff::"
+    assert network["routes"] == [{"network": "::", "netmask": "::", "gateway": "2001:db8::1"}]
 
 
 def test_two_addresses_of_a_dynamic_subnet_are_one_network() -> None:
