@@ -9,7 +9,7 @@ from typing import Any
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import guest_data
 from kilonova.core import log
-from kilonova.core.errors import KilonovaError, NotFound
+from kilonova.core.errors import Invalid, KilonovaError, NotFound
 from kilonova.http.error_format import REASONS, ErrorResponse, plain
 from kilonova.metadata import ec2, openstack
 from kilonova.metadata.finding import Finder
@@ -19,7 +19,9 @@ from kilonova.sql.shortage import shortage
 
 LOG = logging.getLogger(__name__)
 
-_TEXT = (("Content-Type", openstack.TEXT),)
+_TEXT = (("Content-Type", "text/plain; charset=UTF-8"),)
+_BYTES = (("Content-Type", "text/plain; charset=ISO-8859-1"),)
+_JSON = (("Content-Type", "application/json"),)
 _READS = ("GET", "HEAD")
 
 
@@ -29,10 +31,10 @@ class NothingHere(NotFound):
     code, message = "nothing_here", "There is nothing at this path."
 
 
-class MethodUnusable(KilonovaError):
-    """Only the password can be written."""
+class MethodUnusable(Invalid):
+    """Only the password can be written. Neutron's proxy passes on no status 405."""
 
-    status, code, message = 405, "method_unusable", "{method} is not used here."
+    code, message = "method_unusable", "{method} is not used here."
 
 
 class MetadataApp:
@@ -71,14 +73,12 @@ class MetadataApp:
         reading = self._finder.find(environ)
         if writes:
             return self._set_password(reading.server.uuid, environ)
-        if segments[0] == "openstack":
-            found = openstack.read(reading, segments[1:])
-        else:
-            content = ec2.read(reading, segments)
-            found = None if content is None else (content, openstack.TEXT)
-        if found is None:
+        content = openstack.read(reading, segments[1:]) if segments[0] == "openstack" else ec2.read(reading, segments)
+        if content is None:
             raise NothingHere
-        return 200, (("Content-Type", found[1]),), found[0]
+        if segments[-1].endswith(".json"):
+            return 200, _JSON, content
+        return 200, _TEXT if _is_utf8(content) else _BYTES, content
 
     def _set_password(self, uuid: str, environ: dict[str, Any]) -> ErrorResponse:
         length = int(environ.get("CONTENT_LENGTH") or 0)
@@ -86,3 +86,12 @@ class MetadataApp:
         guest_data.set_password(self._api, uuid, password)
         self._finder.forget(uuid)
         return 200, _TEXT, b""
+
+
+def _is_utf8(content: bytes) -> bool:
+    """Neutron's proxy decodes each body by its character set, and encodes it again. Only ISO-8859-1 keeps any bytes."""
+    try:
+        content.decode()
+    except UnicodeDecodeError:
+        return False
+    return True

@@ -36,7 +36,7 @@ def files(reading: Reading) -> dict[str, bytes]:
         for name in openstack.names(reading, version):
             content = openstack.read(reading, (version, name)) if name != openstack.PASSWORD else None
             if content is not None:
-                found[f"openstack/{version}/{name}"] = content[0]
+                found[f"openstack/{version}/{name}"] = content
     for index, (_, text) in enumerate(reading.data.files):
         found[f"openstack/{openstack.CONTENT}/{index:04}"] = text
     return found

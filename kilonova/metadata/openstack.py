@@ -18,8 +18,6 @@ VERSIONS = (
 )  # fmt: skip
 PASSWORD, CONTENT, VENDOR_DATA2 = "password", "content", "vendor_data2.json"
 
-JSON, TEXT, BYTES = "application/json", "text/plain; charset=UTF-8", "application/octet-stream"
-
 
 @dataclass(frozen=True, slots=True)
 class File:
@@ -27,7 +25,6 @@ class File:
 
     name: str
     since: str
-    kind: str
     content: Callable[[Reading, str], bytes | None]
 
 
@@ -114,12 +111,12 @@ def _vendor_data2(reading: Reading, version: str) -> bytes:
 
 
 FILES = (
-    File("meta_data.json", "2012-08-10", JSON, _meta_data),
-    File("user_data", "2012-08-10", BYTES, lambda r, v: r.data.user_data),
-    File(PASSWORD, "2013-04-04", TEXT, lambda r, v: r.data.password.encode()),
-    File("vendor_data.json", "2013-10-17", JSON, _vendor_data),
-    File("network_data.json", "2015-10-15", JSON, _network_data),
-    File(VENDOR_DATA2, "2016-10-06", JSON, _vendor_data2),
+    File("meta_data.json", "2012-08-10", _meta_data),
+    File("user_data", "2012-08-10", lambda r, v: r.data.user_data),
+    File(PASSWORD, "2013-04-04", lambda r, v: r.data.password.encode()),
+    File("vendor_data.json", "2013-10-17", _vendor_data),
+    File("network_data.json", "2015-10-15", _network_data),
+    File(VENDOR_DATA2, "2016-10-06", _vendor_data2),
 )
 
 
@@ -133,19 +130,18 @@ def is_password(segments: Sequence[str]) -> bool:
     return len(segments) == 2 and segments[1] == PASSWORD and _version(segments[0]) >= "2013-04-04"
 
 
-def read(reading: Reading, segments: Sequence[str]) -> tuple[bytes, str] | None:
-    """A file or a list of a directory, and its content type; None for an unknown path. segments: below `openstack`."""
+def read(reading: Reading, segments: Sequence[str]) -> bytes | None:
+    """A file or a list of a directory; None for an unknown path. segments: below `openstack`."""
     if not segments:
-        return listing([*VERSIONS, LATEST]), TEXT
+        return listing([*VERSIONS, LATEST])
     if segments[0] == CONTENT:
         return _content(reading, segments[1:])
     version = _version(segments[0])
     files = [file for file in FILES if version and file.since <= version]
     if len(segments) == 1 and files:
-        return listing(names(reading, segments[0])), TEXT
+        return listing(names(reading, segments[0]))
     file = next((file for file in files if [file.name] == list(segments[1:])), None)
-    content = None if file is None else file.content(reading, version)
-    return None if file is None or content is None else (content, file.kind)
+    return None if file is None else file.content(reading, version)
 
 
 def names(reading: Reading, version: str) -> list[str]:
@@ -161,7 +157,6 @@ def _version(name: str) -> str:
     return name if name in VERSIONS else ""
 
 
-def _content(reading: Reading, segments: Sequence[str]) -> tuple[bytes, str] | None:
+def _content(reading: Reading, segments: Sequence[str]) -> bytes | None:
     found = {f"{index:04}": content for index, (_, content) in enumerate(reading.data.files)}
-    content = found.get(segments[0]) if len(segments) == 1 else None
-    return None if content is None else (content, BYTES)
+    return found.get(segments[0]) if len(segments) == 1 else None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import gzip
 
 import pytest
 
@@ -111,6 +112,32 @@ def test_a_directory_of_keys_lists_their_names(guest: Guest) -> None:
 def test_user_data_come_back_as_the_bytes_that_they_were(guest: Guest) -> None:
     assert guest.get("/latest/user-data") == USER_DATA
     assert guest.get("/openstack/latest/user_data") == USER_DATA
+
+
+@pytest.mark.parametrize(
+    ("content", "charset"),
+    [
+        ("#!/bin/sh\necho é\n".encode(), "UTF-8"),
+        (bytes(range(256)), "ISO-8859-1"),
+        (gzip.compress(b"#!/bin/sh\n", mtime=0), "ISO-8859-1"),
+    ],
+    ids=["text", "binary", "compressed"],
+)
+def test_files_of_users_have_a_character_set_in_which_neutrons_proxy_can_decode_them(
+    place: Place, content: bytes, charset: str
+) -> None:
+    encoded = base64.b64encode(content).decode()
+    guest = place.guest(user_data=encoded, personality=[{"path": "/a", "contents": encoded}])
+    for path in ("/latest/user-data", "/openstack/latest/user_data", "/openstack/content/0000"):
+        answer = guest.ask(path)
+        assert (answer.body, answer.headers["content-type"]) == (content, f"text/plain; charset={charset}")
+
+
+def test_all_other_answers_are_json_or_text_in_utf8(guest: Guest) -> None:
+    for name in ("meta_data", "network_data", "vendor_data", "vendor_data2"):
+        assert guest.ask(f"/openstack/latest/{name}.json").headers["content-type"] == "application/json"
+    for path in ("/", "/latest", "/latest/meta-data/hostname", "/openstack", "/openstack/latest/password", "/none"):
+        assert guest.ask(path).headers["content-type"] == "text/plain; charset=UTF-8"
 
 
 @pytest.mark.parametrize(

@@ -161,7 +161,7 @@ def test_a_user_reads_the_password_that_the_guest_has_set_and_clears_it(place: P
     [("POST", PATH), ("PUT", PASSWORD), ("DELETE", PASSWORD), ("POST", "/openstack/2012-08-10/password"), ("POST", "")],
 )
 def test_all_else_is_only_read(guest: Guest, method: str, path: str) -> None:
-    assert guest.ask(path, method, b"x").status == 405
+    assert guest.ask(path, method, b"x").status == 400
 
 
 def test_a_network_service_that_is_away_is_said_to_be(place: Place) -> None:

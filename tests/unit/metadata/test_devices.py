@@ -29,4 +29,4 @@ def test_shares_are_listed_since_2025(version: str, devices: list[dict[str, str]
     data = GuestData(server("s"), "cell", ServerExtra(), (), None, b"", (SHARE,))
     found = openstack.read(Reading(API, MetadataSettings(), data), [version, "meta_data.json"])
     assert found is not None
-    assert json.loads(found[0])["devices"] == devices
+    assert json.loads(found)["devices"] == devices
