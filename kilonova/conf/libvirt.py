@@ -49,7 +49,8 @@ OPTS = (
     cfg.ListOpt(
         "disk_cachemodes", default=[],
         item_type=types.String(regex=r"^(file|block|network)=(default|none|writethrough|writeback|directsync|unsafe)$"),
-        help="Cache modes by type of disk, as file=writeback. Unset means none, but writeback for files without KVM.",
+        help="Cache modes by type of disk, as file=writeback. Unset means none, but writeback for files without KVM."
+        " Multiattach volumes always have none.",
     ),
     cfg.BoolOpt("volume_use_multipath", default=False, help="Reach iSCSI, FC and NVMe volumes by several paths."),
     cfg.IntOpt("num_volume_scan_tries", default=5, help="How often os-brick looks for the device of a volume."),

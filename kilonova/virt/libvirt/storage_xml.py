@@ -57,7 +57,7 @@ def disk(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collection[str]
     settings, bus = host.settings, _bus(host, spec, drive)
     place = _free_place(drive, bus, taken)
     element = ET.Element("disk", type=drive.type, device=drive.device)
-    cache = lookup(settings.disk_cachemodes, drive.type)
+    cache = "none" if drive.shareable else lookup(settings.disk_cachemodes, drive.type)  # hosts share no cache
     cache = cache or ("writeback" if settings.emulated and drive.type == "file" else "none")
     add(element, "driver", name="qemu", type=drive.format, cache=cache, discard=settings.hw_disk_discard)
     _add_source(element, drive)

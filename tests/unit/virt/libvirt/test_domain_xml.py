@@ -116,6 +116,14 @@ def test_a_rescue_disk_boots_and_comes_last_if_it_names_its_bus(bus: str | None,
     assert values(made, "devices/disk[boot]/target/@dev") == [target]
 
 
+def test_a_multiattach_volume_has_no_cache_whatever_the_option_says() -> None:
+    host = replace(HOST, settings=replace(SETTINGS, disk_cachemodes=("network=writeback",)))
+    volume = Drive("volume", "pool/volume", type="network", protocol="rbd")
+    spec = GuestSpec("uuid", "name", "hostname", "project", "user", 1, 512, 1)
+    made = ET.fromstring(domain_xml(host, Record.of(spec), (volume, replace(volume, shareable=True))))
+    assert values(made, "devices/disk/driver/@cache") == ["writeback", "none"]
+
+
 def test_options_are_copied_and_checked(tmp_path: Path) -> None:
     (file := tmp_path / "agent.conf").write_text("[libvirt]\nhw_machine_type = x86_64=q35\n[vnc]\nenabled = false\n")
     settings = LibvirtSettings.from_conf(load([file]))
