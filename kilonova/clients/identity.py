@@ -32,9 +32,9 @@ class Identity(Protocol):
 
     def list_projects(self, name: str | None = None) -> list[Doc]: ...
 
-    def registered_limits(self, region: str | None = None) -> dict[str, int]: ...
+    def registered_limits(self, region: str | None = None, service: str | None = None) -> dict[str, int]: ...
 
-    def limits(self, project_id: str, region: str | None = None) -> dict[str, int]: ...
+    def limits(self, project_id: str, region: str | None = None, service: str | None = None) -> dict[str, int]: ...
 
 
 class HttpIdentity:
@@ -43,6 +43,7 @@ class HttpIdentity:
     def __init__(self, rest: RestClient) -> None:
         self._rest = rest
         self._projects: dict[str, tuple[float, Doc | None]] = {}
+        self._service_types: dict[str, str] = {}
 
     def as_user(self, ctx: Context | None) -> Self:
         """This client with the user's own token, if the request has one."""
@@ -88,21 +89,30 @@ class HttpIdentity:
         """All projects, or those of a name."""
         return self._list("projects", name=name)
 
-    def limits(self, project_id: str, region: str | None = None) -> dict[str, int]:
+    def limits(self, project_id: str, region: str | None = None, service: str | None = None) -> dict[str, int]:
         """The unified limits of a project by resource: its own, or else the registered defaults; -1 for unlimited.
 
         Keystone shows a project's own limits to that project only. region: leave out limits of other regions, and
-        prefer those of this region to those without one.
+        prefer those of this region to those without one. service: a type in the catalogue; leave out the limits of
+        other services.
         """
-        registered = self.registered_limits(region)
-        limits = self._list("limits", project_id=project_id)
+        registered = self.registered_limits(region, service)
+        limits = self._of_service(self._list("limits", project_id=project_id), service)
         own = [row for row in limits if row["project_id"] == project_id]
         return registered | _by_resource(own, "resource_limit", region)
 
-    def registered_limits(self, region: str | None = None) -> dict[str, int]:
-        """The unified limits of projects without their own, by resource. region: as in `limits`."""
-        rows = self._list("registered_limits")
-        return _by_resource(rows, "default_limit", region)
+    def registered_limits(self, region: str | None = None, service: str | None = None) -> dict[str, int]:
+        """The unified limits of projects without their own, by resource. region, service: as in `limits`."""
+        return _by_resource(self._of_service(self._list("registered_limits"), service), "default_limit", region)
+
+    def _of_service(self, limits: list[Doc], kind: str | None) -> list[Doc]:
+        if kind is None:
+            return limits
+        if any(row["service_id"] not in self._service_types for row in limits):
+            catalog = self._rest.get(self._path("/auth/catalog"))["catalog"]  # which, unlike /services, all may read
+            unlisted = {row["service_id"]: "" for row in limits}
+            self._service_types |= unlisted | {service["id"]: service["type"] for service in catalog}
+        return [row for row in limits if self._service_types[row["service_id"]] == kind]
 
     def tokens_url(self) -> str:
         """The URL at which users get tokens."""

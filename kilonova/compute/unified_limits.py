@@ -79,12 +79,12 @@ class UnifiedLimits:
 
 def of_project(api: ApiContext, project: str) -> UnifiedLimits:
     """The limits of a project. Raises Unavailable."""
-    return UnifiedLimits(api.identity.limits(project, api.settings.region), api.settings)
+    return UnifiedLimits(api.identity.limits(project, api.settings.region, "compute"), api.settings)
 
 
 def defaults(api: ApiContext) -> UnifiedLimits:
     """The registered limits, which projects without their own have. Raises Unavailable."""
-    return UnifiedLimits(api.identity.registered_limits(api.settings.region), api.settings)
+    return UnifiedLimits(api.identity.registered_limits(api.settings.region, "compute"), api.settings)
 
 
 def fit_servers(api: ApiContext, project: str, servers: int, amounts: Mapping[str, int]) -> Fit:

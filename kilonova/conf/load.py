@@ -44,6 +44,7 @@ from kilonova.conf import (
     services,
     simulated,
 )
+from kilonova.conf.former_names import FORMER_NAMES, with_former_names
 from kilonova.core import log
 
 LOG = logging.getLogger(__name__)
@@ -109,7 +110,7 @@ APPLICATIONS: Mapping[str, Options] = {"compute": COMPUTE, "placement": PLACEMEN
 
 # Groups whose options are registered by libraries, some only when they are used.
 _LIBRARY_GROUPS = frozenset((
-    "keystone_authtoken", "oslo_policy", "oslo_limit",
+    "keystone_authtoken", "oslo_policy",
     "oslo_messaging_rabbit", "oslo_messaging_metrics", "oslo_messaging_tracing",
 ))  # fmt: skip
 _NOT_NEEDED: Mapping[tuple[str, str], str] = {
@@ -156,7 +157,7 @@ def load(
     log.register(conf)
     rows = APPLICATIONS[application]
     for group, options in rows.items():
-        conf.register_opts(options, group=None if group == "DEFAULT" else group)
+        conf.register_opts(with_former_names(group, options), group=None if group == "DEFAULT" else group)
     _read(conf, paths)
     if application == "compute":
         conf.set_default("host", socket.gethostname())
@@ -227,7 +228,7 @@ def without_effect(files: Iterable[str], rows: Options) -> list[str]:
     """One sentence for each option in the files that Kilonova does not read: known to Nova, not needed or unknown."""
     known = json.loads(Path(__file__).with_name("known_options.json").read_bytes())
     declared = {(group, option.dest) for group, options in _all_rows(rows).items() for option in options}
-    declared |= {("DEFAULT", name) for name in _log_options()}
+    declared |= {("DEFAULT", name) for name in _log_options()} | FORMER_NAMES.keys()
     lines: list[str] = []
     for group, name in _named_in(files):
         if (group, name) in declared or group in _LIBRARY_GROUPS or (group == "DEFAULT" and name in _LIBRARY_DEFAULTS):
@@ -245,7 +246,7 @@ def without_effect(files: Iterable[str], rows: Options) -> list[str]:
 
 
 _CREDENTIAL_GROUPS = frozenset((
-    "keystone", "placement", "neutron", "cinder", "cyborg", "ironic", "service_user", "glance",
+    "keystone", "placement", "neutron", "cinder", "cyborg", "ironic", "manila", "service_user", "glance",
     "vendordata_dynamic_auth",
 ))  # fmt: skip
 

@@ -227,6 +227,17 @@ def test_the_limits_of_a_project_are_its_own_before_the_registered_and_those_of_
     assert client.limits("p", "here") == {"a": 1, "b": 6, "c": 5}
 
 
+def test_limits_of_another_service_with_the_same_resource_name_do_not_apply() -> None:
+    rows = [
+        {"service_id": service, "resource_name": "servers", "region_id": None, "default_limit": number}
+        for service, number in (("ours", 10), ("theirs", 2), ("disabled", 3))
+    ]
+    catalog = {"catalog": [{"id": "ours", "type": "compute"}, {"id": "theirs", "type": "baremetal"}]}
+    registered = (200, {"registered_limits": rows})
+    client = identity.HttpIdentity(rest(Scripted(registered, (200, catalog), registered)))
+    assert [client.registered_limits(service="compute") for _ in range(2)] == [{"servers": 10}] * 2
+
+
 def test_a_project_that_may_not_be_looked_at_is_an_error_and_not_remembered() -> None:
     service = identity.HttpIdentity(rest(Scripted((500, {}), (200, {"project": {"id": "p"}}))))
     with pytest.raises(RemoteUnavailable):
