@@ -113,6 +113,14 @@ def refused(error: RemoteUnavailable) -> bool:
     return isinstance(cause, exceptions.HttpError) and cause.http_status < 500
 
 
+def has_credentials(conf: Any, group: str) -> bool:
+    """Whether an option group has an `auth_type`, or names a section with one."""
+    from keystoneauth1 import loading
+
+    loading.register_auth_conf_options(conf, group)
+    return bool(conf[group].auth_type or conf[group].auth_section)
+
+
 def service_tokens(conf: Any, groups: Sequence[str], transport: Transport) -> ServiceTokens:
     """Tokens for the credentials of the first option group that has an `auth_type`. Raises CredentialsUnusable.
 
@@ -123,12 +131,13 @@ def service_tokens(conf: Any, groups: Sequence[str], transport: Transport) -> Se
     from kilonova.clients import adapter
 
     for group in groups:
-        loading.register_auth_conf_options(conf, group)
-        if conf[group].auth_type or conf[group].auth_section:
+        if has_credentials(conf, group):
             try:
                 plugin = loading.load_auth_from_conf_options(conf, group)
             except exceptions.ClientException as error:
                 raise CredentialsUnusable(reason=f"[{group}]: {str(error).rstrip('.')}") from error
+            if plugin is None:
+                raise CredentialsUnusable(reason=f"[{group}] auth_section names a section without auth_type")
             return ServiceTokens(plugin, session.Session(auth=plugin, session=adapter.session(transport)))
     raise CredentialsUnusable(reason=f"auth_type is set in none of the groups {', '.join(groups)}")
 
@@ -207,8 +216,10 @@ SERVICES: Mapping[str, tuple[tuple[str, ...], str]] = {
 }
 
 
-def rest_client(conf: Any, group: str, transport: Transport, tokens: ServiceAccount) -> RestClient:
-    """A client of the service that an option group describes.
+def rest_client(
+    conf: Any, group: str, transport: Transport, tokens: ServiceAccount, service: ServiceAccount | None = None
+) -> RestClient:
+    """A client of the service that an option group describes. service: gives the service token; by default `tokens`.
 
     The URL is `endpoint_override` (for volumes `endpoint_template`) if it is set, or else that of the catalogue. Its
     project id is removed for volumes.
@@ -237,7 +248,7 @@ def rest_client(conf: Any, group: str, transport: Transport, tokens: ServiceAcco
         transport,
         tokens,
         microversion=microversion,
-        send_service_token=conf.service_user.send_service_user_token,
+        service_tokens=service or tokens,
     )
 
 

@@ -7,7 +7,7 @@ which program serves it. Calls are on hot paths, so this module does not use the
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Protocol, Self
 from urllib.parse import quote, urlencode
 
@@ -29,6 +29,12 @@ class RemoteBusy(RemoteUnavailable, TryAgain):
     """The service answered 503 with a Retry-After header."""
 
     code, message = "remote_busy", "The {service} service cannot do this at the moment: {reason}"
+
+
+class RemoteUnauthorized(RemoteUnavailable):
+    """The service answered 401: it refuses the user's token, the service user's, or the service token."""
+
+    code, message = "remote_unauthorized", "The {service} service does not accept the token: {reason}"
 
 
 class RemoteInvalid(Invalid):
@@ -90,20 +96,31 @@ class TokenSource(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class FixedToken:
-    """A user's token, which cannot be renewed. service: this service's own tokens, to send with it."""
+    """A user's token, which cannot be renewed."""
 
-    token: str
-    service: TokenSource | None = None
+    token: str = field(repr=False)
 
     def headers(self) -> Mapping[str, str]:
-        if self.service is None:
-            return {"X-Auth-Token": self.token}
-        return {"X-Auth-Token": self.token, "X-Service-Token": self.service.headers()["X-Auth-Token"]}
+        return {"X-Auth-Token": self.token}
 
     def renew(self, stale: Mapping[str, str]) -> bool:
-        if self.service is None:
-            return False
-        return self.service.renew({"X-Auth-Token": stale.get("X-Service-Token", "")})
+        return False
+
+
+@dataclass(frozen=True, slots=True)
+class WithServiceToken:
+    """A caller's token and a service token, which shows that Compute calls, and keeps an expired token valid."""
+
+    caller: TokenSource
+    service: TokenSource
+
+    def headers(self) -> Mapping[str, str]:
+        return {**self.caller.headers(), "X-Service-Token": self.service.headers()["X-Auth-Token"]}
+
+    def renew(self, stale: Mapping[str, str]) -> bool:
+        """A 401 does not say which token was refused, so both are renewed."""
+        renewed = self.caller.renew(stale)
+        return self.service.renew({"X-Auth-Token": stale["X-Service-Token"]}) or renewed
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +144,8 @@ class Response:
 class RestClient:
     """A client of one service at one endpoint. endpoint: a URL, or a function that returns it and is called each time.
 
-    microversion: the name of the service in the `OpenStack-API-Version` header.
+    microversion: the name of the service in the `OpenStack-API-Version` header. service_tokens: sent as
+    `X-Service-Token` with every request.
     """
 
     def __init__(
@@ -138,27 +156,26 @@ class RestClient:
         tokens: TokenSource,
         *,
         microversion: str | None = None,
-        send_service_token: bool = False,
+        service_tokens: TokenSource | None = None,
     ) -> None:
         self.service = service
         self._endpoint = endpoint
         self._transport = transport
-        self._tokens = tokens
+        self._tokens = tokens if service_tokens is None else WithServiceToken(tokens, service_tokens)
         self._microversion = microversion or service
-        self._service_token = send_service_token
+        self._service_tokens = service_tokens
 
     def as_user(self, ctx: context.Context | None) -> Self:
         """This client with the user's own token; unchanged if the context has none (work from the bus)."""
         if ctx is None or not ctx.auth_token:
             return self
-        own = self._tokens if self._service_token else None
         return type(self)(
             self.service,
             self._endpoint,
             self._transport,
-            FixedToken(ctx.auth_token, own),
+            FixedToken(ctx.auth_token),
             microversion=self._microversion,
-            send_service_token=self._service_token,
+            service_tokens=self._service_tokens,
         )
 
     def url(self, path: str) -> str:
@@ -255,6 +272,7 @@ _encode = json.dumps
 
 _BY_STATUS: Errors = {
     400: RemoteInvalid,
+    401: RemoteUnauthorized,
     403: RemoteForbidden,
     404: RemoteNotFound,
     409: RemoteConflict,

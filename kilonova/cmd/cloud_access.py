@@ -13,14 +13,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from kilonova.clients.auth import CredentialsUnusable, ServiceTokens, catalog_endpoint, refused, service_tokens
+from kilonova.clients.auth import ServiceTokens, catalog_endpoint, refused
 from kilonova.clients.placement import HttpPlacement
-from kilonova.clients.rest import EndpointNotFound, RemoteUnavailable, RestClient
+from kilonova.clients.rest import EndpointNotFound, RemoteUnavailable, RestClient, Transport
 from kilonova.clients.servers import HttpServers
 from kilonova.cmd import os_cloud, state_dir
 from kilonova.cmd.os_cloud import Login
-from kilonova.http.transport import SocketTransport, socket_transport
-from kilonova.wiring.broker import CREDENTIALS
+from kilonova.wiring.service_users import CREDENTIALS, ServiceUsers
 
 _INTERFACES: Final = ("internal", "public")
 _PUBLIC: Final = ("public", "internal")
@@ -43,15 +42,15 @@ def open_cloud(arguments: argparse.Namespace, conf: Any, environ: Mapping[str, s
     for name in ("keystoneauth", "urllib3"):
         logging.getLogger(name).setLevel(logging.ERROR)  # this command reports the same errors itself
     login = _login(arguments, environ)
+    transport: Transport
     if login is not None:
         tokens, transport = ServiceTokens(login.session.auth, login.session), os_cloud.transport(login)
     else:
-        try:
-            tokens, transport = _of_configuration(conf)
-        except CredentialsUnusable:
-            if any(conf[group].auth_type or conf[group].auth_section for group in CREDENTIALS):
-                raise
+        users = ServiceUsers(conf)
+        group = users.credentials_of(CREDENTIALS[0])
+        if group is None:
             return "there are no credentials: name a cloud with --os-cloud, or set [keystone_authtoken]."
+        tokens, transport = users.tokens(), users.transport(group)
     region = arguments.region or (login.region if login else None)
     interfaces = _PUBLIC if login else _INTERFACES
 
@@ -79,15 +78,3 @@ def _login(arguments: argparse.Namespace, environ: Mapping[str, str]) -> Login |
     if arguments.os_cloud or environ.get("OS_CLOUD") or environ.get("OS_AUTH_URL"):
         return os_cloud.login(arguments.os_cloud, environ)
     return None
-
-
-def _of_configuration(conf: Any) -> tuple[ServiceTokens, SocketTransport]:
-    """Tokens and a transport from the options in the configuration. Raises CredentialsUnusable."""
-    from keystoneauth1 import loading
-
-    for group in CREDENTIALS:
-        loading.register_session_conf_options(conf, group)
-        loading.register_auth_conf_options(conf, group)
-    group = next((group for group in CREDENTIALS if conf[group].auth_type or conf[group].auth_section), CREDENTIALS[0])
-    transport = socket_transport(conf[group])
-    return service_tokens(conf, CREDENTIALS, transport), transport

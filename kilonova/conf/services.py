@@ -5,6 +5,8 @@ keystoneauth registers the options for credentials (`auth_type`, `auth_url`, `us
 
 from __future__ import annotations
 
+from typing import Any
+
 from oslo_config import cfg
 
 
@@ -67,7 +69,7 @@ CINDER = (
     cfg.StrOpt(
         "catalog_info",
         default="volumev3::publicURL",
-        regex=r"^\w+:\w*:.*$",
+        regex=r"^[\w-]+:[\w-]*:.*$",
         help="Type, name and interface in the catalog, with colons between.",
     ),
     cfg.StrOpt("endpoint_template", help="URL to use in the place of the catalog's; a project at its end is ignored."),
@@ -76,6 +78,23 @@ CINDER = (
 )
 SERVICE_USER = (
     *_connection(),
-    cfg.BoolOpt("send_service_user_token", default=False, help="Send the service's token beside the user's."),
+    cfg.BoolOpt(
+        "send_service_user_token", default=False, help="A service token is always sent. Setting false gets a warning."
+    ),
 )
 VENDORDATA_DYNAMIC_AUTH = _connection()
+
+
+def connection_options(conf: Any, group: str) -> Any:
+    """The TLS options and the timeout of a group.
+
+    keystonemiddleware declares those of `[keystone_authtoken]` when it is imported, which agents and conductors never
+    do. So they are read into an object of their own, like those of a group that the application does not declare.
+    """
+    if group != "keystone_authtoken" and "cafile" in conf[group]:
+        return conf[group]
+    own = cfg.ConfigOpts()
+    own.register_opts([*_connection(), cfg.IntOpt("http_connect_timeout")], group=group)
+    own([], default_config_files=list(conf.config_file), default_config_dirs=[])
+    own.set_default("timeout", own[group].http_connect_timeout, group=group)
+    return own[group]

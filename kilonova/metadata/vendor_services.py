@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from kilonova.clients.auth import service_tokens
+from kilonova.clients.auth import has_credentials, service_tokens
 from kilonova.clients.rest import RemoteUnavailable, RestClient, TokenSource, failure
 from kilonova.conf.load import ConfigError
 from kilonova.core import clock, json
@@ -139,10 +139,7 @@ def _target(text: str) -> tuple[str, str, str]:
 
 def _tokens(conf: Any) -> TokenSource:
     """Tokens of the credentials in `[vendordata_dynamic_auth]`, if there are any."""
-    from keystoneauth1 import loading
-
-    loading.register_auth_conf_options(conf, AUTH)
-    if not (conf[AUTH].auth_type or conf[AUTH].auth_section):
+    if not has_credentials(conf, AUTH):
         LOG.warning("[%s] has no auth_type: vendor data services get requests without a token", AUTH)
         return _NoToken()
     seconds = conf[AUTH].timeout or conf.api.vendordata_dynamic_read_timeout  # guests wait for the token too

@@ -9,13 +9,12 @@ from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
 from kilonova.agent.sources import AgentSources
 from kilonova.agent.state import agent_identity
-from kilonova.clients.auth import rest_client, service_tokens
 from kilonova.clients.images import HttpImages
 from kilonova.clients.placement import HttpPlacement
-from kilonova.http.transport import SocketTransport, socket_transport
-from kilonova.wiring.broker import CREDENTIALS, open_bus
+from kilonova.wiring.broker import open_bus
 from kilonova.wiring.drivers import open_driver
 from kilonova.wiring.parts import Cloud, Part, process
+from kilonova.wiring.service_users import ServiceUsers
 
 
 def agent(conf: Any) -> Cloud:
@@ -23,9 +22,8 @@ def agent(conf: Any) -> Cloud:
     directory = Path(conf.state_path)
     directory.mkdir(parents=True, exist_ok=True)
     bus = open_bus(conf)
-    tokens = service_tokens(conf, CREDENTIALS, SocketTransport())
-    capacity = rest_client(conf, "placement", socket_transport(conf.placement), tokens)
-    images = HttpImages(rest_client(conf, "glance", socket_transport(conf.glance), tokens))
+    users = ServiceUsers(conf)
+    capacity, images = users.rest("placement"), HttpImages(users.rest("glance"))
     driver = open_driver(conf, directory, AgentSources(bus, images))
     settings, identity = AgentSettings.from_conf(conf), agent_identity(directory, conf.host)
     one = Agent(identity, bus, driver, HttpPlacement(capacity), settings, directory)

@@ -1,4 +1,4 @@
-"""The message bus of a process, and the option groups with its credentials."""
+"""The message bus of a process."""
 
 from __future__ import annotations
 
@@ -6,9 +6,6 @@ from typing import Any
 
 from kilonova.bus.bus import Bus
 from kilonova.core.errors import Invalid
-
-CREDENTIALS = ("service_user", "keystone_authtoken")
-"""Option groups for credentials of this service. The first one with an `auth_type` is used."""
 
 
 class NeedsSetting(Invalid):

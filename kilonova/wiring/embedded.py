@@ -44,10 +44,11 @@ from kilonova.http.auth import Auth, Authenticates
 from kilonova.http.op import AnyOp
 from kilonova.http.policy import Policy
 from kilonova.http.router import Router
+from kilonova.http.transport import SocketTransport
 from kilonova.lab.calls import comparisons
 from kilonova.sql.engine import Database
-from kilonova.wiring.broker import CREDENTIALS
-from kilonova.wiring.parts import Clients, ComputeForEmbedded, WsgiApp
+from kilonova.wiring.parts import Clients, ComputeForEmbedded, WsgiApp, clients_over
+from kilonova.wiring.service_users import ServiceUsers
 from kilonova.wiring.www_authenticate import auth_uri
 
 
@@ -155,9 +156,9 @@ class _EmbeddedIdentity:
 class _ExternalIdentity:
     """An external Keystone. Resources of the first start belong to the project of the service users."""
 
-    def __init__(self, conf: Any, transport: Transport) -> None:
+    def __init__(self, conf: Any) -> None:
         self.auth, self.url = Auth(conf), auth_uri(conf)
-        self._tokens = client_auth.service_tokens(conf, CREDENTIALS, transport)
+        self._tokens = ServiceUsers(conf).tokens()
 
     def tokens(self, _username: str) -> ServiceAccount:
         return self._tokens
@@ -173,16 +174,18 @@ class _ExternalIdentity:
 class Embedded:
     """The embedded services.
 
-    `identity` works from the start, because the others need its tokens; `build` makes the rest.
+    `identity` works from the start, because the others need its tokens; `build` makes the rest. route: wraps a
+    transport, so that requests to these services stay in the process.
     """
 
-    def __init__(self, settings: EmbeddedSettings, conf: Any, transport: Transport, policy: Policy) -> None:
-        self.settings, self._conf, self._transport, self._policy = settings, conf, transport, policy
+    def __init__(
+        self, settings: EmbeddedSettings, conf: Any, route: Callable[[Transport], Transport], policy: Policy
+    ) -> None:
+        self.settings, self._conf, self._route, self._policy = settings, conf, route, policy
+        self._transport = route(SocketTransport())
         self.databases = {service: settings.open(service) for service in settings.services}
         own = self.databases.get("identity")
-        self._identity = (
-            _EmbeddedIdentity(settings, own, conf, transport) if own else _ExternalIdentity(conf, transport)
-        )
+        self._identity = _EmbeddedIdentity(settings, own, conf, self._transport) if own else _ExternalIdentity(conf)
         self.auth: Authenticates = self._identity.auth
         self.streamed = streamed_operations("") if "images" in settings.services else Router(())
         """Operations that read their request body themselves, as a stream."""
@@ -190,6 +193,10 @@ class Embedded:
     def tokens(self, username: str) -> ServiceAccount:
         """Tokens of a service user."""
         return self._identity.tokens(username)
+
+    def clients(self) -> Clients:
+        """Compute's clients of other services."""
+        return clients_over(ServiceUsers(self._conf, self._route, self.tokens("nova")).rest)
 
     def behind(self, service: str, policy: Policy | None = None) -> Callable[[WsgiApp], WsgiApp]:
         """A function that puts middleware before a service.

@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import urljoin
 
-from kilonova.clients.auth import rest_client
 from kilonova.conf import databases
 from kilonova.conf.all_in_one import Secrets
 from kilonova.conf.http_server import url
 from kilonova.http.policy import Policy, compute_rules
 from kilonova.http.server import HttpServer
 from kilonova.http.server_settings import server_settings
-from kilonova.http.transport import RoutedTransport, SocketTransport, WsgiTransport
+from kilonova.http.transport import RoutedTransport, WsgiTransport
 from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import SharedClock
 from kilonova.wiring.broker import NeedsSetting
 from kilonova.wiring.embedded import Embedded, EmbeddedSettings
-from kilonova.wiring.parts import Cloud, LateApp, clients_over, mounted
+from kilonova.wiring.parts import Cloud, LateApp, mounted
 
 
 def embedded(conf: Any) -> Cloud:
@@ -37,7 +37,7 @@ def embedded(conf: Any) -> Cloud:
         return opened[-1]
 
     Path(conf.state_path).mkdir(parents=True, exist_ok=True)
-    transport = RoutedTransport({base: WsgiTransport(root)}, SocketTransport())
+    route = partial(RoutedTransport, {base: WsgiTransport(root)})
     user_password = options.demo_password or options.admin_password
     services = Embedded(
         EmbeddedSettings(
@@ -55,12 +55,10 @@ def embedded(conf: Any) -> Cloud:
             },
         ),
         conf,
-        transport,
+        route,
         Policy(compute_rules(), conf),
     )
-    tokens = services.tokens("nova")
-    clients = clients_over(lambda group: rest_client(conf, group, transport, tokens))
-    apps, parts = services.build(clients, options.compute_url)
+    apps, parts = services.build(services.clients(), options.compute_url)
     server = HttpServer(root, options.listen, options.listen_port, server_settings(conf), streamed=services.streamed)
     cloud = Cloud(base, [SharedClock(opened[0]), *parts], opened, server)
     root.app = mounted(apps, lambda: cloud.ready, base_url=options.base_url)

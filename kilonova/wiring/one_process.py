@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from kilonova.agent.service import Agent
@@ -20,7 +21,6 @@ from kilonova.bus import notifications
 from kilonova.bus.local import LocalBus
 from kilonova.cells import derived_tables
 from kilonova.cells.cells import Cells
-from kilonova.clients.auth import rest_client
 from kilonova.compute import journaled_call
 from kilonova.compute import settings as compute_settings
 from kilonova.compute.api_context import ApiContext
@@ -45,7 +45,7 @@ from kilonova.db.queries.hosts import AgentDirectory
 from kilonova.http import middleware
 from kilonova.http.noauth import NOAUTH
 from kilonova.http.policy import Policy
-from kilonova.http.transport import RoutedTransport, SocketTransport, WsgiTransport
+from kilonova.http.transport import RoutedTransport, WsgiTransport
 from kilonova.lab.controls import Controls
 from kilonova.metadata import config_drive
 from kilonova.metadata import settings as metadata_settings
@@ -67,7 +67,7 @@ from kilonova.wiring.lab import instrumented, lab_apps, laboratory
 from kilonova.wiring.metrics import meters
 from kilonova.wiring.own_databases import Databases
 from kilonova.wiring.page import with_page
-from kilonova.wiring.parts import Clients, Cloud, LateApp, Part, WsgiApp, below, clients_over, mounted
+from kilonova.wiring.parts import Clients, Cloud, LateApp, Part, WsgiApp, below, mounted
 from kilonova.wiring.scheduler_core import make_scheduler
 from kilonova.wiring.shared import Shared
 from kilonova.workflows.action_notifications import ActionNotifications
@@ -109,12 +109,11 @@ def assemble(settings: AllInOne, conf: Any, dbs: Databases, shared: Shared, cont
     This runs at each reset and for each lab cloud, so what is expensive to build belongs in `Shared`.
     """
     root = LateApp()
-    transport = RoutedTransport({settings.base_url: WsgiTransport(below(settings.prefix, root))}, SocketTransport())
+    route = partial(RoutedTransport, {settings.base_url: WsgiTransport(below(settings.prefix, root))})
     policy = shared.compute_policy
     process_meters = meters(conf)
-    embedded = Embedded(_embedded_settings(settings, dbs, process_meters), conf, transport, policy)
-    tokens = embedded.tokens("nova")
-    clients = clients_over(lambda group: rest_client(conf, group, transport, tokens))
+    embedded = Embedded(_embedded_settings(settings, dbs, process_meters), conf, route, policy)
+    clients = embedded.clients()
     seal = PasswordSeal((*conf.password_keys, settings.secrets.password_key))
     # With a seed, one thread handles all messages and workflow steps, so that none can overtake another.
     in_order = None if settings.seed is None else Pool("in-order", 1, service="conductor")

@@ -15,8 +15,8 @@ from kilonova.http.transport import WsgiTransport, socket_transport
 from kilonova.page import keys
 from kilonova.page.app import make_app
 from kilonova.page.sign_in import Owner, PageContext
-from kilonova.wiring.broker import CREDENTIALS
 from kilonova.wiring.parts import WsgiApp
+from kilonova.wiring.service_users import CREDENTIALS
 
 
 def with_page(apis: WsgiApp, services: Iterable[str], conf: Any, settings: AllInOne) -> WsgiApp:

@@ -30,7 +30,7 @@ WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 
 @dataclass(frozen=True, slots=True)
 class Clients:
-    """The clients of a process. All use the same tokens."""
+    """The clients of a process."""
 
     images: HttpImages
     network: HttpNetwork

@@ -17,7 +17,6 @@ from kilonova.bus.address import place
 from kilonova.bus.bus import Bus, NoBroker
 from kilonova.cells.buses import CellBuses
 from kilonova.cells.cells import API, CELL0, Cells
-from kilonova.clients.auth import rest_client, service_tokens
 from kilonova.compute import settings as compute_settings
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell
@@ -30,13 +29,13 @@ from kilonova.db.prepare import require_api, require_cell
 from kilonova.db.queries import cell_mappings, hosts
 from kilonova.db.queries import region as stored_region
 from kilonova.db.queries.hosts import AgentDirectory
-from kilonova.http.transport import SocketTransport, socket_transport
 from kilonova.scheduler.resource_request import resource_amounts
 from kilonova.sql.address import masked, parse
 from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import SharedClock
-from kilonova.wiring.broker import CREDENTIALS, open_bus
+from kilonova.wiring.broker import open_bus
 from kilonova.wiring.parts import Clients, clients_over
+from kilonova.wiring.service_users import ServiceUsers
 
 LOG = logging.getLogger(__name__)
 
@@ -148,7 +147,8 @@ def region(conf: Any, *, for_clients: bool = False, of_cell: bool = False) -> Re
         urls.of,
         urls.cell_of_agent(cells),
     )
-    made = Region(conf, opened, cells, bus, _clients(conf), directory, SharedClock(api), region_url is None)
+    clients = clients_over(ServiceUsers(conf).rest)
+    made = Region(conf, opened, cells, bus, clients, directory, SharedClock(api), region_url is None)
     try:
         made.clock.start()
     except BaseException:
@@ -219,11 +219,6 @@ class _TransportUrls:
             return None
 
         return find
-
-
-def _clients(conf: Any) -> Clients:
-    tokens = service_tokens(conf, CREDENTIALS, SocketTransport())
-    return clients_over(lambda group: rest_client(conf, group, socket_transport(conf[group]), tokens))
 
 
 def own_cell(conf: Any, cells: Cells) -> str | None:

@@ -14,6 +14,7 @@ from kilonova.clients.rest import (
     RemoteForbidden,
     RemoteInvalid,
     RemoteNotFound,
+    RemoteUnauthorized,
     RemoteUnavailable,
     Response,
     explain,
@@ -77,11 +78,24 @@ def test_a_users_own_token_is_never_renewed() -> None:
     assert [headers["X-Auth-Token"] for _, _, headers, _ in transport.asked] == ["own"]
 
 
-def test_the_service_token_goes_beside_the_users_where_it_is_asked_for() -> None:
-    transport = Scripted((200, {}))
-    rest(transport, FixedToken("service"), send_service_token=True).as_user(Context(auth_token="own")).call("GET", "/x")
-    headers = transport.asked[0][2]
-    assert (headers["X-Auth-Token"], headers["X-Service-Token"]) == ("own", "service")
+def tokens_sent(transport: Scripted) -> list[tuple[str, str]]:
+    return [(headers["X-Auth-Token"], headers["X-Service-Token"]) for _, _, headers, _ in transport.asked]
+
+
+def test_the_service_token_goes_with_the_users_token_and_with_that_of_the_service_user() -> None:
+    transport = Scripted((200, {}), (200, {}))
+    client = rest(transport, FixedToken("admin"), service_tokens=FixedToken("service"))
+    client.call("GET", "/x")
+    client.as_user(Context(auth_token="own")).call("GET", "/x")
+    assert tokens_sent(transport) == [("admin", "service"), ("own", "service")]
+
+
+def test_after_a_401_the_service_token_is_renewed_too() -> None:
+    transport = Scripted((401, {}), (401, {}))
+    client = rest(transport, Renewing("admin-1", "admin-2"), service_tokens=Renewing("service-1", "service-2"))
+    with pytest.raises(RemoteUnauthorized):
+        client.call("GET", "/x")
+    assert tokens_sent(transport) == [("admin-1", "service-1"), ("admin-2", "service-2")]
 
 
 def test_work_without_a_users_token_goes_on_with_the_services() -> None:

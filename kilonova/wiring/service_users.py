@@ -1,0 +1,69 @@
+"""The service users of a process, and its clients of other services, as the configuration describes them."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from typing import Any, Final
+
+from kilonova.clients.auth import ServiceAccount, ServiceTokens, has_credentials, rest_client, service_tokens
+from kilonova.clients.rest import RestClient, Transport
+from kilonova.conf.services import connection_options
+from kilonova.http.transport import socket_transport
+
+LOG = logging.getLogger(__name__)
+
+CREDENTIALS: Final = ("service_user", "keystone_authtoken")
+"""The first of these groups with credentials gives the service token, and serves all groups without credentials."""
+
+
+class ServiceUsers:
+    """Tokens and clients by option group. Each user logs in with the TLS options and the timeout of its own group.
+
+    route: wraps each transport, to keep some requests in the process. default: takes the place of `CREDENTIALS`.
+    """
+
+    def __init__(
+        self,
+        conf: Any,
+        route: Callable[[Transport], Transport] = lambda transport: transport,
+        default: ServiceAccount | None = None,
+    ) -> None:
+        self._conf, self._route, self._default = conf, route, default
+        self._tokens: dict[str, ServiceTokens] = {}
+        if _refuses_service_tokens(conf):
+            LOG.warning("[service_user] send_service_user_token = false has no effect: a service token is always sent.")
+
+    def credentials_of(self, group: str) -> str | None:
+        """The group whose credentials apply to a group; None if none has any."""
+        return next((name for name in (group, *CREDENTIALS) if has_credentials(self._conf, name)), None)
+
+    def transport(self, group: str) -> Transport:
+        """A transport with the TLS options and the timeout of a group."""
+        return self._route(socket_transport(connection_options(self._conf, group)))
+
+    def tokens(self, group: str = CREDENTIALS[0]) -> ServiceTokens:
+        """The tokens of the credentials that apply to a group. Raises CredentialsUnusable."""
+        owner = self.credentials_of(group) or group
+        if owner not in self._tokens:
+            groups = tuple(dict.fromkeys((owner, *CREDENTIALS)))
+            self._tokens[owner] = service_tokens(self._conf, groups, self.transport(owner))
+        return self._tokens[owner]
+
+    def rest(self, group: str) -> RestClient:
+        """A client of the service that a group describes. It sends a service token. Raises CredentialsUnusable."""
+        if self._default is not None:
+            service = self._default
+            # Without a file there are no credentials, and the start does not need to import keystoneauth.
+            own = self.tokens(group) if self._conf.config_file and has_credentials(self._conf, group) else service
+        else:
+            own = self.tokens(group)
+            service = self.tokens() if self.credentials_of(CREDENTIALS[0]) else own
+        return rest_client(self._conf, group, self.transport(group), own, service)
+
+
+def _refuses_service_tokens(conf: Any) -> bool:
+    if "service_user" not in conf or "send_service_user_token" not in conf.service_user:
+        return False
+    is_set = conf.get_location("send_service_user_token", "service_user").location.is_user_controlled
+    return bool(is_set and not conf.service_user.send_service_user_token)

@@ -1,0 +1,117 @@
+"""Credentials and TLS options by option group, against an identity service with a private certificate."""
+
+import ssl
+import threading
+from wsgiref.simple_server import WSGIRequestHandler, make_server
+
+import pytest
+
+from kilonova.clients.auth import CredentialsUnusable
+from kilonova.clients.rest import RemoteUnavailable
+from kilonova.cmd import certificate_making
+from kilonova.conf.former_names import FORMER_NAMES
+from kilonova.conf.load import COMPUTE, load, without_effect
+from kilonova.conf.services import connection_options
+from kilonova.core import json
+from kilonova.wiring.service_users import ServiceUsers
+from tests.unit.http.keystone import token
+
+
+class Quiet(WSGIRequestHandler):
+    def log_message(self, *_):
+        pass
+
+
+def identity_and_echo(environ, start_response):
+    """A user's token is the user's name. Other requests get the two tokens that they have sent."""
+    if environ["REQUEST_METHOD"] == "POST":
+        asked = json.loads(environ["wsgi.input"].read(int(environ["CONTENT_LENGTH"])))
+        name = asked["auth"]["identity"]["password"]["user"]["name"]
+        start_response("201 Created", [("Content-Type", "application/json"), ("X-Subject-Token", name)])
+        return [json.dumps({"token": token(name) | {"catalog": []}})]
+    start_response("200 OK", [("Content-Type", "application/json")])
+    return [json.dumps([environ.get("HTTP_X_AUTH_TOKEN"), environ.get("HTTP_X_SERVICE_TOKEN")])]
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("tls")
+    for name, text in zip(("ca", "certificate", "key"), certificate_making.make(["127.0.0.1"]), strict=True):
+        (folder / name).write_text(text)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(folder / "certificate", folder / "key")
+    with make_server("127.0.0.1", 0, identity_and_echo, handler_class=Quiet) as made:
+        made.socket = context.wrap_socket(made.socket, server_side=True)
+        threading.Thread(target=made.serve_forever, args=(0.01,), daemon=True).start()
+        yield f"https://127.0.0.1:{made.server_port}", folder / "ca"
+        made.shutdown()
+
+
+@pytest.fixture
+def configured(server, tmp_path):
+    url, authority = server
+
+    def configure(*groups, tls=f"cafile = {authority}"):
+        """Each of the groups has a user of the group's name."""
+        login = f"auth_type = v3password\nauth_url = {url}/v3\npassword = x\nuser_domain_id = default\n{tls}\n"
+        text = "".join(f"[{group}]\nusername = {group}\n{login}" for group in groups)
+        for group in {"neutron", "cinder", "placement", "glance"}:
+            text += f"[{group}]\nendpoint_{'template' if group == 'cinder' else 'override'} = {url}\n"
+            text += "" if group in groups else f"cafile = {authority}\n"
+        (tmp_path / "kilonova.conf").write_text(text)
+        return ServiceUsers(load([tmp_path / "kilonova.conf"], warn=False))
+
+    return configure
+
+
+@pytest.mark.parametrize("group", ["neutron", "cinder", "placement", "glance"])
+def test_a_group_with_credentials_uses_them_and_sends_the_service_token_of_service_user(configured, group):
+    users = configured(group, "service_user", "keystone_authtoken")
+    assert users.rest(group).get("/") == [group, "service_user"]
+
+
+@pytest.mark.parametrize("groups", [("service_user", "keystone_authtoken"), ("keystone_authtoken",)])
+def test_a_group_without_credentials_falls_back(configured, groups):
+    assert configured(*groups).rest("cinder").get("/") == [groups[0], groups[0]]
+
+
+def test_the_only_group_with_credentials_gives_its_own_service_token_and_serves_no_other(configured):
+    users = configured("placement")
+    assert users.rest("placement").get("/") == ["placement", "placement"]
+    with pytest.raises(CredentialsUnusable, match="glance, service_user, keystone_authtoken"):
+        users.rest("glance")
+
+
+@pytest.mark.filterwarnings("ignore:Unverified HTTPS request")
+@pytest.mark.parametrize("group", ["service_user", "keystone_authtoken"])
+def test_the_login_checks_the_certificate_unless_its_group_is_insecure(configured, group):
+    with pytest.raises(RemoteUnavailable, match=r"identity.*CERTIFICATE_VERIFY_FAILED"):
+        configured(group, tls="").rest("neutron").get("/")
+    assert configured(group, tls="insecure = true").rest("neutron").get("/") == [group, group]
+
+
+def test_keystone_authtoken_has_the_timeout_of_keystonemiddleware(tmp_path):
+    (tmp_path / "a.conf").write_text("[keystone_authtoken]\nhttp_connect_timeout = 7\n")
+    assert connection_options(load([tmp_path / "a.conf"]), "keystone_authtoken").timeout == 7
+
+
+def test_what_installers_write_is_read_or_reported(tmp_path):
+    path = tmp_path / "nova.conf"
+    path.write_text(
+        "[DEFAULT]\nquota_cores = 3\n[pci]\npassthrough_whitelist = {}\n[oslo_limit]\nusername = nova\n"
+        "[cinder]\ncatalog_info = block-storage::internalURL\n"
+    )
+    conf = load([path], warn=False)
+    assert (conf.quota.cores, conf.pci.device_spec) == (3, ["{}"])
+    assert conf.cinder.catalog_info == "block-storage::internalURL"
+    assert without_effect([str(path)], COMPUTE) == [
+        "Option username in [oslo_limit] is known to Nova, not read by Kilonova; it has no effect."
+    ]
+    assert [now for now in FORMER_NAMES.values() if now[1] not in conf[now[0]]] == []
+
+
+@pytest.mark.parametrize(("line", "warned"), [("", False), ("= true", False), ("= false", True)])
+def test_switching_service_tokens_off_gets_a_warning(line, warned, tmp_path, caplog):
+    (tmp_path / "a.conf").write_text(f"[service_user]\n{line and 'send_service_user_token'} {line}\n")
+    ServiceUsers(load([tmp_path / "a.conf"]))
+    assert ("a service token is always sent" in caplog.text) == warned
