@@ -9,7 +9,7 @@ OPTS = (
     cfg.BoolOpt(
         "live_migration_wait_for_vif_plug",
         default=True,
-        help="Before a guest is sent, wait until its hybrid-plugged ports work on the destination. Conductors read it.",
+        help="Before a guest is sent, wait until its ports work on the destination. Conductors read it.",
     ),
     cfg.StrOpt("cpu_shared_set", help="CPUs that unpinned guest CPUs share, such as 0-3,^1; unset means all."),
     cfg.StrOpt("cpu_dedicated_set", help="CPUs for pinned guest CPUs, one for each."),

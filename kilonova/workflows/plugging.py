@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.port_binding import Vif
+from kilonova.compute.servers.port_binding import Vif, is_ready
 from kilonova.core.errors import KilonovaError
 from kilonova.workflows.step import AnyRun, Done, Outcome, Parked, StepFunction
 
@@ -48,9 +48,7 @@ def until_plugged(
         missing = [port for port in awaited if port not in known and run.event("network-vif-plugged", port) is None]
         left = api.settings.vif_plugging_timeout - run.elapsed
         if missing and (run.expired or run.epoch > 1):
-            active = [
-                port["id"] for port in api.network.list_ports(device_id=run.subject) if port["status"] == "ACTIVE"
-            ]
+            active = [port["id"] for port in api.network.list_ports(device_id=run.subject) if is_ready(port)]
             missing = [port for port in missing if port not in active]
             if active != known:
                 run.note("plugged", active)

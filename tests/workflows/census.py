@@ -162,6 +162,7 @@ def assert_stable(
     assert group_hosts(cloud) == {(server, host) for server, host in used if (server,) in members}
     assert violated_groups(cloud) == {}
     assert _rows(cloud, "network", sa.select(INACTIVE_BINDINGS)) == []
+    assert not any("migrating_to" in row[0] for row in _rows(cloud, "network", sa.select(PORTS.c.binding_profile)))
     connected = [server for _, server in alive.values() if server.host or server.vm_state == states.SHELVED_OFFLOADED]
     assert ports(cloud) == {
         vif["id"]: (server.uuid, server.host or "") for server in connected for vif in server.network_info

@@ -14,7 +14,6 @@ from kilonova.core import ids, states
 from kilonova.db import cell_schema
 from kilonova.db.queries import migrations, servers
 from kilonova.db.queries.hosts import COMPUTE
-from kilonova.embedded.network.ports import _SIMULATED
 from kilonova.virt.simulated_faults import FaultPlan, parse
 from kilonova.virt.simulated_settings import MigrationLink
 from tests.workflows.census import assert_stable, living, ports
@@ -140,10 +139,42 @@ def test_the_destination_decides_if_the_source_cannot_say_how_it_ended(
     assert end(cloud, server) == ("completed", OTHER, states.ACTIVE)
 
 
-def test_a_hybrid_port_that_fails_on_the_destination_keeps_the_guest_on_its_source(
-    cloud: Cloud, server: str, monkeypatch: pytest.MonkeyPatch
+def test_the_guest_is_sent_when_the_network_service_has_prepared_its_port_on_the_destination(
+    cloud: Cloud, server: str
 ) -> None:
-    monkeypatch.setitem(_SIMULATED, "vif_details", {"ovs_hybrid_plug": True})
+    (port,) = ports(cloud)
+    cloud.hold_events = True
+    migrate_live(cloud, server, OTHER)
+    cloud.work()
+    assert status(cloud, server) == "preparing"
+    profiles = {one["host"]: one["profile"].get("migrating_to") for one in cloud.network.list_bindings(port)}
+    assert profiles == {HOST: OTHER, OTHER: None}
+    cloud.hold_events = False
+    cloud.work()
+    assert status(cloud, server) != "preparing"
+    assert end(cloud, server) == ("completed", OTHER, states.ACTIVE)
+
+
+def test_a_migration_does_not_wait_for_a_disabled_port(cloud: Cloud, server: str) -> None:
+    (port,) = ports(cloud)
+    cloud.network.update_port(port, {"admin_state_up": False})
+    migrate_live(cloud, server, OTHER)
+    assert end(cloud, server) == ("completed", OTHER, states.ACTIVE)
+
+
+def test_a_reconciler_removes_the_destination_that_a_failed_migration_has_left_in_a_port(
+    cloud: Cloud, server: str
+) -> None:
+    (port,) = ports(cloud)
+    profile = cloud.network.show_port(port)["binding:profile"]
+    cloud.network.create_binding(port, OTHER)
+    cloud.network.update_port(port, {"binding:profile": profile | {"migrating_to": OTHER}})
+    _reconcile(cloud)
+    assert [(one["host"], one["profile"]) for one in cloud.network.list_bindings(port)] == [(HOST, profile)]
+
+
+def test_a_port_that_fails_on_the_destination_keeps_the_guest_on_its_source(cloud: Cloud, server: str) -> None:
+    cloud.hold_events = True
     migrate_live(cloud, server, OTHER)
     cloud.work()
     assert status(cloud, server) == "preparing"

@@ -15,7 +15,7 @@ from kilonova.compute.servers import port_claims
 from kilonova.compute.servers.actions import ROWS
 from kilonova.compute.servers.begin import accept
 from kilonova.compute.servers.interfaces import DetachInterface
-from kilonova.compute.servers.port_binding import Vif, is_detaching
+from kilonova.compute.servers.port_binding import Vif, is_detaching, is_ready
 from kilonova.compute.waking import wake
 from kilonova.core.context import service_context
 from kilonova.core.server import Server
@@ -88,7 +88,7 @@ def _current(api: ApiContext, server: Server) -> list[Vif]:
         | {
             "mac": port["mac_address"],
             "fixed_ips": _fixed(port),
-            "active": port.get("status") == "ACTIVE",
+            "active": is_ready(port),
             "floating_ips": sorted(floating.get(port["id"], ()), key=lambda entry: str(entry["address"])),
         }
         if (port := ports.get(vif["id"])) is not None

@@ -1,15 +1,15 @@
 """Binds ports to a server on its host, and describes them for the server's row.
 
 The row's `network_info` is a list of vifs. A vif is a dictionary with the keys id (of the port), network, mac,
-fixed_ips, floating_ips, vnic_type, vif_type, details, profile, tag, ours (created for the server), active, and
-resources (held on the host for the port, see `port_claims`). A port of another project has the key project too
-(`ports.voucher`), and one that is being detached the key detaching.
+fixed_ips, floating_ips, vnic_type, vif_type, details, profile, tag, ours (created for the server), active (see
+`is_ready`), and resources (held on the host for the port, see `port_claims`). A port of another project has the key
+project too (`ports.voucher`), and one that is being detached the key detaching.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, Final
 
 from kilonova.clients.network import PortNotFound
 from kilonova.compute.api_context import ApiContext
@@ -21,6 +21,14 @@ from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
 
 Vif = dict[str, Any]
+
+MIGRATING_TO: Final = "migrating_to"
+"""Key in the binding profile of a port during a live migration: the destination host.
+
+Neutron then prepares the port on both hosts, and OVN switches its traffic when QEMU announces the guest's arrival.
+"""
+BINDING_FAILED: Final = "binding_failed"
+"""The `binding:vif_type` of a port that Neutron cannot connect on its host."""
 
 
 class NetworkWithGuarantees(Invalid):
@@ -83,25 +91,53 @@ def bind(api: ApiContext, server: Server, port: str, entry: dict[str, Any]) -> d
 def move(api: ApiContext, server: Server, port: dict[str, Any], allocation: Any) -> dict[str, Any]:
     """Bind a port of the server to its host, or to none, unless it is bound so. Returns the port. Raises PortNotFound.
 
-    allocation: the providers of the port's resources there; None if it needs none.
+    allocation: the providers of the port's resources there; None if it needs none. Neutron repeats a binding that has
+    failed, and forgets the destination of a live migration.
     """
-    profile = dict(port.get("binding:profile") or {})
-    bound = (port.get("binding:host_id") or None, profile.pop("allocation", None))
-    if bound == (server.host, allocation) and (not server.host or port["device_owner"] == _owner(server)):
-        return port
+    profile = _without(port.get("binding:profile"), "allocation", MIGRATING_TO)
     body = {
         "binding:host_id": server.host,
         "binding:profile": profile | ({"allocation": allocation} if allocation else {}),
     }
-    return api.network.update_port(port["id"], body | ({"device_owner": _owner(server)} if server.host else {}))
+    if server.host:
+        body["device_owner"] = _owner(server)
+    failed = server.host and port.get("binding:vif_type") in (BINDING_FAILED, "unbound")
+    if not failed and all((port.get(key) or None) == (value or None) for key, value in body.items()):
+        return port
+    return api.network.update_port(port["id"], body)
+
+
+def announce_migration(api: ApiContext, port: dict[str, Any], destination: str) -> None:
+    """Name the destination of a live migration in the port, until `move` removes it. Raises PortNotFound."""
+    profile = port.get("binding:profile") or {}
+    if profile.get(MIGRATING_TO) != destination:
+        api.network.update_port(port["id"], {"binding:profile": profile | {MIGRATING_TO: destination}})
+
+
+def align_bindings(api: ApiContext, server: Server, port: str) -> None:
+    """Activate the port's binding on the server's host, if it has one there, and delete the inactive ones.
+
+    Raises PortNotFound.
+    """
+    found = {binding["host"]: binding["status"] for binding in api.network.list_bindings(port)}
+    own = found.pop(server.host, None)
+    if own == "INACTIVE":
+        api.network.activate_binding(port, server.host or "")
+    for host, status in found.items():
+        if own or status == "INACTIVE":  # Neutron cannot update a port that has no binding at all
+            api.network.delete_binding(port, host)
+
+
+def _without(profile: dict[str, Any] | None, *keys: str) -> dict[str, Any]:
+    return {key: value for key, value in (profile or {}).items() if key not in keys}
 
 
 def unbind(api: ApiContext, port: dict[str, Any]) -> None:
     """Remove the device and the host from a user's port. A deleted port is ignored."""
     body: dict[str, Any] = {"device_id": "", "device_owner": "", "binding:host_id": None}
     profile = port.get("binding:profile") or {}
-    if "allocation" in profile:
-        body["binding:profile"] = {key: value for key, value in profile.items() if key != "allocation"}
+    if (kept := _without(profile, "allocation", MIGRATING_TO)) != profile:
+        body["binding:profile"] = kept
     try:
         api.network.update_port(port["id"], body)
     except PortNotFound:
@@ -131,7 +167,7 @@ def vif_of(port: dict[str, Any], entry: dict[str, Any]) -> Vif:
         **binding_of(port),
         "tag": entry.get("tag"),
         "ours": not entry["port"],
-        "active": port.get("status") == "ACTIVE",
+        "active": is_ready(port),
         "resources": held_by(entry),
     }
 
@@ -142,8 +178,13 @@ def binding_of(port: dict[str, Any]) -> dict[str, Any]:
         "vnic_type": port.get("binding:vnic_type", "normal"),
         "vif_type": port.get("binding:vif_type"),
         "details": port.get("binding:vif_details") or {},
-        "profile": port.get("binding:profile") or {},
+        "profile": _without(port.get("binding:profile"), MIGRATING_TO),
     }
+
+
+def is_ready(port: dict[str, Any]) -> bool:
+    """Whether a guest need not wait for the port: it works, or its owner has disabled it."""
+    return port.get("status") == "ACTIVE" or port.get("admin_state_up") is False
 
 
 def updated(vif: Vif, port: dict[str, Any] | None) -> Vif:
@@ -153,7 +194,7 @@ def updated(vif: Vif, port: dict[str, Any] | None) -> Vif:
     """
     if port is None:
         return vif | {"active": True}
-    return vif | binding_of(port) | {"active": port.get("status") == "ACTIVE"}
+    return vif | binding_of(port) | {"active": is_ready(port)}
 
 
 def is_detaching(vif: Vif) -> bool:

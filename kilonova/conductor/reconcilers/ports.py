@@ -2,7 +2,7 @@
 
 Only ports that are bound to one of our hosts are examined. A port of a deleted server, or one that a workflow has left
 behind, is deleted if Kilonova created it, and else unbound. A port that a move has left on another host is bound to
-that of its server.
+that of its server, and one that still names the destination of a live migration loses it.
 
 An operator must apply the other repairs, because they rest on something that is absent: an interface whose port the
 network service does not list, and a port that its server's row does not name. A port without Kilonova's mark whose
@@ -19,7 +19,7 @@ from kilonova.cells.cells import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import network_info
 from kilonova.compute.servers.interfaces import MADE_BY
-from kilonova.compute.servers.port_binding import unbind
+from kilonova.compute.servers.port_binding import MIGRATING_TO, align_bindings, unbind
 from kilonova.compute.servers.ports import MADE_FOR, Port
 from kilonova.conductor.reconcilers import evidence
 from kilonova.conductor.reconcilers.findings import Finding
@@ -45,7 +45,8 @@ def find(api: ApiContext, memory: Memory) -> Iterator[Finding]:
                 quiet = leftovers.on_hosts(connection, hosts)
             used = {(vif["id"], server.uuid) for server in quiet for vif in server.network_info}
             yield from _unused_ports(api, [port for port in ports if (port["id"], _server_of(port)) not in used])
-            there = {(port["id"], port["device_id"], port["binding:host_id"]) for port in ports}
+            settled = (port for port in ports if MIGRATING_TO not in _profile(port))
+            there = {(port["id"], port["device_id"], port["binding:host_id"]) for port in settled}
             for server in quiet:
                 missing = [
                     vif["id"] for vif in server.network_info if (vif["id"], server.uuid, server.host) not in there
@@ -70,7 +71,7 @@ def _hosts(cell: Cell) -> Iterator[list[str]]:
 
 
 def _missing_ports(api: ApiContext, cell: Cell, server: Quiet, missing: list[str]) -> Iterator[Finding]:
-    """Findings for the interfaces of a server whose ports are not listed on its host."""
+    """Findings for the interfaces of a server whose ports are not listed on its host alone."""
     listed = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid, fields=_FIELDS)}
     for port in missing:
         if port not in listed:
@@ -87,6 +88,9 @@ def _missing_ports(api: ApiContext, cell: Cell, server: Quiet, missing: list[str
             repair = partial(_rebind, api, cell, server.uuid, port)
             affects = None if proven else server.uuid
             yield Finding(f"binding {port} {server.host}", text, repair, unproven=not proven, affects=affects)
+        elif destination := _profile(listed[port]).get(MIGRATING_TO):
+            text = f"Port {port} of server {server.uuid} is still prepared on {destination}. Repair: remove it there"
+            yield Finding(f"migration {port} {destination}", text, partial(_rebind, api, cell, server.uuid, port))
 
 
 def _remove_interface(api: ApiContext, cell: Cell, uuid: str, port: str) -> bool:
@@ -97,6 +101,7 @@ def _rebind(api: ApiContext, cell: Cell, uuid: str, port: str) -> bool:
     server = servers.get(cell.database, uuid)
     if server is None or uuid not in idle_servers(api, [uuid]):
         return False
+    align_bindings(api, server, port)
     bind_ports(api, server, [vif for vif in server.network_info if vif["id"] == port])
     network_info.refresh(api, cell.uuid, uuid)
     return True

@@ -102,10 +102,15 @@ def _moved(old: Row, new: Row) -> bool:
     return any(old[name] != new[name] for name in ("device_id", "binding_host_id"))
 
 
+def _begins_to_migrate(old: Row, new: Row) -> bool:
+    """Whether the port is announced on a second host, where it works as soon as it does on the first one."""
+    return new["binding_profile"].get("migrating_to") not in (None, old["binding_profile"].get("migrating_to"))
+
+
 def _add_events(caller: Caller, old: Row, new: Row) -> None:
     """Add the events for a change from `old` to `new`."""
     was, now = serves_server(old) and plugged(old), serves_server(new) and plugged(new)
-    if now and (not was or _moved(old, new)) and new["status"] == "ACTIVE":
+    if now and (not was or _moved(old, new) or _begins_to_migrate(old, new)) and new["status"] == "ACTIVE":
         caller.events.append(event("network-vif-plugged", new))
     elif was and not now and not caller.service:
         caller.events.append(event("network-vif-unplugged", new, old["device_id"]))

@@ -7,7 +7,6 @@ host that does not have the guest (see `live_guest`).
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
 
 from kilonova.bus.live_migration import ABORTED
 from kilonova.compute.api_context import ApiContext
@@ -36,7 +35,7 @@ def live_migration() -> Workflow[Move, MoveState]:
             "plug",
             plug,
             NOTHING,
-            why="Waits for the interfaces that the network service wires before their binding is active.",
+            why="Waits until the network service has prepared the interfaces on the destination.",
             tries=TRIES,
             event="compute_pre_live_migration",
             notifies=("live_migration_pre.start",),
@@ -101,14 +100,9 @@ def _preparations() -> tuple[MoveStep, ...]:
     )
 
 
-def _wired_early(run: MoveRun) -> list[dict[str, Any]]:
-    """Only of ports behind a Linux bridge does Neutron send an event while the binding is inactive."""
-    return [vif | {"active": False} for vif in run.state.vifs if vif["details"].get("ovs_hybrid_plug")]
-
-
 def plug(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     """Wait for the events network-vif-plugged, if the options say so. Raises VifsNotPlugged."""
-    wait = plugging.until_plugged(_wired_early, lambda _api, _run: None)
+    wait = plugging.until_plugged(live_connections.awaited_vifs, lambda _api, _run: None)
     return wait(api, run) if api.settings.live_migration_wait_for_vif_plug else None
 
 

@@ -1,13 +1,14 @@
 """Ports and volumes of a guest that moves while it runs. The source keeps them until the guest has left.
 
-Each port gets an inactive binding on the destination, and each volume a second attachment.
+Each port gets an inactive binding on the destination, and that host's name in the profile of its active binding. So
+the network follows the guest without a conductor. Each volume gets a second attachment.
 """
 
 from __future__ import annotations
 
 from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from kilonova.clients.network import BindingRefused, PortNotFound
 from kilonova.compute import hosts
@@ -24,6 +25,8 @@ from kilonova.workflows.moves.connections import attach_volumes, server_at_desti
 from kilonova.workflows.moves.state import MoveRun, MoveState, destination_host, source_host
 from kilonova.workflows.step import Done
 
+_AWAITED: Final = "awaited"  # key of a vif in the state of the workflow
+
 
 class DestinationUnfit(Invalid):
     """The guest cannot run on this host; the next one is tried."""
@@ -37,17 +40,15 @@ def connect(api: ApiContext, run: MoveRun) -> Done[MoveState]:
     _check_agents(api, run)
     _compare_hypervisors(api, run)
     _align_if_fenced(api, run)
-    server, vifs = server_at_destination(api, run), []
-    for vif in server.network_info:
-        try:
-            binding = _create_binding(api, server, vif)
-        except PortNotFound:
-            vifs.append(port_binding.updated(vif, None))
-            continue
-        except BindingRefused as error:
-            raise DestinationUnfit(why=f"port {vif['id']} cannot be bound on the destination") from error
-        vifs.append(vif | {"vif_type": binding["vif_type"], "details": binding["vif_details"]})
-    return Done(MoveState(vifs=tuple(vifs), devices=attach_volumes(api, run, server)))
+    server = server_at_destination(api, run)
+    ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid)} if server.network_info else {}
+    vifs = tuple(_prepare_port(api, server, vif, ports.get(vif["id"])) for vif in server.network_info)
+    return Done(MoveState(vifs=vifs, devices=attach_volumes(api, run, server)))
+
+
+def awaited_vifs(run: MoveRun) -> list[Vif]:
+    """The interfaces for which the network service sends network-vif-plugged when they work on the destination."""
+    return [vif | {"active": False} for vif in run.state.vifs if vif.get(_AWAITED)]
 
 
 def _check_agents(api: ApiContext, run: MoveRun) -> None:
@@ -67,9 +68,19 @@ def _compare_hypervisors(api: ApiContext, run: MoveRun) -> None:
         raise DestinationUnfit(why="the destination has an older hypervisor")
 
 
-def _create_binding(api: ApiContext, server: Server, vif: Vif) -> dict[str, Any]:
-    kind = vif.get("vnic_type", "normal")
-    return api.network.create_binding(vif["id"], server.host or "", vnic_type=kind, profile=vif.get("profile"))
+def _prepare_port(api: ApiContext, server: Server, vif: Vif, port: dict[str, Any] | None) -> Vif:
+    """The vif on the destination, `server.host`. port: None if the network service does not list it."""
+    if port is None:
+        return port_binding.updated(vif, None)
+    host, kind = server.host or "", vif.get("vnic_type", "normal")
+    try:
+        binding = api.network.create_binding(vif["id"], host, vnic_type=kind, profile=vif.get("profile"))
+        port_binding.announce_migration(api, port, host)
+    except PortNotFound:
+        return port_binding.updated(vif, None)
+    except BindingRefused as error:
+        raise DestinationUnfit(why=f"Neutron cannot bind port {vif['id']} on the destination") from error
+    return vif | {"vif_type": binding["vif_type"], "details": binding["vif_details"], _AWAITED: port["admin_state_up"]}
 
 
 def activate(api: ApiContext, run: MoveRun) -> None:
@@ -85,18 +96,14 @@ def disconnect_other_host(api: ApiContext, run: MoveRun) -> None:
     _align_if_fenced(api, run)
     server = server_of(api, run)
     _align_bindings(api, server)
-    bind_ports(api, server, server.network_info)  # their owner names the zone
+    bind_ports(api, server, server.network_info)  # their owner names the zone, and their profile no destination
     align_volumes(api, run)
 
 
 def _align_bindings(api: ApiContext, server: Server) -> None:
     for vif in server.network_info:
         with suppress(PortNotFound):
-            found = {binding["host"]: binding["status"] for binding in api.network.list_bindings(vif["id"])}
-            if found.pop(server.host, None) == "INACTIVE":
-                api.network.activate_binding(vif["id"], server.host or "")
-            for host in found:
-                api.network.delete_binding(vif["id"], host)
+            port_binding.align_bindings(api, server, vif["id"])
 
 
 def _align_if_fenced(api: ApiContext, run: MoveRun) -> None:
