@@ -14,11 +14,14 @@ SEEDS ?= 1000
 WORKERS ?= auto
 HASH_SEED := 0
 PYTEST = env PYTHONHASHSEED=$(HASH_SEED) $(VENV)/bin/python -m pytest -rfEs --durations=5
-OWN_TARGETS := --ignore=tests/suites --ignore=tests/browser --ignore=tests/guests
+OWN_TARGETS := --ignore=tests/suites --ignore=tests/browser --ignore=tests/guests --ignore=tests/openstack
+CLOUD := tests/openstack/cloud
 MATRIX := tests/workflows/test_every_workflow.py
+OPENSTACK_PARTS := openstack-contract openstack-guest openstack-servers openstack-kills openstack-tempest
 INTEGRATION_PARTS := servers first-minute browser guests guests-system tempest-short chaos-fixed
 FULL_PARTS := lint test $(INTEGRATION_PARTS) slow proofs random-seeds coverage simulate chaos chaos-services attacks growth \
-	guests-long guests-system-long suites tempest tempest-guests interop examples installs container schemas openapi
+	guests-long guests-system-long suites tempest tempest-guests interop examples installs container schemas openapi \
+	$(OPENSTACK_PARTS)
 UV_COMPILE = uv pip compile -q --universal --python-version 3.11 --generate-hashes $(if $(UPGRADE),--upgrade)
 # oslo.service imports yappi only together with eventlet, and yappi has no wheel for Python 3.15.
 TEST_PACKAGES := --group build --group test --extra postgresql --extra mysql --extra pytest --extra rabbitmq --no-emit-package yappi
@@ -27,7 +30,7 @@ export UV_CUSTOM_COMPILE_COMMAND := make lock
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help up venv client peers test-integration test-full list-parts $(FULL_PARTS) screenshots find docs dist release lock clean
+.PHONY: help up venv client peers test-integration test-openstack test-full list-parts $(FULL_PARTS) screenshots find docs dist release lock clean
 
 help:  ## Say what each target does
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-18s %s\n", $$1, $$2}' Makefile
@@ -48,8 +51,11 @@ test: $(VENV)/.test  ## Run the first tier of tests, which needs no server and n
 test-integration: $(VENV)/.dev  ## Run the second tier; as root: .ci/with-services make test-integration
 	@$(VENV)/bin/python -m tools.run_parts $(or $(PARTS),$(INTEGRATION_PARTS))
 
+test-openstack: $(VENV)/.dev  ## Test beside real Keystone, Glance, Neutron and Cinder; as root on Debian 12 (some with PARTS=openstack-guest)
+	@$(CLOUD) share $(VENV)/bin/python -m tools.run_parts $(or $(PARTS),$(OPENSTACK_PARTS))
+
 test-full: $(VENV)/.dev  ## Run everything, but for parts that have passed for the same files (some with PARTS="proofs tempest")
-	@$(VENV)/bin/python -m tools.run_parts --resume build/test-full $(or $(PARTS),$(FULL_PARTS))
+	@$(CLOUD) share $(VENV)/bin/python -m tools.run_parts --resume build/test-full $(or $(PARTS),$(FULL_PARTS))
 
 list-parts:  ## Print the parts of test-full, each of which is a target
 	@echo $(FULL_PARTS)
@@ -77,6 +83,23 @@ tempest-short: $(VENV)/.dev $(SUITES)/.done  ## Run some of OpenStack's tests of
 chaos-fixed: $(VENV)/.dev  ## Kill processes while users work, with fixed seeds
 	$(VENV)/bin/python -m tests.chaos --kills 15 --seed 1
 	$(VENV)/bin/python -m tests.chaos --kills 8 --seed 2 --services
+
+# The parts of test-openstack. Each starts and stops the cloud, unless it runs already.
+
+openstack-contract: $(VENV)/.volumes  ## Run the contract tests of Kilonova's clients against the real services
+	$(CLOUD) run $(PYTEST) tests/contract/clients $(ARGS)
+
+openstack-guest: $(VENV)/.volumes  ## Boot one guest with a new volume and user data, and delete it
+	$(CLOUD) run $(PYTEST) tests/openstack/test_one_guest.py $(ARGS)
+
+openstack-servers: $(VENV)/.volumes  ## Run each operation on servers with real guests, and look for leftovers
+	$(CLOUD) run $(PYTEST) --tier full tests/openstack --ignore=tests/openstack/test_kills.py $(ARGS)
+
+openstack-kills: $(VENV)/.volumes  ## Kill Kilonova's processes 20 times while users work, and look for leftovers
+	$(CLOUD) run $(PYTEST) tests/openstack/test_kills.py $(ARGS)
+
+openstack-tempest: $(VENV)/.volumes $(SUITES)/.done  ## Run tempest with logins (ARGS=--resume, or a part of a module's name)
+	$(CLOUD) run $(VENV)/bin/python -m tests.openstack.tempest $(ARGS)
 
 # The other parts of test-full
 
@@ -178,12 +201,13 @@ lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also ta
 	$(UV_COMPILE) --extra volumes -c requirements-dev.lock pyproject.toml -o requirements-volumes.lock
 	$(UV_COMPILE) --group client -o requirements-client.lock
 	$(UV_COMPILE) --group peers -o requirements-peers.lock
+	$(UV_COMPILE) --group openstack -o requirements-openstack.lock
 	$(UV_COMPILE) --group suites -o requirements-suites.lock
 	$(UV_COMPILE) --group interop -o requirements-interop.lock
 	$(UV_COMPILE) --group examples -o requirements-examples.lock
 
 clean:  ## Remove virtual environments and caches (never a cloud's state)
-	rm -rf $(VENV) $(CLIENT) $(PEERS) $(SUITES) $(INTEROP) $(EXAMPLES) $(TOOLS) .venv-pythons .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
+	rm -rf $(VENV) $(CLIENT) $(PEERS) $(SUITES) $(INTEROP) $(EXAMPLES) $(TOOLS) .venv-openstack .venv-pythons .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
 
 # With PYTHON, the script always runs, and replaces an environment of another Python, together with its stamps.
 .PHONY: always

@@ -14,6 +14,8 @@ FOLDERS = {
     "tests/deploy/": "integration",
     "tests/faults/": "integration",
     "tests/guests/": "integration",
+    "tests/openstack/test_one_guest.py": "integration",
+    "tests/openstack/": "full",
     "tests/suites/installs/test_first_minute.py": "integration",
     "tests/suites/": "full",
 }

@@ -1,0 +1,18 @@
+"""Settings of gunicorn for the APIs of Keystone, Glance, Neutron, Cinder and Barbican."""
+
+import os
+import sys
+
+workers = 1
+threads = 8
+timeout = 0
+graceful_timeout = 5
+keepalive = 0
+control_socket_disable = True
+accesslog = "-"
+access_log_format = "HTTP %(t)s %(s)s %(m)s %(U)s?%(q)s %(a)s"
+
+
+def post_fork(server, worker):
+    """The services parse the command line, which is gunicorn's."""
+    sys.argv[1:] = ["--config-file", os.environ["SERVICE_CONFIG_FILE"]]

@@ -1,0 +1,35 @@
+#!/bin/bash
+# machine.sh STATE NAME: process 1 of a machine that is made of namespaces. All that runs on the machine ends with it.
+set -eu
+state=$1 name=$2
+disk=$state/machines/$name
+
+hostname "$name"
+ip link set lo up
+for folder in /run /var/lib /var/log /var/cache/libvirt /etc/libvirt /etc/ssh; do
+    mkdir -p "$disk$folder"
+    mount -n --bind "$disk$folder" "$folder"
+done
+mkdir -p /{run,var/lib,var/log}/{openvswitch,ovn,ceph,libvirt,neutron} /run/sshd
+mkdir -m 1777 /run/tmp
+
+if [ "$name" = controller ]; then # The hosts are started from here, and inherit these mounts.
+    mount -n --bind "$state/etc/ceph" /etc/ceph
+    printf '%s\n' '127.0.0.1 localhost' '198.51.100.10 controller' '198.51.100.1 host1' '198.51.100.2 host2' >/run/hosts
+    mount -n --bind /run/hosts /etc/hosts
+    # Guests are emulated on every machine, and libvirt need not probe a second QEMU.
+    touch /run/empty
+    for file in /dev/kvm /usr/bin/qemu-system-i386; do
+        [ ! -e $file ] || mount -n --bind /run/empty $file
+    done
+fi
+
+# This machine's own interfaces, and no cgroups.
+umount -l /sys
+mount -t sysfs sysfs /sys
+
+echo "$state $name" >/run/machine
+while :; do
+    sleep 3600 &
+    wait
+done
