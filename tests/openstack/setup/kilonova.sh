@@ -2,7 +2,7 @@
 # Kilonova as docs/operate/processes.md and libvirt.md set it up. It runs from the checkout that $STATE/checkout links to.
 
 KILONOVA=(env "PYTHONPATH=$STATE/checkout" "$ROOT/.venv/bin/kilonova")
-KILONOVA_PROCESSES=(kn-{placement,api,metadata,conductor,scheduler,agent1,agent2})
+KILONOVA_PROCESSES=(kn-{placement,api,metadata,consoleproxy,conductor,scheduler,agent1,agent2})
 
 example() { # example FILE [HOST'S NUMBER]: prints a file of the manual with this cloud's addresses and passwords
     sed -E "s|postgresql://|mysql+pymysql://|; s|http://controller:5000|https://controller:5000|
@@ -36,6 +36,7 @@ up_kilonova() {
     start kn-placement controller "${KILONOVA[@]}" placement --host "$CONTROLLER" --port 8778 "${placement[@]}"
     start kn-api controller "${KILONOVA[@]}" api --host "$CONTROLLER" --port 8774 "${config[@]}"
     start kn-metadata controller "${KILONOVA[@]}" metadata --host "$CONTROLLER" --port 8775 "${config[@]}"
+    start kn-consoleproxy controller "${KILONOVA[@]}" consoleproxy --host "$CONTROLLER" "${config[@]}"
     start kn-conductor controller "${KILONOVA[@]}" conductor --instance 1 "${config[@]}"
     start kn-scheduler controller "${KILONOVA[@]}" scheduler --instance 1 "${config[@]}"
     for n in 1 2; do

@@ -70,10 +70,10 @@ def barbican():
     register("barbican")
 
 
-def images(file):
+def image(name, file):
     glance = adapter.Adapter(ADMIN, endpoint_override="http://controller:9292/v2")
-    if not glance.get("/images?name=tiny").json()["images"]:
-        fields = {"name": "tiny", "visibility": "public", "disk_format": "qcow2", "container_format": "bare"}
+    if not glance.get(f"/images?name={name}").json()["images"]:
+        fields = {"name": name, "visibility": "public", "disk_format": "qcow2", "container_format": "bare"}
         path = f"/images/{glance.post('/images', json=fields).json()['id']}/file"
         glance.put(path, data=Path(file).read_bytes(), headers={"Content-Type": "application/octet-stream"})
 
@@ -110,5 +110,5 @@ def flavors():
 
 
 if __name__ == "__main__":
-    parts = {part.__name__: part for part in (identity, barbican, images, networks, volumes, check_pools, flavors)}
+    parts = {part.__name__: part for part in (identity, barbican, image, networks, volumes, check_pools, flavors)}
     parts[sys.argv[1]](*sys.argv[2:])

@@ -78,7 +78,7 @@ up_glance() {
     serve glance 9292 glance-api.conf glance.wsgi.api:application
     await_api glance http://controller:9292
     await_keystone
-    populate images "$STATE/tiny.qcow2"
+    populate image tiny "$STATE/tiny.qcow2"
     ready Glance
 }
 

@@ -1,0 +1,104 @@
+"""Access to the cloud of tests/openstack/cloud from its controller: the APIs as a user, and the machines as root."""
+
+import os
+import subprocess
+import time
+from pathlib import Path
+
+from keystoneauth1 import adapter, session
+from keystoneauth1.identity import v3
+
+from kilonova.api.compute.versions import VERSIONS
+from kilonova.http.versions import show
+
+CLOUD = Path(__file__).with_name("cloud")
+HOSTS = ("host1", "host2")
+PATIENCE = float(os.environ.get("KILONOVA_TEST_PATIENCE", "300"))
+
+
+def eventually(look, explain=str):
+    """Return the first true value. Looks less and less often, since the services need the processors."""
+    started = time.monotonic()
+    while not (found := look()):
+        waited = time.monotonic() - started
+        assert waited < PATIENCE, f"Waited in vain. {explain()}"
+        time.sleep(0.3 + min(waited / 20, 2))
+    return found
+
+
+def output(*command):
+    """Return what a command prints, which must succeed."""
+    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=PATIENCE)
+    assert done.returncode == 0, f"{command} ended with {done.returncode}:\n{done.stdout}{done.stderr}"
+    return done.stdout.strip()
+
+
+def control(*words):
+    """Run a verb of tests/openstack/cloud, and return what it prints."""
+    return output(CLOUD, *words)
+
+
+def other_host(host):
+    return HOSTS[1 - HOSTS.index(host)]
+
+
+class Refused(AssertionError):
+    """A response with a status of 400 or more."""
+
+
+class Service:
+    """One API. Methods return the decoded body, and raise Refused."""
+
+    def __init__(self, login, kind, prefix="", version=None):
+        self._api = adapter.Adapter(login, service_type=kind, interface="public", raise_exc=False)
+        self._prefix = prefix
+        self._headers = {"OpenStack-API-Version": version} if version else {}
+
+    def send(self, method, path, body=None):
+        return self._api.request(self._prefix + path, method, json=body, headers=dict(self._headers))
+
+    def call(self, method, path, body=None):
+        response = self.send(method, path, body)
+        if not response.ok:
+            raise Refused(f"{method} {path}: {response.status_code} {response.text}")
+        return response.json() if response.content else None
+
+    def get(self, path):
+        return self.call("GET", path)
+
+    def post(self, path, body):
+        return self.call("POST", path, body)
+
+    def put(self, path, body=None):
+        return self.call("PUT", path, body)
+
+    def delete(self, path):
+        return self.call("DELETE", path)
+
+    def create(self, kind, /, **fields):
+        """Create a resource whose collection is named after it, and return it."""
+        return self.post(f"/{kind.replace('_', '-')}s", {kind: fields})[kind]
+
+    def lacks(self, path):
+        return self.send("GET", path).status_code == 404
+
+
+class User:
+    """A user's session in a project."""
+
+    def __init__(self, name, project):
+        domains = {"user_domain_id": "default", "project_domain_id": "default"}
+        password = v3.Password(
+            os.environ["OS_AUTH_URL"],
+            username=name,
+            password=os.environ["OS_PASSWORD"],
+            project_name=project,
+            **domains,
+        )
+        login = session.Session(password, verify=os.environ["OS_CACERT"], timeout=PATIENCE)
+        self.identity = Service(login, "identity")
+        self.compute = Service(login, "compute", version=f"compute {show(VERSIONS.maximum)}")
+        self.placement = Service(login, "placement", version="placement 1.39")
+        self.image = Service(login, "image", "/v2")
+        self.network = Service(login, "network", "/v2.0")
+        self.volume = Service(login, "block-storage", version="volume 3.70")

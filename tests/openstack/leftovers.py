@@ -1,0 +1,122 @@
+"""Compares what the services and hosts have with what the servers of a project need."""
+
+import re
+
+from tests.openstack.access import HOSTS, control, eventually, output
+
+UUID = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
+INVENTORY = (
+    "virsh list --all --name | sed 's/^/domain /'; ls /var/lib/kilonova-compute/instances | sed 's/^/directory /';"
+    "ls /sys/class/net | sed 's/^/tap /'; ovs-vsctl list-ports br-int | sed 's/^/switch-port /'"
+)
+
+
+def assert_no_leftovers(project):
+    """Wait until nothing is left over or missing: the services finish some work in the background."""
+    eventually(lambda: not differences(project), lambda: "\n" + "\n".join(differences(project)))
+
+
+def differences(project):
+    """Return a line for each thing that is left over or missing."""
+    servers = project.admin.compute.get(f"/servers/detail?all_tenants=1&project_id={project.id}")["servers"]
+    ports = project.admin.network.get(f"/ports?project_id={project.id}")["ports"]
+    ports = [port for port in ports if not port["device_owner"].startswith("network:")]
+    needed, found = _needed(project, servers, ports), set(_found(project, ports))
+    return sorted(
+        [f"left over: {thing}" for thing in found - needed] + [f"missing: {thing}" for thing in needed - found]
+    )
+
+
+def _tap(port):
+    return f"tap{port['id'][:11]}"
+
+
+def _needed(project, servers, ports):
+    needed = {f"port {port}" for port in project.ports} | {f"image {image} active" for image in project.images}
+    attached = set()
+    for server in servers:
+        name, host = server["id"], server["OS-EXT-SRV-ATTR:host"] or None
+        if host:
+            needed |= {f"domain kn-{name} on {host}", f"directory {name} on {host}", f"allocation {name} on {host}"}
+        elif server["image"]:
+            needed.add(f"image of shelved {name} active")
+        addresses = {row["OS-EXT-IPS-MAC:mac_addr"] for rows in server["addresses"].values() for row in rows}
+        for port in (port for port in ports if port["mac_address"] in addresses):
+            needed |= {f"port {port['id']}", f"port {port['id']} of {name}"}
+            if host:
+                needed.add(f"binding {port['id']} on {host} ACTIVE")
+                needed |= {f"{kind} {_tap(port)} on {host}" for kind in ("tap", "switch-port")}
+        for volume in server["os-extended-volumes:volumes_attached"]:
+            attached.add(volume["id"])
+            needed.add(f"attachment {volume['id']} to {name} on {host} #1")
+            needed.add(f"volume {volume['id']} {'in-use' if host else 'reserved'}")
+    return needed | {f"volume {volume} available" for volume in project.volumes - attached}
+
+
+def _found(project, ports):
+    yield from _in_neutron(project, ports)
+    yield from _in_cinder(project)
+    yield from _in_ceph()
+    yield from _in_placement(project)
+    for host in HOSTS:
+        yield from _on_host(project, host)
+    for image in project.admin.image.get(f"/images?owner={project.id}")["images"]:
+        shelved = image["name"].endswith("-shelved") and f"of shelved {image.get('instance_uuid')}"
+        yield f"image {shelved or image['id']} {image['status']}"
+
+
+def _in_neutron(project, ports):
+    for port in ports:
+        yield f"port {port['id']}"
+        if port["device_id"]:
+            yield f"port {port['id']} of {port['device_id']}"
+        if "migrating_to" in port["binding:profile"]:
+            yield f"migrating_to of port {port['id']}"
+    # The API shows inactive bindings only to services.
+    query = "SELECT port_id, host, b.status FROM ml2_port_bindings b JOIN ports p ON p.id = port_id WHERE host != ''"
+    for row in control("sql", "-N", "neutron", "-e", f"{query} AND project_id = '{project.id}'").splitlines():
+        port, host, status = row.split("\t")
+        if port in {known["id"] for known in ports}:
+            yield f"binding {port} on {host} {status}"
+
+
+def _in_cinder(project):
+    for volume in project.member.volume.get("/volumes/detail")["volumes"]:
+        yield f"volume {volume['id']} {volume['status']}"
+    query = (
+        "SELECT volume_id, instance_uuid, IFNULL(NULLIF(attached_host, ''), 'None'), COUNT(*) FROM volume_attachment a"
+        f" JOIN volumes v ON v.id = volume_id WHERE NOT a.deleted AND project_id = '{project.id}' GROUP BY 1, 2, 3"
+    )
+    for row in control("sql", "-N", "cinder", "-e", query).splitlines():
+        yield "attachment {} to {} on {} #{}".format(*row.split("\t"))
+
+
+def _in_ceph():
+    """Images of any project that have no volume. A retyped volume keeps the name of the one it was copied to."""
+    images = {(pool, name) for pool in ("one", "two") for name in output("rbd", "ls", pool).split()}
+    query = (
+        "SELECT SUBSTRING_INDEX(host, '#', -1), CONCAT('volume-', IFNULL(_name_id, id)) FROM volumes WHERE NOT deleted"
+    )
+    volumes = {tuple(row.split("\t")) for row in control("sql", "-N", "cinder", "-e", query).splitlines()}
+    yield from (f"Ceph image {pool}/{name}" for pool, name in images - volumes)
+
+
+def _in_placement(project):
+    placement = project.admin.placement
+    for provider in placement.get("/resource_providers")["resource_providers"]:
+        for consumer in placement.get(f"/resource_providers/{provider['uuid']}/allocations")["allocations"]:
+            if placement.get(f"/allocations/{consumer}").get("project_id") == project.id:
+                yield f"allocation {consumer} on {provider['name']}"
+
+
+def _on_host(project, host):
+    """What belongs to the project's servers, also to deleted ones, and taps that no other project or network owns."""
+    lines = control("on", host, "sh", "-c", INVENTORY).splitlines()
+    query = f"/servers?all_tenants=1&project_id={project.id}&changes-since=2000-01-01T00:00:00Z"
+    servers = {server["id"] for server in project.admin.compute.get(query)["servers"]}
+    query = "SELECT LEFT(id, 11) FROM ports WHERE project_id != '{0}' UNION SELECT LEFT(id, 10) FROM networks"
+    foreign = set(control("sql", "-N", "neutron", "-e", query.format(project.id)).split())
+    for line in lines:
+        tap = re.fullmatch(r"\S+ tap([-0-9a-f]{11})", line)
+        if servers.intersection(re.findall(UUID, line)) or (tap and not {tap[1], tap[1][:10]} & foreign):
+            yield f"{line} on {host}"

@@ -1,0 +1,224 @@
+"""A new project with one plain member, a routed network, and servers of the image tiny."""
+
+import os
+import re
+import socket
+import uuid
+from contextlib import ExitStack, contextmanager
+from functools import cached_property
+
+from tests.openstack.access import User, eventually, output
+
+NANO, MICRO = "42", "84"
+NEW_VOLUME = {"destination_type": "volume", "volume_size": 1, "delete_on_termination": True}
+SSH_OPTIONS = ("BatchMode=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null", "LogLevel=ERROR")
+
+
+@contextmanager
+def new_project(folder):
+    """Yield a Project, and delete it with all that it has. folder: for its SSH key."""
+    with ExitStack() as undo:
+        yield Project(folder, undo)
+
+
+class Project:
+    """volumes, ports, images: the ids of what the test has asked for, and so is no leftover."""
+
+    def __init__(self, folder, undo):
+        self._undo, self.key = undo, folder / "key"
+        self.volumes, self.ports, self.images = set(), set(), set()
+        self.admin = User("admin", "admin")
+        self._add_member(f"test-{uuid.uuid4().hex[:8]}")
+        self._add_network()
+        output("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", self.key)
+        public_key = self.key.with_suffix(".pub").read_text()
+        self.member.compute.post("/os-keypairs", {"keypair": {"name": "key", "public_key": public_key}})
+        undo.callback(self.member.compute.delete, "/os-keypairs/key")
+        self.tiny = self.member.image.get("/images?name=tiny")["images"][0]["id"]
+        undo.callback(self.clear)
+
+    def _create(self, service, kind, **fields):
+        made = service.create(kind, **fields)["id"]
+        self._undo.callback(service.delete, f"/{kind}s/{made}")
+        return made
+
+    def _add_member(self, name):
+        identity = self.admin.identity
+        self.id = self._create(identity, "project", name=name, domain_id="default")
+        self.user_id = self._create(identity, "user", name=name, password=os.environ["OS_PASSWORD"])
+        role = identity.get("/roles?name=member")["roles"][0]["id"]
+        identity.put(f"/projects/{self.id}/users/{self.user_id}/roles/{role}")
+        self.member = User(name, name)
+
+    def _add_network(self):
+        neutron = self.member.network
+        self.public = neutron.get("/networks?name=public")["networks"][0]["id"]
+        group = neutron.get(f"/security-groups?project_id={self.id}")["security_groups"][0]["id"]
+        self._undo.callback(self.admin.network.delete, f"/security-groups/{group}")
+        neutron.create("security_group_rule", security_group_id=group, direction="ingress")
+        self.network = self._create(neutron, "network", name="private")
+        subnet = neutron.create("subnet", network_id=self.network, cidr="192.0.2.0/24", ip_version=4)["id"]
+        router = self._create(neutron, "router", external_gateway_info={"network_id": self.public})
+        neutron.put(f"/routers/{router}/add_router_interface", {"subnet_id": subnet})
+        self._undo.callback(neutron.put, f"/routers/{router}/remove_router_interface", {"subnet_id": subnet})
+
+    def clear(self):
+        """Delete the project's servers, floating IPs, ports, images and volumes, whoever has created them."""
+        member = self.member
+        for server in member.compute.get("/servers")["servers"]:
+            Server(self, server["id"]).delete()
+        for address in member.network.get("/floatingips")["floatingips"]:
+            member.network.delete(f"/floatingips/{address['id']}")
+        for port in member.network.get("/ports")["ports"]:
+            if not port["device_owner"].startswith("network:"):
+                member.network.delete(f"/ports/{port['id']}")
+        for image in member.image.get(f"/images?owner={self.id}")["images"]:
+            member.image.delete(f"/images/{image['id']}")
+        eventually(self._delete_volumes, lambda: member.volume.get("/volumes/detail"))
+        for ids in (self.volumes, self.ports, self.images):
+            ids.clear()
+
+    def _delete_volumes(self):
+        """Cinder refuses to delete a volume from which another was cloned, or which is busy, so this is repeated."""
+        volumes = self.member.volume.get("/volumes")["volumes"]
+        for volume in volumes:
+            self.member.volume.send("DELETE", f"/volumes/{volume['id']}?cascade=true")
+        return not volumes
+
+    def volume(self, volume_id):
+        return self.member.volume.get(f"/volumes/{volume_id}")["volume"]
+
+    def await_volume(self, volume_id, **fields):
+        eventually(lambda: fields.items() <= self.volume(volume_id).items(), lambda: self.volume(volume_id))
+
+    def new_volume(self, **fields):
+        made = self.member.volume.create("volume", size=1, **fields)["id"]
+        self.volumes.add(made)
+        self.await_volume(made, status="available")
+        return made
+
+    def new_port(self):
+        made = self.member.network.create("port", network_id=self.network)["id"]
+        self.ports.add(made)
+        return made
+
+    def root_volume(self):
+        """The fields of a server that boots from a new volume, which is deleted with it."""
+        source = {"source_type": "image", "uuid": self.tiny, "boot_index": 0}
+        return {"imageRef": "", "block_device_mapping_v2": [source | NEW_VOLUME]}
+
+    def create(self, **fields):
+        """Ask for a server as the member."""
+        usual = {"name": "guest", "flavorRef": NANO, "imageRef": self.tiny, "key_name": "key"}
+        made = self.member.compute.create("server", **usual | {"networks": [{"uuid": self.network}]} | fields)["id"]
+        return Server(self, made)
+
+    def boot(self, **fields):
+        return self.create(**fields).booted()
+
+
+class Server:
+    """A server, and the guest in it. The member sends all requests, unless another user is named."""
+
+    def __init__(self, project, server_id):
+        self.project, self.id, self.path = project, server_id, f"/servers/{server_id}"
+        self._compute, self._boot_ids = project.member.compute, set()
+
+    def show(self):
+        """The server as an administrator sees it."""
+        return self.project.admin.compute.get(self.path)["server"]
+
+    @property
+    def host(self):
+        return self.show()["OS-EXT-SRV-ATTR:host"]
+
+    @property
+    def volumes(self):
+        return [row["volumeId"] for row in self._compute.get(f"{self.path}/os-volume_attachments")["volumeAttachments"]]
+
+    @cached_property
+    def address(self):
+        """The floating IP of the first port, which is created if it has none."""
+        neutron = self.project.member.network
+        port = neutron.get(f"/ports?device_id={self.id}")["ports"][0]["id"]
+        found = neutron.get(f"/floatingips?port_id={port}")["floatingips"] or [
+            neutron.create("floatingip", floating_network_id=self.project.public, port_id=port)
+        ]
+        return found[0]["floating_ip_address"]
+
+    def becomes(self, status):
+        """Wait until the server has this status and no task."""
+
+        def reached():
+            shown = self.show()
+            assert shown["status"] != "ERROR", shown.get("fault")
+            return shown["status"] == status and shown["OS-EXT-STS:task_state"] is None
+
+        eventually(reached, self.show)
+        return self
+
+    def act(self, action, value=None, *, then="ACTIVE", user=None):
+        """Send an action, wait for the status that follows, and return the body of the response."""
+        body = (user or self.project.member).compute.post(f"{self.path}/action", {action: value})
+        self.becomes(then)
+        return body
+
+    def console(self):
+        response = self._compute.send("POST", f"{self.path}/action", {"os-getConsoleOutput": {}})
+        return response.json()["output"] if response.ok else ""
+
+    def booted(self, status="ACTIVE"):
+        """Wait for the end of a boot that no earlier call has seen."""
+        self.becomes(status)
+        ready = re.compile(r"GUEST: ready .* boot id ([-\w]{36})")
+        self._boot_ids |= eventually(lambda: set(ready.findall(self.console())) - self._boot_ids, self.console)
+        return self
+
+    def run(self, command):
+        """Return what a shell command prints in the guest, where it must succeed."""
+        eventually(lambda: _greets(self.address), self.console)
+        options = [f"-o{option}" for option in SSH_OPTIONS]
+        return output("ssh", "-F/dev/null", *options, f"-i{self.project.key}", f"root@{self.address}", command)
+
+    def write(self, path, text):
+        """Write to the beginning of a file or disk."""
+        self.run(f"echo {text} | dd of={path} bs=512 conv=sync,fsync && sync")
+
+    def read(self, path):
+        """Return what `write` has written, from the disk and not from the guest's cache."""
+        return self.run(f"echo 3 >/proc/sys/vm/drop_caches; test ! -e {path} || head -c 512 {path}").strip("\0\n")
+
+    def disk_of(self, volume):
+        """The path of a volume in the guest, found by its serial number; empty if the guest does not have it."""
+        found = self.run(f"grep -ls {volume[:20]} /sys/block/*/serial || true")
+        return found and f"/dev/{found.split('/')[3]}"
+
+    def attach(self, volume):
+        """Attach a volume, and return its path in the guest."""
+        self._compute.post(f"{self.path}/os-volume_attachments", {"volumeAttachment": {"volumeId": volume}})
+        self.project.await_volume(volume, status="in-use")
+        return eventually(lambda: self.disk_of(volume), self.console)
+
+    def detach(self, volume):
+        self._compute.delete(f"{self.path}/os-volume_attachments/{volume}")
+        self.project.await_volume(volume, status="available")
+        eventually(lambda: volume not in self.volumes)
+
+    def snapshot(self):
+        """Return the id of a new, active image of the server."""
+        image = self.act("createImage", {"name": "snapshot"})["image_id"]
+        self.project.images.add(image)
+        eventually(lambda: self.project.member.image.get(f"/images/{image}")["status"] == "active")
+        return image
+
+    def delete(self):
+        self._compute.delete(self.path)
+        eventually(lambda: self._compute.lacks(self.path), self.show)
+
+
+def _greets(address):
+    try:
+        with socket.create_connection((address, 22), timeout=3) as connection:
+            return connection.recv(64).startswith(b"SSH-2.0-dropbear")
+    except OSError:
+        return False

@@ -1,0 +1,120 @@
+"""What an administrator does with a member's servers: live migration and evacuation."""
+
+import re
+import subprocess
+from contextlib import contextmanager
+from itertools import pairwise
+
+import pytest
+
+from tests.openstack.access import HOSTS, control, eventually, other_host
+from tests.openstack.leftovers import assert_no_leftovers
+
+BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
+MIGRATE = {"host": None, "block_migration": "auto"}
+LONGEST_GAP = 2.0  # seconds
+
+
+def boot_with_marks(project, root):
+    """Return a guest and its data volume. It has written to both disks."""
+    server, volume = project.boot(**(project.root_volume() if root == "volume" else {})), project.new_volume()
+    server.write("/mark", "kept")
+    server.write(server.attach(volume), "data")
+    return server, volume
+
+
+def virsh(host, *words):
+    return control("on", host, "virsh", *words)
+
+
+@pytest.mark.parametrize("root", ["image", "volume"])
+def test_a_guest_runs_on_through_live_migrations(project, root):
+    server, volume = boot_with_marks(project, root)
+    boot_id = server.run(BOOT_ID)
+    for _ in range(2):
+        destination = other_host(server.host)
+        server.act("os-migrateLive", MIGRATE, user=project.admin)
+        assert (server.host, server.run(BOOT_ID)) == (destination, boot_id)
+        assert (server.read("/mark"), server.read(server.disk_of(volume))) == ("kept", "data")
+        assert_no_leftovers(project)
+
+
+@pytest.mark.parametrize(("root", "mark"), [("image", ""), ("volume", "kept")])
+def test_an_evacuated_guest_has_its_volumes_and_the_failed_host_cleans_up(project, root, mark):
+    server, volume = boot_with_marks(project, root)
+    source = server.host
+    with failed(project, source):
+        virsh(source, "destroy", f"kn-{server.id}")
+        server.act("evacuate", {}, then="SHUTOFF", user=project.admin)
+        server.act("os-start")
+        assert server.booted().host == other_host(source)
+        assert (server.read("/mark"), server.read(server.disk_of(volume))) == (mark, "data")
+    assert_no_leftovers(project)
+
+
+@contextmanager
+def failed(project, host):
+    """Kill a host's agent, and mark its service as down."""
+    compute, agent = project.admin.compute, f"kn-agent{host[-1]}"
+    (service,) = compute.get(f"/os-services?host={host}&binary=nova-compute")["services"]
+    control("signal", "KILL", agent)
+    try:
+        compute.put(f"/os-services/{service['id']}", {"forced_down": True})
+        yield
+    finally:
+        control("start", agent)
+        eventually(lambda: compute.send("PUT", f"/os-services/{service['id']}", {"forced_down": False}).ok)
+
+
+@pytest.mark.parametrize("source", HOSTS)  # the router's gateway is on the first
+def test_a_guest_keeps_its_network_through_a_live_migration_without_a_conductor(project, source, tmp_path):
+    server = project.boot()
+    if server.host != source:
+        server.act("os-migrateLive", MIGRATE, user=project.admin)
+    domain = f"kn-{server.id}"
+    virsh(source, "migrate-setspeed", domain, "1")  # MiB/s, so that it cannot end before the conductor is stopped
+
+    with pinging(server.address, tmp_path / "ping") as replies:
+        project.admin.compute.post(f"{server.path}/action", {"os-migrateLive": MIGRATE})
+        eventually(lambda: "Outgoing migration" in virsh(source, "domjobinfo", domain))
+        with stopped("kn-conductor"):
+            virsh(source, "migrate-setspeed", domain, "1000")
+            eventually(lambda: domain not in virsh(source, "list", "--name"))
+            await_more(replies)
+            assert server.show()["status"] == "MIGRATING"
+        assert server.becomes("ACTIVE").host == other_host(source)
+        await_more(replies)
+
+    gap = max(later - earlier for earlier, later in pairwise(replies()))
+    print(f"The longest gap between replies was {gap:.2f} s.")
+    assert gap < LONGEST_GAP
+    assert_no_leftovers(project)
+
+
+def await_more(replies):
+    wanted = len(replies()) + 30
+    eventually(lambda: len(replies()) >= wanted)
+
+
+@contextmanager
+def stopped(process):
+    control("signal", "STOP", process)
+    try:
+        yield
+    finally:
+        control("signal", "CONT", process)
+
+
+@contextmanager
+def pinging(address, log):
+    """Ping ten times a second. Yields a function that returns the times of the replies so far."""
+
+    def replies():
+        return [float(time) for time in re.findall(r"^\[([\d.]+)\] \d+ bytes from", log.read_text(), re.MULTILINE)]
+
+    with log.open("w") as file, subprocess.Popen(["ping", "-Dn", "-i0.1", address], stdout=file) as ping:
+        try:
+            eventually(replies)
+            yield replies
+        finally:
+            ping.terminate()
