@@ -329,7 +329,8 @@ def engine_retries(error: Exception, failures: int) -> bool:
 
 def _to_failure(error: Exception, step: Step[Any, Any]) -> Failure:
     explanation = error.details.get("explanation") if isinstance(error, KilonovaError) else None
-    details = explanation or "".join(traceback.format_exception(error))
+    expected = isinstance(error, KilonovaError) and error.status != 500
+    details = explanation or ("" if expected else "".join(traceback.format_exception(error)))
     return machine.to_failure(error, step.name, str(details)[-4000:])
 
 

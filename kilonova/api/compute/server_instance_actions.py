@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from kilonova.api.compute.requests import ComputeRequest, ServerRequest
 from kilonova.compute.servers import history, lookup
+from kilonova.compute.servers.fault_text import for_owner
 from kilonova.compute.servers.listing import moment
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core import clock
@@ -53,6 +54,10 @@ def _host_id(event: Any, req: ServerRequest) -> str:
     return hashlib.sha224((req.target.server.project_id + event.host).encode()).hexdigest()
 
 
+def _details(event: Any, req: ServerRequest) -> Any:
+    return for_owner(event.details) if event.details and not req.ctx.is_admin else event.details
+
+
 EVENT = View(
     "instance_action_event",
     Out("event", lambda row, req: row.event),
@@ -62,7 +67,7 @@ EVENT = View(
     Out("traceback", lambda row, req: row.traceback, gate=_EVENTS, type=TEXT_OR_NONE),
     Out("hostId", _host_id, since="2.62"),
     Out("host", lambda row, req: row.host or "", since="2.62", gate=_EVENTS),
-    Out("details", lambda row, req: row.details, since="2.84", gate=_DETAILS, type=TEXT_OR_NONE),
+    Out("details", _details, since="2.84", gate=_DETAILS, type=TEXT_OR_NONE),
 )
 
 

@@ -10,6 +10,7 @@ from functools import cache
 from typing import Any
 
 from kilonova.api.compute.requests import ComputeRequest
+from kilonova.compute.servers.fault_text import for_owner
 from kilonova.compute.servers.show import Shown, Wants
 from kilonova.core import clock, states
 from kilonova.core.image_properties import KNOWN_PROPERTIES
@@ -119,8 +120,9 @@ def _fault(shown: Shown, req: ComputeRequest) -> Any:
     fault = shown.fault
     if fault is None or shown.server.status not in ("ERROR", "DELETED"):
         return ABSENT
-    document = {"code": fault.code, "created": clock.iso_z(fault.created_at), "message": fault.message}
-    if fault.details and (req.ctx.is_admin or fault.code != 500):
+    message = fault.message if req.ctx.is_admin else for_owner(fault.message)
+    document = {"code": fault.code, "created": clock.iso_z(fault.created_at), "message": message}
+    if fault.details and req.ctx.is_admin:
         document["details"] = fault.details
     return document
 

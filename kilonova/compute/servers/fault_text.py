@@ -1,0 +1,30 @@
+"""The message of a fault or of a failed event for those who are not administrators.
+
+Administrators read the stored message. It may have the words of an unexpected exception, such as SQL or a path, and
+names of hosts. They are removed when it is read, which also covers what earlier releases have stored.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+_REMOVALS: Final = tuple(
+    (re.compile(pattern, re.DOTALL), replacement)
+    for pattern, replacement in (
+        (r"^\w+ on \S+: (no report in)", r"The host has sent \1"),
+        (r"(^\w+|\b\w+(?:Error|Exception)): .*", r"\1"),  # only the class of an exception, as in Nova
+        (r"( at .*?)? (does not answer|cannot do this at the moment): .*", r" \2."),
+        (r"\b(on|to|forbids) host \S+:", r"\1 the host:"),
+        (r"^Host \S+ is", "The host is"),
+        (r"^(No \w+ answers) at .*", r"\1."),
+        (r"\b[\w+]+://[^\s'\"]+", "…"),
+    )
+)
+
+
+def for_owner(message: str) -> str:
+    """The message without the internals of the cloud."""
+    for pattern, replacement in _REMOVALS:
+        message = pattern.sub(replacement, message)
+    return message
