@@ -35,7 +35,8 @@ class AgentSources:
 
     def config_drive(self, guest: GuestSpec) -> Mapping[str, bytes]:
         """Rendered by a conductor, which has the server's data."""
-        return self._bus.call(calls.config_drive, ConfigDriveOf(guest.uuid, guest.admin_password)).files
+        asked = ConfigDriveOf(guest.uuid, guest.admin_password, guest.addresses)
+        return self._bus.call(calls.config_drive, asked).files
 
 
 def _timed(pieces: Iterator[bytes]) -> Iterator[bytes]:

@@ -15,6 +15,7 @@ from kilonova.bus import guest_commands, live_migration
 from kilonova.bus.call import Call
 from kilonova.bus.consoles import ConsoleAccess, ConsoleOf
 from kilonova.bus.diagnostics import Diagnostics
+from kilonova.bus.guest import DeviceAddress
 from kilonova.bus.guest_commands import Ticket
 from kilonova.core.board import Board, FilterSwitch, Subject
 from kilonova.core.capacity import Capacity
@@ -103,6 +104,7 @@ class ConfigDriveOf(msgspec.Struct, frozen=True, omit_defaults=True):
 
     server: str
     admin_password: str | None = None
+    addresses: tuple[DeviceAddress, ...] = ()
 
 
 class ConfigDrive(msgspec.Struct, frozen=True):

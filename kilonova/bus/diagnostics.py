@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
+from kilonova.bus.guest import DeviceAddress
+
 
 class Cpu(msgspec.Struct, frozen=True):
     """A virtual CPU. time: nanoseconds that it has run. utilisation: percent."""
@@ -63,3 +65,4 @@ class Diagnostics(msgspec.Struct, frozen=True):
     nics: tuple[Nic, ...] = ()
     disks: tuple[DiskUse, ...] = ()
     memory: Memory = Memory()
+    addresses: tuple[DeviceAddress, ...] = ()

@@ -102,6 +102,17 @@ class Share(msgspec.Struct, frozen=True, omit_defaults=True):
     key: str | None = None
 
 
+class DeviceAddress(msgspec.Struct, frozen=True):
+    """Where a guest finds a device, for its metadata. device: the id of a port, or the `device` of a tagged disk.
+
+    bus: pci, scsi, ide or usb. address: on the PCI bus, as 0000:00:05.0.
+    """
+
+    device: str
+    bus: str
+    address: str | None = None
+
+
 class GuestSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     """The whole guest. Memory and swap in MiB, disks in GiB.
 
@@ -109,6 +120,7 @@ class GuestSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     numa_topology (a text of `core.numa.wire`) and pci_devices (addresses) are what the agent has claimed for it;
     accelerators, what the accelerator service has bound to it, with its handles. shares: mounted before it starts.
     existing: the guest has run before, so a missing root disk is an error and must not be created anew.
+    addresses: set by a driver that knows them when it asks for the config drive.
     """
 
     uuid: str
@@ -136,3 +148,4 @@ class GuestSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     accelerators: tuple[dict[str, Any], ...] = ()
     shares: tuple[Share, ...] = ()
     existing: bool = False
+    addresses: tuple[DeviceAddress, ...] = ()

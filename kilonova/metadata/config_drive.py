@@ -22,7 +22,7 @@ def handlers(api: ApiContext, settings: MetadataSettings) -> dict[str, Handler]:
 
     def answer(_ctx: Context, asked: ConfigDriveOf) -> ConfigDrive:
         data = guest_data.by_id(api, asked.server)
-        return ConfigDrive(files(Reading(api, settings, data, asked.admin_password)))
+        return ConfigDrive(files(Reading(api, settings, data, asked.admin_password, asked.addresses)))
 
     return {calls.config_drive.name: answer}
 

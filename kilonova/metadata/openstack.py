@@ -8,6 +8,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from kilonova.core import json
+from kilonova.core.numa import cpus
+from kilonova.core.numa.wire import read_guest
+from kilonova.metadata.devices import devices
 from kilonova.metadata.network_data import network_data
 from kilonova.metadata.reading import LATEST, Reading, listing
 from kilonova.metadata.vendor_services import STATIC
@@ -56,22 +59,9 @@ def _keys(reading: Reading, version: str) -> list[dict[str, str]] | None:
     return [{"name": server.key_name, "type": kind, "data": server.key_data}]
 
 
-def _devices(reading: Reading, version: str) -> list[dict[str, Any]]:
-    """Network interfaces and disks with tags, and shares. Only the hypervisor knows bus addresses: they are `none`."""
-    place = {"bus": "none", "address": "none"}
-    found = []
-    for vif in reading.server.network_info:
-        if vif.get("tag"):
-            nic = {"type": "nic", **place, "mac": vif["mac"], "tags": [vif["tag"]]}
-            found.append(nic | ({"vf_trusted": False} if version >= "2018-08-27" else {}))
-    for device in reading.data.devices:
-        if device.tag:
-            disk = {"type": "disk", **place, "path": device.device_name, "tags": [device.tag]}
-            found.append(disk | ({"serial": device.volume_id} if device.volume_id else {}))
-    if version >= "2025-04-04":
-        for share in reading.data.shares:
-            found.append({"type": "share", **place, "share_id": share.share_id, "tag": share.tag})
-    return found
+def _dedicated_cpus(reading: Reading, version: str) -> list[int]:
+    text = reading.data.extra.numa_topology
+    return sorted(cpu for cell in read_guest(text).cells for cpu in cpus.members(cell.pcpuset)) if text else []
 
 
 KEYS = (
@@ -87,8 +77,8 @@ KEYS = (
     Key("keys", "2012-08-10", _keys),
     Key("random_seed", "2013-04-04", lambda r, v: base64.b64encode(r.data.random_seed).decode()),
     Key("project_id", "2015-10-15", lambda r, v: r.server.project_id),
-    Key("devices", "2016-06-30", _devices),
-    Key("dedicated_cpus", "2020-10-14", lambda r, v: []),  # no driver pins CPUs
+    Key("devices", "2016-06-30", devices),
+    Key("dedicated_cpus", "2020-10-14", _dedicated_cpus),
 )
 
 

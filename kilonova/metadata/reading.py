@@ -7,10 +7,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
+from kilonova.bus.guest import DeviceAddress
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import guest_data
 from kilonova.compute.servers.guest_data import GuestData
 from kilonova.core.server import Server
+from kilonova.metadata import bus_addresses
 from kilonova.metadata.settings import MetadataSettings
 
 LATEST = "latest"
@@ -18,12 +20,16 @@ LATEST = "latest"
 
 @dataclass(frozen=True)
 class Reading:
-    """The argument of functions that compute metadata. The service keeps it while the server's data are cached."""
+    """The argument of functions that compute metadata. The service keeps it while the server's data are cached.
+
+    given_addresses: of the devices, for a config drive. Without them, the server's host is asked.
+    """
 
     api: ApiContext
     settings: MetadataSettings
     data: GuestData
     admin_password: str | None = None
+    given_addresses: tuple[DeviceAddress, ...] | None = None
     _answers: dict[str, dict[str, Any]] = field(default_factory=dict, repr=False)
     _lock: threading.Lock = field(default_factory=threading.Lock, repr=False)
 
@@ -31,6 +37,16 @@ class Reading:
     def subnets(self) -> dict[str, dict[str, Any]]:
         """The subnets of the server's addresses by id, asked for once."""
         return self._once("subnets", lambda: guest_data.subnets_of(self.api, self.data))
+
+    @property
+    def device_addresses(self) -> dict[str, DeviceAddress]:
+        """The bus addresses by port id and by device name, asked for once."""
+
+        def ask() -> dict[str, DeviceAddress]:
+            given = self.given_addresses
+            return {one.device: one for one in (bus_addresses.ask(self.api, self.server) if given is None else given)}
+
+        return self._once("addresses", ask)
 
     @property
     def vendor_data(self) -> dict[str, Any]:

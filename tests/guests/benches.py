@@ -43,7 +43,9 @@ class Images:
             self._stored[image] = data.disk_format, b"".join(data.pieces)
 
     def config_drive(self, guest: GuestSpec) -> Mapping[str, bytes]:
-        return {"openstack/latest/meta_data.json": msgspec.json.encode({"uuid": guest.uuid})}
+        return {
+            "openstack/latest/meta_data.json": msgspec.json.encode({"uuid": guest.uuid, "devices": guest.addresses})
+        }
 
 
 class Hosts:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import threading
@@ -10,7 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
+import msgspec
 import pytest
+from msgspec import structs
 
 from kilonova.bus.guest import Disk, Image
 from kilonova.disk_images import files, programs, qemu_img
@@ -77,12 +80,33 @@ def test_local_disks_are_formatted_and_follow_the_flavor(hosts: Hosts, driver: L
         blank = Disk("blank", "/dev/vdb", size=size), Disk("blank", "/dev/vdc", size=size, format="swap")
         spec = hosts.guest(uuid=server, root_gb=size, disks=blank, config_drive=True)
         drives = disks.prepare(host, spec, host.directory(server))
+        disks.write_config_drive(host, spec, drives)
         sizes = [qemu_img.info(Path(drive.source), drive.format).virtual_size for drive in drives[:3]]
         assert sizes == [size * GIB, size * GIB, size * MIB]
     for drive, words in zip(drives[1:], (b"ephemeral0 ext4", b"swap swap", b"config-2 iso9660"), strict=True):
         qemu_img.convert(Path(drive.source), drive.format, tmp_path / "raw", "raw")
         assert programs.run("blkid", "-p", "-ovalue", "-sLABEL", "-sTYPE", tmp_path / "raw").split() == words.split()
     driver.start(HOST, spec, paused=True)
+
+
+def test_the_addresses_of_tagged_devices_are_those_that_qemu_gives_them(hosts: Hosts, driver: LibvirtDriver) -> None:
+    port, volume = hosts.port(), structs.replace(hosts.volume(), tag="data", bus="scsi")
+    local = Disk("image", "/dev/vda", boot_index=0, tag="root"), Disk("blank", "/dev/vdc", size=1, tag="scratch")
+    spec = hosts.guest(vifs=(port,), disks=(*local, volume), config_drive=True)
+    driver.start(HOST, spec, paused=True)
+    found = {one.device: one for one in driver.diagnostics(HOST, spec.uuid).addresses}
+    uri = domains.get(driver.hypervisor(HOST), spec.uuid).connect().getURI()
+    answer = programs.run("virsh", "-c", uri, "qemu-monitor-command", spec.uuid, '{"execute": "query-pci"}')
+    (bus,) = json.loads(answer)["return"]
+    in_qemu = {one["qdev_id"]: f"0000:00:{one['slot']:02x}.{one['function']}" for one in bus["devices"]}
+    assert {name: (one.bus, one.address) for name, one in found.items()} == {
+        port.id: ("pci", in_qemu["net0"]),
+        "/dev/vda": ("pci", in_qemu["virtio-disk0"]),
+        "/dev/vdb": ("scsi", None),
+        "/dev/vdc": ("pci", in_qemu["virtio-disk2"]),
+    }
+    drive = driver.hypervisor(HOST).directory(spec.uuid).path / "disk.config"
+    assert msgspec.json.encode(tuple(found.values())) in drive.read_bytes()
 
 
 def test_an_iso_image_is_a_cdrom(hosts: Hosts, driver: LibvirtDriver) -> None:

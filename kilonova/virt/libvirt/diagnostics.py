@@ -8,7 +8,7 @@ from xml.etree import ElementTree as ET
 
 from kilonova.bus.diagnostics import Cpu, Diagnostics, DiskUse, Memory, Nic
 from kilonova.virt.driver import GuestNotFound
-from kilonova.virt.libvirt import domains, processes
+from kilonova.virt.libvirt import addresses, domains, processes
 from kilonova.virt.libvirt.binding import libvirt
 from kilonova.virt.libvirt.hypervisor import Hypervisor
 
@@ -45,6 +45,7 @@ def diagnostics(host: Hypervisor, server: str) -> Diagnostics:
         nics=tuple(Nic(vif.mac, **_counters(stats, "net", host.tap(vif.id), _NIC)) for vif in spec.vifs),
         disks=tuple(_disk(stats, disk) for disk in xml.iterfind("devices/disk")),
         memory=Memory(spec.memory_mb, _used_mb(stats, spec.memory_mb)),
+        addresses=addresses.of(spec, xml),
     )
 
 

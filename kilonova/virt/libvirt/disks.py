@@ -5,7 +5,7 @@ A file that exists is complete, and keeps its content. Disks that a guest writes
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -40,6 +40,7 @@ _FORMATTERS: Final = {
 def prepare(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> list[Drive]:
     """Create the local disks that are missing, and give the others the sizes of the spec.
 
+    The config drive is only listed: `write_config_drive` creates it when the addresses of the devices are known.
     Raises ImageRefused, GuestAborted, OSError, and the errors of `Sources`.
     """
     drives = []
@@ -50,8 +51,23 @@ def prepare(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> lis
         *drives,
         *_ephemeral(host, spec, directory),
         *_swap(spec, directory),
-        *_config_drive(host, spec, directory),
+        *_config_drive(spec, directory),
     ]
+
+
+def write_config_drive(host: Hypervisor, spec: GuestSpec, drives: Sequence[Drive]) -> None:
+    """Create the config drive among these drives, if there is one and it is missing."""
+    for drive in drives:
+        if drive.role == "config" and not Path(drive.source).exists():
+            config_drive.write(Path(drive.source), host.sources.config_drive(spec))
+
+
+def file_name(spec: GuestSpec, disk: Disk) -> str:
+    """The name of a local disk of the spec in the guest's directory."""
+    ephemeral = _ephemeral_disks(spec)
+    if disk in ephemeral:
+        return f"disk.eph{ephemeral.index(disk)}"
+    return "disk.swap" if disk.source == "blank" else "disk"
 
 
 def require_root(spec: GuestSpec, directory: GuestDirectory) -> None:
@@ -64,11 +80,13 @@ def prepare_rescue(host: Hypervisor, spec: GuestSpec, image: Image, directory: G
     """Create the disks of a rescue system. Its config drive has the password of the rescue."""
     image_cache.fetch(host, image.id, limit=max(spec.root_gb, _RESCUE_GB) * GIB)
     root = _from_image(host, image, Disk("image", image_id=image.id), directory.path / f"disk{_RESCUE}", None)
-    return [
+    drives = [
         replace(root, role="rescue"),
         *_direct_boot(host, spec, image, directory, _RESCUE),
-        *_config_drive(host, spec, directory, _RESCUE),
+        *_config_drive(spec, directory, _RESCUE),
     ]
+    write_config_drive(host, spec, drives)
+    return drives
 
 
 def _local_root(spec: GuestSpec) -> Disk | None:
@@ -103,10 +121,14 @@ def _direct_boot(
         yield Drive(role, str(path))
 
 
-def _ephemeral(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> Iterator[Drive]:
+def _ephemeral_disks(spec: GuestSpec) -> list[Disk]:
     wanted = [disk for disk in spec.disks if disk.source == "blank" and disk.format != _SWAP and disk.size]
+    return sorted(wanted, key=lambda disk: disk.device or "")
+
+
+def _ephemeral(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> Iterator[Drive]:
     usual = "ntfs" if spec.image.properties.get("os_type") == "windows" else "ext4"
-    for number, disk in enumerate(sorted(wanted, key=lambda disk: disk.device or "")):
+    for number, disk in enumerate(_ephemeral_disks(spec)):
         path, size = directory.path / f"disk.eph{number}", (disk.size or 0) * GIB
         if path.exists():
             _grow(path, size)
@@ -126,12 +148,9 @@ def _swap(spec: GuestSpec, directory: GuestDirectory) -> Iterator[Drive]:
     yield Drive("swap", str(path), _FORMAT, disk)
 
 
-def _config_drive(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory, suffix: str = "") -> Iterator[Drive]:
+def _config_drive(spec: GuestSpec, directory: GuestDirectory, suffix: str = "") -> Iterator[Drive]:
     if spec.config_drive:
-        path = directory.path / f"disk.config{suffix}"
-        if not path.exists():
-            config_drive.write(path, host.sources.config_drive(spec))
-        yield Drive("config", str(path), device="cdrom", read_only=True)
+        yield Drive("config", str(directory.path / f"disk.config{suffix}"), device="cdrom", read_only=True)
 
 
 def _format(path: Path, size: int, file_system: str, label: str) -> None:

@@ -13,11 +13,14 @@ from contextlib import contextmanager
 from typing import Final
 from weakref import WeakValueDictionary
 
+from msgspec.structs import replace
+
 from kilonova.bus.guest import Disk, GuestSpec
 from kilonova.core import states
 from kilonova.core.errors import TryAgain
 from kilonova.virt.driver import GuestFailed, GuestState, Keep
 from kilonova.virt.libvirt import (
+    addresses,
     consoles,
     dirty_tracking,
     disks,
@@ -85,11 +88,16 @@ def remove(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep: Keep =
 
 def define(host: Hypervisor, spec: GuestSpec) -> Domain:
     """Make what is missing of a guest's disks, connect its volumes, and define its domain, which stays off."""
-    return define_with(host, Record.of(spec), drives_of(host, spec))
+    drives = drives_of(host, spec)
+    domain = define_with(host, Record.of(spec), drives)
+    if spec.config_drive:
+        found = addresses.of(spec, domains.xml(domain, inactive=True))
+        disks.write_config_drive(host, replace(spec, addresses=found), drives)
+    return domain
 
 
 def drives_of(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
-    """Get all disks of a guest ready. This takes minutes if an image has to be downloaded."""
+    """Get the disks of a guest ready, but for its config drive. Downloading an image can take minutes."""
     directory = host.directory(spec.uuid)
     directory.claim(host.name)
     return [*disks.prepare(host, spec, directory), *_connect_volumes(host, spec)]

@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
+import threading
 from typing import Any
 
 import pytest
 
+from kilonova.bus.bus import NoBroker
+from kilonova.bus.diagnostics import Diagnostics
+from kilonova.bus.guest import DeviceAddress
+from kilonova.compute.servers import host_agent
 from kilonova.compute.servers.guest_data import GuestData
 from kilonova.core import json
-from kilonova.core.server import ServerExtra, ServerShare
-from kilonova.metadata import openstack
+from kilonova.core.numa.topology import GuestCell, GuestTopology
+from kilonova.core.numa.wire import guest_text
+from kilonova.core.server import BlockDevice, ServerExtra, ServerShare
+from kilonova.metadata import bus_addresses, openstack
 from kilonova.metadata.reading import Reading
 from kilonova.metadata.settings import MetadataSettings
 from tests.unit.db.rows import server
@@ -30,3 +37,50 @@ def test_shares_are_listed_since_2025(version: str, devices: list[dict[str, str]
     found = openstack.read(Reading(API, MetadataSettings(), data), [version, "meta_data.json"])
     assert found is not None
     assert json.loads(found)["devices"] == devices
+
+
+def meta_data(data: GuestData, *addresses: DeviceAddress) -> Any:
+    found = openstack.read(Reading(API, MetadataSettings(), data, None, addresses), ["latest", "meta_data.json"])
+    return json.loads(found or b"")
+
+
+def test_devices_have_the_addresses_that_the_host_knows() -> None:
+    vifs = [
+        {"id": "tagged", "mac": "m1", "tag": "front"},
+        {"id": "plain", "mac": "m2"},
+        {"id": "vf", "mac": "m3", "details": {"vlan": "7"}, "profile": {"trusted": "True"}},
+    ]
+    disk = BlockDevice(uuid="u", source_type="blank", destination_type="local", device_name="/dev/sdb", tag="tmp")
+    data = GuestData(server("s", network_info=vifs), "cell", ServerExtra(), (disk,), None, b"")
+    found = meta_data(data, DeviceAddress("tagged", "pci", "0000:00:03.0"), DeviceAddress("/dev/sdb", "scsi"))
+    assert found["devices"] == [
+        {"type": "nic", "bus": "pci", "address": "0000:00:03.0", "mac": "m1", "tags": ["front"], "vf_trusted": False},
+        {"type": "nic", "bus": "none", "address": "none", "mac": "m3", "vlan": 7, "vf_trusted": True},
+        {"type": "disk", "bus": "scsi", "address": "none", "path": "/dev/sdb", "tags": ["tmp"]},
+    ]
+
+
+def test_dedicated_cpus_are_the_pinned_cpus_of_the_guest() -> None:
+    cells = GuestCell(0, cpuset=0b0001, pcpuset=0b0010, memory_mb=1), GuestCell(1, 0b0100, 0b1000, 1)
+    extra = ServerExtra(numa_topology=guest_text(GuestTopology(cells, "mixed")))
+    assert meta_data(GuestData(server("s"), "cell", extra, (), None, b""))["dedicated_cpus"] == [1, 3]
+
+
+@pytest.mark.parametrize("host", ["answers", "fails", "hangs"])
+def test_the_host_is_asked_for_addresses_but_the_guest_does_not_depend_on_it(
+    host: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    address, ended = DeviceAddress("port", "pci", "0000:00:03.0"), threading.Event()
+
+    def ask(*_: object) -> Diagnostics:
+        if host == "fails":
+            raise NoBroker
+        if host == "hangs":
+            ended.wait()
+        return Diagnostics(1, "libvirt", addresses=(address,))
+
+    monkeypatch.setattr(host_agent, "ask", ask)
+    monkeypatch.setattr(bus_addresses, "_PATIENCE", 0.01 if host == "hangs" else None)
+    reading = Reading(API, MetadataSettings(), GuestData(server("s"), "cell", ServerExtra(), (), None, b""))
+    assert reading.device_addresses == ({"port": address} if host == "answers" else {})
+    ended.set()
