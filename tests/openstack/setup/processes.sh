@@ -41,9 +41,20 @@ on() { # on MACHINE COMMAND...
     "${ENTRY[@]}" "${@:2}"
 }
 
+close_inherited_files() { # A daemon would otherwise hold its caller's locks and pipes for ever.
+    local file number
+    for file in /proc/self/fd/*; do
+        number=${file##*/}
+        [ "$number" -le 2 ] || exec {number}>&-
+    done
+}
+
 spawn() { # spawn NAME COMMAND...
     echo "== started at $(date +%T)" >>"$STATE/log/$1.log"
-    setsid "${@:2}" >>"$STATE/log/$1.log" 2>&1 </dev/null &
+    (
+        close_inherited_files
+        exec setsid "${@:2}"
+    ) >>"$STATE/log/$1.log" 2>&1 </dev/null &
     echo "$! $(start_time $!)" >"$STATE/pid/$1"
     disown
 }
