@@ -12,16 +12,17 @@ concurrency:
 jobs:
   everything:
     runs-on: ubuntu-24.04
+    container:
+      image: debian:12  # the tests beside real OpenStack services need its packages
+      options: --privileged --init  # they make machines from namespaces
     timeout-minutes: 90
     steps:
+      - run: apt-get update -q && apt-get install -qy --no-install-recommends ca-certificates git
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0  # the upgrade tests run earlier releases
-      - uses: actions/setup-python@v5
-        with:
-          python-version: "3.11"
-      - run: sudo git config --system --add safe.directory "$PWD"
-      - run: sudo --preserve-env=CI env "PATH=$PATH" bash .ci/run
+      - run: git config --system --add safe.directory "$PWD"
+      - run: bash .ci/run
   python:
     runs-on: ubuntu-24.04
     timeout-minutes: 20

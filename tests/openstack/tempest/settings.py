@@ -1,0 +1,58 @@
+"""Adds what tempest needs to the cloud, and writes tempest.conf."""
+
+import os
+from configparser import RawConfigParser
+from pathlib import Path
+
+from kilonova.api.compute.versions import VERSIONS
+from kilonova.http.versions import show
+from tests.openstack.access import User, output
+from tests.suites.tempest.__main__ import ROOT
+
+FIXED = "10.100.0.0/16"
+NETWORKS = f"{FIXED},172.24.4.0/24,198.51.100.0/24"
+"""What tempest may connect to: its guests, floating IPs, and the machines."""
+TEMPLATES = [ROOT / f"tests/{folder}/tempest/tempest.conf" for folder in ("suites", "guests", "openstack")]
+
+
+def configure(folder):
+    admin, state = User("admin", "admin"), Path(os.environ["KILONOVA_TEST_OPENSTACK"])
+    _add_multiattach_type(admin)
+    kilonova = RawConfigParser(strict=False)
+    kilonova.read(state / "etc/kilonova.conf")
+    (volume_api,) = admin.volume.get("http://controller:8776/")["versions"]
+    values = {
+        "directory": folder,
+        "url": "",
+        "auth_url": os.environ["OS_AUTH_URL"],
+        "ca_file": os.environ["OS_CACERT"],
+        "password": os.environ["OS_PASSWORD"],
+        "image": _image(admin, "tiny", state),
+        "other_image": _image(admin, "other", state),
+        "image_file": state / "tiny.qcow2",
+        "public": admin.network.get("/networks?name=public")["networks"][0]["id"],
+        "fixed": FIXED,
+        "newest": show(VERSIONS.maximum),
+        "oldest_volume": volume_api["min_version"],
+        "newest_volume": volume_api["version"],
+        "filters": kilonova["filter_scheduler"]["enabled_filters"],
+        "extensions": ",".join(row["alias"] for row in admin.network.get("/extensions")["extensions"]),
+    }
+    settings = RawConfigParser()
+    for template in TEMPLATES:
+        settings.read_string(template.read_text().format(**values))
+    (folder / "locks").mkdir(parents=True, exist_ok=True)
+    with (folder / "tempest.conf").open("w") as file:
+        settings.write(file)
+
+
+def _add_multiattach_type(admin):
+    if all(found["name"] != "multiattach" for found in admin.volume.get("/types")["volume_types"]):
+        specs = {"multiattach": "<is> True", "volume_backend_name": "one"}
+        admin.volume.post("/types", {"volume_type": {"name": "multiattach", "extra_specs": specs}})
+
+
+def _image(admin, name, state):
+    """Return the id of an image, which is a copy of tiny if it is new."""
+    output(state / "venv/bin/python", ROOT / "tests/openstack/setup/populate.py", "image", name, state / "tiny.qcow2")
+    return admin.image.get(f"/images?name={name}")["images"][0]["id"]
