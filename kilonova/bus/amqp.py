@@ -21,7 +21,7 @@ from amqp.exceptions import AccessRefused, AMQPError, NotAllowed
 from kombu.exceptions import KombuError
 from oslo_config import cfg
 
-from kilonova.bus import codec
+from kilonova.bus import codec, transient_queues
 from kilonova.bus.answer import answer, checked
 from kilonova.bus.bus import BrokerAway, Handler, NoAnswer, NobodyServes, NoBroker
 from kilonova.bus.call import Call, Rep, Req
@@ -77,6 +77,11 @@ def messaging_options(conf: cfg.ConfigOpts, url: str | None = None) -> cfg.Confi
         options.set_default(name, value, group="oslo_messaging_rabbit")
     options.set_override("transport_url", url or conf.transport_url)
     options.set_override("rpc_response_timeout", conf.rpc_response_timeout)
+    with suppress(ValueError, cfg.Error):  # `check` reports it
+        rabbit = options.oslo_messaging_rabbit
+        # A queue manager uses the same names again, and the broker may have these queues as transient ones.
+        durable = rabbit.rabbit_quorum_queue and not rabbit.use_queue_manager
+        options.set_default("rabbit_transient_quorum_queue", durable, group="oslo_messaging_rabbit")
     check(options, groups)
     return options
 
@@ -124,6 +129,12 @@ def check(own: cfg.ConfigOpts, groups: Groups) -> None:
         )
 
 
+def _options_for_durable_queues(rabbit: Any) -> list[str]:
+    """The options that are off, so that some queues are transient."""
+    wanted = [] if rabbit.rabbit_quorum_queue or rabbit.amqp_durable_queues else ["rabbit_quorum_queue"]
+    return wanted if rabbit.rabbit_transient_quorum_queue else [*wanted, "rabbit_transient_quorum_queue"]
+
+
 def _brokers(options: cfg.ConfigOpts) -> tuple[list[tuple[str, int]], str]:
     """Where the brokers are, and the same to be told; without names and passwords."""
     url = messaging.TransportURL.parse(options)
@@ -157,6 +168,8 @@ class AmqpBus:
         self._retries = _CLIENT_RETRIES if for_clients else None
         self._places, self._brokers = _brokers(options)
         self._transport = messaging.get_rpc_transport(options)
+        transient_queues.leave_out_fanout(self._transport)
+        self._wanted_options = _options_for_durable_queues(options.oslo_messaging_rabbit)
         self._client = messaging.get_rpc_client(
             self._transport,
             messaging.Target(),
@@ -175,6 +188,7 @@ class AmqpBus:
         LOG.info("Connecting to the message broker at %s", self._brokers)
         nobody = self._client.prepare(topic=_NOBODY, timeout=self._seconds["short"])
         with self._refusals(), suppress(messaging.MessageUndeliverable):
+            self._check_queues()
             nobody.call({}, _METHOD, message="")
 
     def call(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> Rep:
@@ -221,6 +235,7 @@ class AmqpBus:
         LOG.info("Serving %s %s through the message broker at %s", topic, address, self._brokers)
         try:
             with self._refusals():
+                self._check_queues()
                 server.start()
         except BaseException:
             self._withdraw(key)
@@ -246,6 +261,14 @@ class AmqpBus:
         except (AccessRefused, NotAllowed) as error:
             words = f"The message broker at {self._brokers} refuses transport_url: {error.reply_text}"
             raise ConfigError(words) from None
+
+    def _check_queues(self) -> None:
+        """Raise ConfigError if the options ask for transient queues and the broker refuses them."""
+        if self._wanted_options and transient_queues.are_refused(self._transport):
+            raise ConfigError(
+                f"The message broker at {self._brokers} refuses transient queues:"
+                f" set {' and '.join(self._wanted_options)} to true in [oslo_messaging_rabbit]"
+            )
 
     def _stop(self, key: object, server: _Server) -> None:
         if self._withdraw(key) is server:

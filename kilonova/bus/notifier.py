@@ -9,6 +9,7 @@ from typing import Any, Final
 import oslo_messaging as messaging
 from oslo_config import cfg
 
+from kilonova.bus import transient_queues
 from kilonova.bus.amqp import check, library_options
 from kilonova.bus.notifications import Notification
 from kilonova.conf.load import ConfigError
@@ -37,6 +38,19 @@ def notifier_options(conf: Any) -> cfg.ConfigOpts:
     return options
 
 
+def _choose_queue_type(options: cfg.ConfigOpts, transport: Any) -> None:
+    """Listeners declare the same queues, so these stay transient by default unless the broker refuses. ConfigError."""
+    rabbit, retry = options.oslo_messaging_rabbit, options.oslo_messaging_notifications.retry
+    if rabbit.rabbit_quorum_queue or rabbit.amqp_durable_queues or not transient_queues.are_refused(transport, retry):
+        return
+    options.set_default("rabbit_quorum_queue", True, group="oslo_messaging_rabbit")
+    if not options.oslo_messaging_rabbit.rabbit_quorum_queue:
+        raise ConfigError(
+            "The broker for notifications refuses transient queues:"
+            " set rabbit_quorum_queue to true in [oslo_messaging_rabbit]"
+        )
+
+
 class _Plain:
     """The library's own serializer leaves the context out, by which listeners tell requests apart."""
 
@@ -54,6 +68,8 @@ class Notifier:
 
     def __init__(self, options: cfg.ConfigOpts, versioned_topics: tuple[str, ...]) -> None:
         self._transport = messaging.get_notification_transport(options)
+        if _OVER_A_BROKER & set(options.oslo_messaging_notifications.driver):
+            _choose_queue_type(options, self._transport)
         plain = _Plain()
         self._by_format = {
             True: messaging.Notifier(self._transport, topics=list(versioned_topics), serializer=plain),

@@ -37,6 +37,14 @@ def test_our_defaults_hold_and_what_the_operator_sets_wins(tmp_path: Path) -> No
     assert made.oslo_messaging_metrics.metrics_enabled is False
 
 
+@pytest.mark.parametrize(
+    ("text", "durable"), [("", True), ("rabbit_quorum_queue = false", False), ("use_queue_manager = true", False)]
+)
+def test_reply_queues_are_durable_unless_other_options_rule_that_out(tmp_path: Path, text: str, durable: bool) -> None:
+    made = options(tmp_path, f"[oslo_messaging_rabbit]\n{text}\n")
+    assert made.oslo_messaging_rabbit.rabbit_transient_quorum_queue is durable
+
+
 def test_a_cell_may_have_a_broker_of_its_own(tmp_path: Path) -> None:
     conf = load([], {"transport_url": URL})
     other = "rabbit://u:p@127.0.0.2:5672/cell2"
@@ -55,7 +63,7 @@ def test_a_url_that_is_no_rabbitmqs_is_refused_without_its_password(tmp_path: Pa
     [
         ("heartbeat_rate = x", "heartbeat_rate"),
         ("rabbit_interval_max = 0", "rabbit_interval_max"),
-        ("rabbit_stream_fanout = true", "rabbit_transient_quorum_queue"),
+        ("rabbit_stream_fanout = true\nrabbit_transient_quorum_queue = false", "rabbit_transient_quorum_queue"),
     ],
 )
 def test_an_option_of_the_library_that_is_wrong_is_refused_at_start(tmp_path: Path, text: str, words: str) -> None:
@@ -76,6 +84,22 @@ def test_connecting_to_a_broker_where_nobody_is_takes_no_answer(bus: AmqpBus) ->
     bus.connect()
     with pytest.raises(NobodyServes):
         bus.cast(calls.wake_workflow, calls.Wake("api", "w"))
+
+
+def test_a_bus_works_beside_a_server_with_the_transient_queues_of_earlier_releases(
+    bus: AmqpBus, rabbit_url: str, tmp_path: Path
+) -> None:
+    earlier = options(tmp_path, "[oslo_messaging_rabbit]\nrabbit_transient_quorum_queue = false\n", rabbit_url)
+    transport = amqp.messaging.get_rpc_transport(earlier)
+    handlers = {"console_output": lambda ctx, r: calls.ConsoleText("text")}
+    server = amqp._Server(transport, "agent", handlers, "a1")
+    server.start()
+    try:
+        bus.serve("agent", handlers, address="a2")
+        assert [bus.call(calls.console_output, QUESTION, to=to).output for to in ("a1", "a2")] == ["text", "text"]
+    finally:
+        server.stop()
+        transport.cleanup()
 
 
 def test_a_broker_that_is_not_there_is_said_at_once_with_its_address_and_without_the_password() -> None:
