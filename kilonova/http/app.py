@@ -16,6 +16,7 @@ from kilonova.http.error_format import REASONS, ErrorFormat, unauthorized
 from kilonova.http.op import INTERCEPT, OPERATION, Answer, AnyOp, AnyRequest, Api, CompiledOp, Op, Request, compile_op
 from kilonova.http.router import Route, Router
 from kilonova.http.versions import Version, Versions, negotiation
+from kilonova.sql import deadlocks
 
 StartResponse = Callable[..., Any]
 Response = tuple[int, Sequence[tuple[str, str]], bytes | Iterable[bytes]]
@@ -103,7 +104,7 @@ class App:
                 check(request)
                 if intercept and check is choose_operation and (response := intercept(request)):
                     return response
-            return _response(request.op.handler(request), request.compiled.ok)
+            return _response(deadlocks.repeated(lambda: request.op.handler(request)), request.compiled.ok)
         except KilonovaError as error:
             return faults.refusal(request, error)
         except Exception as error:

@@ -7,7 +7,8 @@ from typing import Final
 
 from kilonova.core.errors import TryAgain
 from kilonova.sql.connectivity import reason
-from kilonova.sql.shortage import shortage
+from kilonova.sql.deadlocks import is_deadlock
+from kilonova.sql.shortage import Shortage, shortage
 
 LOG = logging.getLogger(__name__)
 
@@ -18,7 +19,7 @@ RETRY_AFTER: Final = (("Retry-After", AGAIN_AFTER),)
 
 def come_again(error: Exception, what: str) -> TryAgain | None:
     """Log an error that will pass, and return the error to answer with RETRY_AFTER instead; None for other errors."""
-    found = shortage(error)
+    found = Shortage(what="Other requests were changing the same data") if is_deadlock(error) else shortage(error)
     if found is not None:
         LOG.error("%s failed for now: %s", what, reason(error))
     return found

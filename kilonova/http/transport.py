@@ -16,6 +16,7 @@ from kilonova.clients.rest import Body, NoAnswer, Transport
 from kilonova.core.context import preserved
 from kilonova.http.client_address import IN_PROCESS
 from kilonova.http.environ import LogErrors
+from kilonova.sql import deadlocks
 from kilonova.sql.engine import transaction_open
 
 LOG = logging.getLogger(__name__)
@@ -28,9 +29,11 @@ _SPOOL = 1 << 20  # bytes of an upload kept in memory, as an HTTP server would
 _NO_INPUT = b""
 
 
-def _no_transaction() -> None:
+def _before_call(method: str) -> None:
     if transaction_open():
         raise RuntimeError("A remote call inside a database transaction would hold its locks for the call's time.")
+    if method not in ("GET", "HEAD"):
+        deadlocks.note_effect()
 
 
 class WsgiTransport:
@@ -48,7 +51,7 @@ class WsgiTransport:
         return status, answered, b"".join(pieces)
 
     def open(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> StreamedAnswer:
-        _no_transaction()
+        _before_call(method)
         environ = _environ(method, url, headers, body)
         started: list[Any] = []
         written: list[bytes] = []
@@ -196,7 +199,7 @@ class SocketTransport:
         )
 
     def send(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> Answer:
-        _no_transaction()
+        _before_call(method)
         try:
             response = self._pool.request(method, url, body=body, headers=headers, redirect=False)
             return response.status, _lowered(response.headers.iteritems()), response.data
@@ -204,7 +207,7 @@ class SocketTransport:
             raise NoAnswer(str(error)) from error
 
     def open(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> StreamedAnswer:
-        _no_transaction()
+        _before_call(method)
         try:
             response = self._pool.request(
                 method, url, body=body, headers=headers, redirect=False, preload_content=False

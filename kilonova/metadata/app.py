@@ -15,6 +15,7 @@ from kilonova.metadata import ec2, openstack
 from kilonova.metadata.finding import Finder
 from kilonova.metadata.reading import LATEST, listing
 from kilonova.metadata.settings import MetadataSettings
+from kilonova.sql import deadlocks
 from kilonova.sql.shortage import shortage
 
 LOG = logging.getLogger(__name__)
@@ -58,7 +59,7 @@ class MetadataApp:
                 LOG.error("%s failed: %s", log.shortened(environ.get("PATH_INFO", "")), error.text)
             return plain(error.status, error.text, environ)
         except Exception as error:
-            if shortage(error):
+            if shortage(error) or deadlocks.is_deadlock(error):
                 raise  # the middleware answers 503
             LOG.exception("Unexpected exception in %s", environ.get("PATH_INFO", ""))
             return plain(500, "The metadata service has failed; try again.", environ)
@@ -83,7 +84,7 @@ class MetadataApp:
     def _set_password(self, uuid: str, environ: dict[str, Any]) -> ErrorResponse:
         length = int(environ.get("CONTENT_LENGTH") or 0)
         password = environ["wsgi.input"].read(min(length, guest_data.PASSWORD_MOST + 1)) if length else b""
-        guest_data.set_password(self._api, uuid, password)
+        deadlocks.repeated(lambda: guest_data.set_password(self._api, uuid, password))
         self._finder.forget(uuid)
         return 200, _TEXT, b""
 

@@ -18,6 +18,7 @@ _DRIVERS: Final = {
 }  # fmt: skip
 _PACKAGES: Final = {"postgresql": "psycopg[binary]", "mysql": "PyMySQL", "mariadb": "PyMySQL"}
 """The packages of the default drivers."""
+_PREPARE: Final = "prepare_threshold"
 
 
 class AddressUnusable(Invalid):
@@ -42,6 +43,8 @@ def parse(text: str) -> URL:
 
 def make_engine(url: URL, **options: Any) -> sa.Engine:
     """`sa.create_engine`. Raises AddressUnusable if the driver is not installed or rejects an option of the URL."""
+    if _PREPARE in url.query and url.get_driver_name() == "psycopg":
+        options["connect_args"] = {**options.get("connect_args", {}), _PREPARE: _prepare_threshold(url)}
     try:
         return sa.create_engine(url, **options)
     except ModuleNotFoundError as error:
@@ -51,6 +54,16 @@ def make_engine(url: URL, **options: Any) -> sa.Engine:
         raise AddressUnusable(address=masked(url), reason=reason) from error
     except sa.exc.ArgumentError as error:
         raise AddressUnusable(address=masked(url), reason=" ".join(str(error).split()).rstrip(".")) from error
+
+
+def _prepare_threshold(url: URL) -> int | None:
+    """psycopg wants a number, or None for no prepared statements. SQLAlchemy would pass the URL's text."""
+    text = str(url.query[_PREPARE])
+    if text.lower() == "none":
+        return None
+    if not (text.isascii() and text.isdigit()):
+        raise AddressUnusable(address=masked(url), reason=f"{_PREPARE} is neither a number nor none")
+    return int(text)
 
 
 def masked(url: URL) -> str:

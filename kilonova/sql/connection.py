@@ -13,6 +13,8 @@ from kilonova.sql.statement import Prepared, PreparedStatements, prepared_statem
 
 POSITIONAL: Final = "format"
 """The `paramstyle` for engines of PostgreSQL and MariaDB whose connections are used here. SQLite's has to stay."""
+NODE_UNUSABLE: Final = frozenset((1047, 1290))
+"""Errors of a MariaDB node that is out of step with its Galera cluster, or read-only after a failover."""
 _WITH_COLUMNS = (sa.Insert, sa.Update)  # the names of their parameters are names of columns
 
 
@@ -203,8 +205,11 @@ class Connection:
         self._pooled.close()
 
     def _translated(self, error: Any, text: str, values: Any = None, cursor: Any = None) -> BaseException:
-        """SQLAlchemy's error for a driver's. A broken connection is not used again."""
-        lost = self.dialect.is_disconnect(error, self.driver, cursor)
+        """SQLAlchemy's error for a driver's. A broken connection is not used again.
+
+        Nor is one to an unusable node, so that the load balancer can choose another.
+        """
+        lost = self.dialect.is_disconnect(error, self.driver, cursor) or next(iter(error.args), None) in NODE_UNUSABLE
         if lost:
             self._pooled.invalidate(error)
         dbapi_error = self.dialect.loaded_dbapi.Error

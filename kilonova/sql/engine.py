@@ -20,8 +20,9 @@ from sqlalchemy.engine import URL
 from sqlalchemy.pool import QueuePool
 
 from kilonova.core import clock, json, regex
+from kilonova.sql import deadlocks
 from kilonova.sql.address import make_engine, parse
-from kilonova.sql.connection import POSITIONAL, Connection, Observer, connect
+from kilonova.sql.connection import NODE_UNUSABLE, POSITIONAL, Connection, Observer, connect
 from kilonova.sql.server_watch import ServerWatch, connect_timeouts
 from kilonova.sql.write_lock import LOCK_TIMEOUT, WriteLock
 
@@ -57,7 +58,9 @@ def unreachable(error: BaseException) -> bool:
 
 
 _MARIADB_CLIENT_ERRORS = range(2000, 3000)  # raised by the client library: no connection, or a broken one
-_MARIADB_CONNECTION_REFUSED = frozenset((1040, 1044, 1045, 1049, 1053, 1129, 1130, 1203, 1226, 1698, 1927))
+_MARIADB_CONNECTION_REFUSED = (
+    frozenset((1040, 1044, 1045, 1049, 1053, 1129, 1130, 1203, 1226, 1698, 1927)) | NODE_UNUSABLE
+)
 """Server errors: too many connections, unknown user or database, host blocked, shutdown, connection killed."""
 _SQLSTATE_UNREACHABLE = ("08", "28", "3D", "53", "57")
 """Classes: connection, authorization, unknown database, insufficient resources, operator intervention."""
@@ -160,6 +163,7 @@ class Database:
                 lock.begin(connection.driver)
             yield connection
             connection.commit()
+            deadlocks.note_effect()
         except BaseException:
             connection.rollback()
             raise
@@ -234,6 +238,8 @@ def _engines(
     for each in (writer, reader):
         watch.attach(each)
         _ping_idle_connections(each)
+        if url.get_backend_name() != "postgresql":
+            event.listen(each, "connect", _use_utc)
     return writer, reader
 
 
@@ -276,6 +282,13 @@ def _ping_idle_connections(engine: sa.Engine) -> None:
 
     event.listen(engine, "checkin", checked_in)
     event.listen(engine, "checkout", checked_out)
+
+
+def _use_utc(connection: Any, _record: object) -> None:
+    """SYSDATE is in local time, which names two moments in the hour when daylight saving time ends."""
+    cursor = connection.cursor()
+    cursor.execute("SET time_zone = '+00:00'")
+    cursor.close()
 
 
 def _prepare_sqlite(connection: Any, _record: object) -> None:

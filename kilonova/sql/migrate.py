@@ -24,6 +24,7 @@ from sqlalchemy.pool import NullPool, StaticPool
 from kilonova.core.errors import Conflict, Unavailable
 from kilonova.sql import connection as own
 from kilonova.sql import text
+from kilonova.sql.address import make_engine
 from kilonova.sql.engine import JSON_CODEC, Database
 
 VERSION_TABLE = "alembic_version"
@@ -31,8 +32,7 @@ INCOMPLETE = "making"
 """Stamp of a database whose tables are being created. It outlives a crash where DDL commits implicitly (MariaDB)."""
 _LOCK_SECONDS = 60
 _JOURNAL_MODE, _WAL = slice(18, 20), b"\2\2"  # in the header of an SQLite file; a database in memory cannot set it
-_POSTGRESQL_LOCK = sa.text("SELECT pg_advisory_lock(hashtext('kilonova.tables'))")
-_POSTGRESQL_UNLOCK = sa.text("SELECT pg_advisory_unlock(hashtext('kilonova.tables'))")
+_POSTGRESQL_LOCK = sa.text("SELECT pg_advisory_xact_lock(hashtext('kilonova.tables'))")
 _MARIADB_LOCK = sa.text(f"SELECT GET_LOCK(:name, {_LOCK_SECONDS})")
 _MARIADB_UNLOCK = sa.text("SELECT RELEASE_LOCK(:name)")
 
@@ -92,7 +92,7 @@ def prepare(
         return
     engine = _engine(database)
     try:
-        with engine.connect() as connection, _migration_lock(connection), connection.begin():
+        with engine.connect() as connection, _locked_transaction(connection):
             current = _stamp(connection)
             if current is None and unstamped is not None and _has_some(connection, metadata):
                 current = _first_stamp(connection, unstamped)
@@ -127,7 +127,7 @@ def create_missing(database: Database, metadata: sa.MetaData) -> None:
             return
     engine = _engine(database)
     try:
-        with engine.connect() as connection, _migration_lock(connection), connection.begin():
+        with engine.connect() as connection, _locked_transaction(connection):
             if not sa.inspect(connection).get_table_names():
                 text.set_exact_collation(connection)
             metadata.create_all(connection)
@@ -166,7 +166,7 @@ def upgrade(database: Database, scripts: str, to: str = "head") -> None:
     """Run the missing revisions up to `to`. An empty database starts with the first one."""
     engine = _engine(database)
     try:
-        with engine.connect() as connection, _migration_lock(connection), connection.begin():
+        with engine.connect() as connection, _locked_transaction(connection):
             if _stamp(connection) is None:
                 text.set_exact_collation(connection)
             _upgrade(connection, scripts, to)
@@ -222,7 +222,8 @@ def _engine(database: Database) -> sa.Engine:
     delete the rows that refer to it. The transaction holds the file's write lock from the start.
     """
     if database.dialect != "sqlite":
-        return sa.create_engine(database.url, poolclass=NullPool, paramstyle=own.POSITIONAL, **JSON_CODEC)
+        options = {"paramstyle": own.POSITIONAL, "isolation_level": "READ COMMITTED", **JSON_CODEC}
+        return make_engine(database.url, poolclass=NullPool, **options)
     settings = {"isolation_level": None, "timeout": _LOCK_SECONDS}
     engine = sa.create_engine(database.url, poolclass=NullPool, connect_args=settings, **JSON_CODEC)
     event.listen(engine, "begin", lambda connection: connection.exec_driver_sql("BEGIN IMMEDIATE"))
@@ -230,24 +231,27 @@ def _engine(database: Database) -> sa.Engine:
 
 
 @contextmanager
-def _migration_lock(connection: Connection) -> Iterator[None]:
-    """Hold an advisory lock, so that one process at a time prepares the database. SQLite's write lock is sufficient."""
-    dialect = connection.dialect.name
-    if dialect == "postgresql":
-        lock, unlock, name = _POSTGRESQL_LOCK, _POSTGRESQL_UNLOCK, {}
-    elif dialect in ("mysql", "mariadb"):
-        name = {"name": f"kilonova.tables.{connection.engine.url.database}"[:64]}
-        lock, unlock = _MARIADB_LOCK, _MARIADB_UNLOCK
-    else:
-        yield
+def _locked_transaction(connection: Connection) -> Iterator[None]:
+    """A transaction under an advisory lock, so that one process at a time prepares the database.
+
+    SQLite's write lock is sufficient. PostgreSQL's lock belongs to the transaction, since PgBouncer gives the session
+    to other clients afterwards. MariaDB's belongs to the session, since each change of a table commits.
+    """
+    if connection.dialect.name in ("sqlite", "postgresql"):
+        with connection.begin():
+            if connection.dialect.name == "postgresql":
+                connection.execute(_POSTGRESQL_LOCK)
+            yield
         return
-    if connection.execute(lock, name).scalar() in (0, None):
+    name = {"name": f"kilonova.tables.{connection.engine.url.database}"[:64]}
+    if connection.execute(_MARIADB_LOCK, name).scalar() in (0, None):
         raise DatabaseBusy(database=_masked(connection), seconds=_LOCK_SECONDS)
     connection.commit()
     try:
-        yield
+        with connection.begin():
+            yield
     finally:
-        connection.execute(unlock, name)
+        connection.execute(_MARIADB_UNLOCK, name)
         connection.commit()
 
 

@@ -24,6 +24,7 @@ from kilonova.core.context import Context
 from kilonova.core.server import BlockDevice, Server
 from kilonova.db.queries import journal, requests, servers
 from kilonova.db.queries.new_workflow import NewWorkflow
+from kilonova.sql import deadlocks
 
 _DELETE: Final = actions.ROWS["delete"]
 _SOFT_DELETE: Final = actions.ROWS["soft-delete"]
@@ -117,9 +118,13 @@ def _is_deleted(server: Server, row: actions.Action) -> bool:
 
 
 def _uncount(api: ApiContext, uuid: str) -> None:
-    """Take the server out of the count of quotas."""
-    with api.cells.api.write() as connection:
-        requests.queue_delete(connection, uuid)
+    """Take the server out of the count of quotas. The deletion is committed, so the request cannot be repeated."""
+
+    def write() -> None:
+        with api.cells.api.write() as connection:
+            requests.queue_delete(connection, uuid)
+
+    deadlocks.repeated(write)
 
 
 def again(api: ApiContext, server: Server, cell: str) -> bool:

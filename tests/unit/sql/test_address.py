@@ -56,3 +56,8 @@ def test_a_driver_that_is_not_there_is_named_with_what_brings_it() -> None:
 )
 def test_a_database_beside_another_has_an_ending_after_its_name(text: str, expected: str) -> None:
     assert sibling(text, "_cell0") == expected
+
+
+def test_a_prepare_threshold_that_is_neither_a_number_nor_none_is_refused() -> None:
+    with pytest.raises(AddressUnusable, match="prepare_threshold"):
+        Database("postgresql://127.0.0.1/db?prepare_threshold=never")
