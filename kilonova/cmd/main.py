@@ -49,6 +49,7 @@ GROUPS: dict[str, dict[str, str]] = {
     },
     "Operate a deployment": {
         "bootstrap": "create the service users, roles and endpoints in Keystone",
+        "doctor": "check a deployment, and name the settings that are wrong",
         "db": "create or upgrade database tables; archive deleted servers",
         "cell": "register cells, and add new hosts to them",
         "host": "drain a host for maintenance, and move its servers back",

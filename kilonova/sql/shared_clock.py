@@ -88,5 +88,11 @@ class SharedClock:
                 LOG.debug("The database's clock cannot be read: %s", error)
 
 
+def database_time(database: Database) -> datetime:
+    """The time of a database's clock."""
+    with database.read() as connection:
+        return _EPOCH + timedelta(milliseconds=connection.execute(sa.select(database.now())).scalar_one())
+
+
 _HOST: Final = clock.SystemClock()
 _PING: Final = sa.text("SELECT 1")

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import logging
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 from urllib.parse import urljoin
 
 from kilonova.conf import databases
@@ -18,7 +19,16 @@ from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import SharedClock
 from kilonova.wiring.broker import NeedsSetting
 from kilonova.wiring.embedded import Embedded, EmbeddedSettings
-from kilonova.wiring.parts import Cloud, LateApp, mounted
+from kilonova.wiring.parts import Cloud, LateApp, WsgiApp, mounted
+
+LOG = logging.getLogger(__name__)
+
+WARNING: Final = (
+    "`kilonova embedded` gives real hosts no isolation of networks, no security groups and no storage for volumes."
+    " Use it only with simulated hosts, and Neutron and Cinder with real ones."
+)
+HEADER: Final = "X-Kilonova-Embedded"
+"""In each response of this process, so that `kilonova doctor` recognises it."""
 
 
 def embedded(conf: Any) -> Cloud:
@@ -29,6 +39,7 @@ def embedded(conf: Any) -> Cloud:
     for name in ("admin_password", "service_password"):
         if "identity" in options.services and not getattr(options, name):
             raise NeedsSetting(group="embedded", name=name)
+    LOG.warning(WARNING)
     base = (options.base_url or url(conf, options.listen, options.listen_port)).rstrip("/")
     root, opened, open_database = LateApp(), [], databases.opener(conf)
 
@@ -61,5 +72,12 @@ def embedded(conf: Any) -> Cloud:
     apps, parts = services.build(services.clients(), options.compute_url)
     server = HttpServer(root, options.listen, options.listen_port, server_settings(conf), streamed=services.streamed)
     cloud = Cloud(base, [SharedClock(opened[0]), *parts], opened, server)
-    root.app = mounted(apps, lambda: cloud.ready, base_url=options.base_url)
+    root.app = _marked(mounted(apps, lambda: cloud.ready, base_url=options.base_url))
     return cloud
+
+
+def _marked(app: WsgiApp) -> WsgiApp:
+    def marked(environ: dict[str, Any], start: Any) -> Any:
+        return app(environ, lambda status, headers, *rest: start(status, [*headers, (HEADER, "true")], *rest))
+
+    return marked

@@ -1,0 +1,61 @@
+"""Checks of the message brokers, and of the conductors and schedulers that answer through them."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack, suppress
+from functools import partial
+from typing import Any
+
+from kilonova.bus import calls
+from kilonova.bus.address import place
+from kilonova.bus.bus import Bus, NoAnswer, NobodyServes
+from kilonova.bus.call import Call
+from kilonova.conf.load import ConfigError
+from kilonova.core.context import service_context
+from kilonova.core.urls import masked_transport
+from kilonova.operate.doctor.cells import Region, name_of
+from kilonova.operate.doctor.report import Problem, Report
+from kilonova.wiring.broker import open_bus
+
+_OPTION = "[DEFAULT] transport_url"
+
+
+def check(report: Report, closing: ExitStack, conf: Any, region: Region | None) -> None:
+    """Check the broker of the configuration and those of other cells. region: None on a compute host."""
+    own = conf.transport_url or ""
+    brokers = {place(own): ("", own, _OPTION)}
+    for cell in region.cells if region else ():
+        if cell.transport_url.startswith("rabbit:"):
+            fix = f"kilonova cell update_cell --cell_uuid {cell.uuid} --transport-url"
+            brokers.setdefault(place(cell.transport_url), (f" of {name_of(cell)}", cell.transport_url, fix))
+    for where, (suffix, url, fix) in brokers.items():
+        opened: list[Bus] = []
+        if not report.check(f"broker{suffix}", fix, partial(_connect, closing, conf, url, opened)):
+            continue
+        asked: list[Call[Any, Any]] = [calls.list_reconcilers]
+        if region and where == place(region.transport_url or own):
+            asked.append(calls.list_filters)
+        for call in asked:
+            start = f"Start `kilonova {call.topic}` with the same broker and virtual host as in {fix}"
+            report.check(f"{call.topic}{suffix}", start, partial(_ask, opened[0], call))
+
+
+def _connect(closing: ExitStack, conf: Any, url: str, opened: list[Bus]) -> str:
+    try:
+        bus = open_bus(conf, url, for_clients=True)
+        closing.callback(bus.close)
+        bus.connect()
+    except ModuleNotFoundError as error:
+        raise Problem(f"{error}.", "pip install 'kilonova[rabbitmq]'") from error
+    except ConfigError as error:
+        group = "[oslo_messaging_rabbit]"
+        raise Problem(str(error), group if group in str(error) else None) from error
+    opened.append(bus)
+    return masked_transport(url)
+
+
+def _ask(bus: Bus, call: Call[Any, Any]) -> str:
+    with suppress(NoAnswer, NobodyServes):
+        bus.call(call, call.request(), ctx=service_context(overwrite=False))
+        return "answers"
+    raise Problem(f"No {call.topic} answers.")

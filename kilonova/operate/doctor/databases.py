@@ -1,0 +1,82 @@
+"""Checks of one database: its connection, its revision, its clock, and what stands between it and Kilonova."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+from kilonova.conf import databases
+from kilonova.core import clock, clock_skew
+from kilonova.operate.doctor.report import Caution, Finding, Problem, Report
+from kilonova.operate.placement import status
+from kilonova.placement.store.prepare import REVISIONS
+from kilonova.sql import connectivity, migrate, proxies
+from kilonova.sql.address import masked
+from kilonova.sql.engine import Database
+from kilonova.sql.shared_clock import database_time
+
+
+def check(
+    report: Report, closing: ExitStack, name: str, setting: str, revisions: str, opener: Callable[[], Database]
+) -> Database | None:
+    """The open database if it can be used. setting: where its URL is. revisions: the package of its migrations."""
+    opened: list[Database] = []
+
+    def look() -> str:
+        database = opener()
+        closing.callback(database.dispose)
+        _connect(database, revisions)
+        opened.append(database)
+        _check_proxies(database)
+        return f"{masked(database.url)} at revision {migrate.stamp(database)}"
+
+    if not report.check(f"database {name}", setting, look):
+        return None
+    if opened[0].dialect != "sqlite":
+        report.check(f"clock of {name}", "NTP on this host and on the database server", lambda: _clock(opened[0]))
+    return opened[0]
+
+
+def of_group(conf: Any, group: str) -> Callable[[], Database]:
+    """The opener for a group's database. Unlike a service, it creates no directory."""
+    return lambda: databases.opener(conf, group)(databases.address(conf, group))
+
+
+def check_placement(report: Report, closing: ExitStack, conf: Any) -> None:
+    """Check Placement's database, and report what `kilonova placement status` finds wrong in it."""
+    opener = of_group(conf, "placement_database")
+    if database := check(report, closing, "placement", "[placement_database] connection", REVISIONS, opener):
+        for found in status.checks(database, conf.placement.incomplete_consumer_project_id):
+            if found.result:
+                name = f"placement {found.name.lower()}"
+                report.add(Finding(name, found.result, found.details, "See `kilonova placement status`"))
+
+
+def _connect(database: Database, revisions: str) -> None:
+    if database.dialect == "sqlite" and not Path(database.url.database or "").is_file():
+        raise Problem(f"There is no file {database.url.database}.")
+    connectivity.wait(database)
+    try:
+        migrate.require(database, revisions)
+    except (migrate.DatabaseEmpty, migrate.DatabaseOlder) as error:
+        raise Problem(error.text, "kilonova db sync") from error
+    except migrate.DatabaseNewer as error:
+        raise Problem(error.text, "Upgrade Kilonova on this host") from error
+
+
+def _check_proxies(database: Database) -> None:
+    if len(nodes := proxies.galera_nodes(database.url)) > 1:
+        raise Caution(f"Connections reach several nodes of Galera ({', '.join(nodes)}). It must have one writer.")
+    if proxies.prepares_through_pooler(database):
+        raise Caution("A pooler such as PgBouncer answers. In transaction mode it may need ?prepare_threshold=none.")
+
+
+def _clock(database: Database) -> str:
+    before = clock.utcnow()
+    there = database_time(database)
+    skew = max(before - there, there - clock.utcnow())
+    if skew > clock_skew.TOLERATED:
+        raise Caution(f"It differs from that of this host by {skew.total_seconds():.0f} seconds.")
+    return "agrees with this host"

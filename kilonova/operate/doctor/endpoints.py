@@ -1,0 +1,170 @@
+"""Checks of each service's endpoint: its address, TLS and version, and whether it accepts Kilonova's tokens."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final
+
+from kilonova.clients import baremetal, compute, placement, shares, volumes
+from kilonova.clients.auth import catalog_endpoint
+from kilonova.clients.rest import EndpointNotFound, NoAnswer, Response, RestClient
+from kilonova.operate.doctor import tls
+from kilonova.operate.doctor.report import Caution, Finding, Problem, Report
+from kilonova.operate.placement.status import Result
+from kilonova.wiring import embedded_process
+from kilonova.wiring.service_users import CREDENTIALS, ServiceUsers
+
+Version = tuple[int, ...]
+
+_VERSION_IN_PATH: Final = re.compile(r"/v\d[\d.]*(/[^/]*)?/?$")
+
+
+@dataclass(frozen=True, slots=True)
+class Service:
+    """name: also that of its option group. least: the oldest usable version. probe: a cheap path that needs a token.
+
+    if_absent: the result if the catalogue lacks it; None leaves it out. wanted: a later version, and what needs it.
+    """
+
+    name: str
+    least: str
+    probe: str
+    if_absent: Result | None = Result.FAILURE
+    wanted: tuple[str, str] | None = None
+
+
+COMPUTE: Final = Service("compute", compute.VERSION, "/flavors?limit=1")
+SERVICES: Final = (
+    Service("keystone", "3.0", "/v3/auth/catalog"),
+    Service("placement", placement.DEFAULT_VERSION, "/resource_providers?name=none"),
+    Service("glance", "2.0", "/v2/images?limit=1"),
+    Service("neutron", "2.0", "/v2.0/networks?name=none"),
+    Service("cinder", volumes.VERSION, "/volumes?limit=1", Result.WARNING, ("3.68", "rebuilding a root volume")),
+    Service("cyborg", "2.0", "/v2/device_profiles", None),
+    Service("ironic", baremetal._VERSION, "/v1/nodes?limit=1", None),
+    Service("manila", shares._VERSION, "/v2/shares?limit=1", None),
+    COMPUTE,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class _Access:
+    """group: has the TLS options. owner: has the credentials. address: the options that choose the URL."""
+
+    service: Service
+    rest: RestClient
+    group: str
+    owner: str
+    address: str
+
+
+def check(
+    report: Report, conf: Any, users: ServiceUsers, logged_in: set[str], used: Collection[str]
+) -> dict[str, RestClient]:
+    """Check the used services whose users can log in. Returns the clients of those that work, by name."""
+    working: dict[str, RestClient] = {}
+    embedded: list[str] = []
+    for service in (one for one in SERVICES if one.name in used):
+        group = CREDENTIALS[0] if service is COMPUTE else service.name
+        owner = users.credentials_of(group) or ""
+        if {owner, users.credentials_of(CREDENTIALS[0]) or owner} - logged_in:
+            continue
+        access = _of_compute(conf, users, owner) if service is COMPUTE else _of_group(conf, users, service, owner)
+        if (
+            _is_listed(report, access)
+            and report.check(f"endpoint {service.name}", access.address, partial(_look, conf, users, access, embedded))
+            and report.check(f"tokens at {service.name}", access.address, partial(_tokens, users, access))
+        ):
+            working[service.name] = access.rest
+    if embedded:
+        fix = f"Register real services in the catalogue in place of the embedded {', '.join(embedded)}"
+        report.add(Finding("embedded services", Result.WARNING, embedded_process.WARNING, fix))
+    return working
+
+
+def _of_group(conf: Any, users: ServiceUsers, service: Service, owner: str) -> _Access:
+    name = service.name
+    override = "endpoint_template" if name == "cinder" else "endpoint_override"
+    choice = "catalog_info, os_region_name" if name == "cinder" else "service_type, valid_interfaces, region_name"
+    address = f"[{name}] {override}" if conf[name][override] else f"The catalogue, or [{name}] {choice}, {override}"
+    return _Access(service, users.rest(name), name, owner, address)
+
+
+def _of_compute(conf: Any, users: ServiceUsers, owner: str) -> _Access:
+    """Kilonova's own API, to which Neutron and Cinder send their events."""
+    tokens = users.tokens(owner)
+    endpoint = catalog_endpoint(tokens, ("compute",), region=conf.placement.region_name)
+    rest = RestClient("compute", endpoint, users.transport(owner), tokens, service_tokens=tokens)
+    return _Access(COMPUTE, rest, owner, owner, "Start `kilonova api`, or: kilonova bootstrap --compute-url")
+
+
+def _is_listed(report: Report, access: _Access) -> bool:
+    try:
+        access.rest.url("")
+    except EndpointNotFound as error:
+        if access.service.if_absent is not None:
+            report.add(Finding(f"endpoint {access.service.name}", access.service.if_absent, error.text, access.address))
+        return False
+    return True
+
+
+def _look(conf: Any, users: ServiceUsers, access: _Access, embedded: list[str]) -> str:
+    service, url = access.service, access.rest.url("")
+    tls.check_files(conf, access.group)
+    root = _VERSION_IN_PATH.sub("", url) + "/"
+    try:
+        response = Response(*users.transport(access.group).send("GET", root, {"Accept": "application/json"}, None))
+    except NoAnswer as error:
+        raise tls.no_answer(url, str(error), access.group, access.address) from error
+    if embedded_process.HEADER.lower() in response.headers:
+        embedded.append(service.name)
+    least = _parse(service.least)
+    newest = max((one for one in _versions(response.json()) if one[0] == least[0]), default=None)
+    if newest is None:
+        raise Problem(f"{root} answers with status {response.status}, and offers no version {least[0]}.")
+    shown, upgrade = ".".join(map(str, newest)), f"Upgrade {service.name}"
+    if newest < least:
+        raise Problem(f"{url} has version {shown}, and Kilonova needs {service.least}.", upgrade)
+    if service.wanted and newest < _parse(service.wanted[0]):
+        raise Caution(f"{url} has version {shown}, and {service.wanted[1]} needs {service.wanted[0]}.", upgrade)
+    return f"{url} {tls.describe(conf, access.group, url)}, version {shown}"
+
+
+def _versions(document: Any) -> list[Version]:
+    """The newest version of each entry in a list of versions. Keystone nests the list."""
+    entries = document.get("versions", ()) if isinstance(document, dict) else ()
+    entries = entries.get("values", ()) if isinstance(entries, dict) else entries
+    return [_parse(entry.get("max_version") or entry.get("version") or entry["id"]) for entry in entries]
+
+
+def _parse(text: str) -> Version:
+    return (*map(int, text.removeprefix("v").split(".")), 0)[:2]
+
+
+def _tokens(users: ServiceUsers, access: _Access) -> str:
+    """Ask first without the service token, to tell which of the two tokens is refused."""
+    name, url, path = access.service.name, access.rest.url(""), access.service.probe
+    path = path.removeprefix("/v3") if url.endswith("/v3") else path
+    own_file = "Kilonova's configuration" if name == "compute" else f"the configuration of {name}"
+    alone = RestClient(name, url, users.transport(access.group), users.tokens(access.owner))
+    response = alone.request("GET", path)
+    if response.status == 401 or response.status >= 500:
+        details = f"It answers a valid token with status {response.status}."
+        raise Problem(details, f"[keystone_authtoken] in {own_file}; see its log")
+    if response.status == 403:
+        raise Problem("It does not allow the user to read.", f"[{access.owner}] username, or that user's roles")
+    alone.expect(response)
+    response = access.rest.request("GET", path)
+    if response.status == 401:
+        user = f"the roles of the user in [{users.credentials_of(CREDENTIALS[0])}]"
+        raise Problem("It refuses the service token.", f"{service_token_roles(name)}, or {user}")
+    access.rest.expect(response)
+    return "accepts the user's token and the service token"
+
+
+def service_token_roles(name: str) -> str:
+    """The setting by which a service recognises service tokens."""
+    return f"[keystone_authtoken] service_token_roles in the configuration of {name}"

@@ -1,0 +1,52 @@
+"""All checks of a configuration, in their order."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from typing import Any
+
+from kilonova.clients.rest import RestClient
+from kilonova.core.context import Context
+from kilonova.operate.doctor import brokers, cells, databases, endpoints, network, options, trial_server, users
+from kilonova.operate.doctor.report import Finding, Report
+from kilonova.operate.placement.status import Result
+from kilonova.wiring.service_users import ServiceUsers
+
+_USED_BY_AGENTS = ("placement", "glance")
+
+
+def examine(report: Report, conf: Any, placement: Any, boot: trial_server.Wishes | None) -> None:
+    """Check a controller or a compute host. placement: Placement's configuration, or None. boot: None creates nothing.
+
+    A configuration with `compute_driver` and without an API database is that of a compute host.
+    """
+    controller = bool(conf.api_database.connection or not conf.compute_driver)
+    with ExitStack() as closing:
+        options.check_files(report, conf)
+        if controller:
+            options.check_secrets(report, conf)
+        region = cells.check(report, closing, conf) if controller else None
+        if placement is not None:
+            databases.check_placement(report, closing, placement)
+            users.check_one(report, placement, ServiceUsers(placement), users.AUTHTOKEN, ("service",), " of placement")
+        brokers.check(report, closing, conf, region)
+        service_users = ServiceUsers(conf)
+        used = [service.name for service in endpoints.SERVICES] if controller else _USED_BY_AGENTS
+        logged_in = users.check(report, conf, service_users, used)
+        clients = endpoints.check(report, conf, service_users, logged_in, used)
+        if region and "neutron" in clients:
+            network.check(report, conf, clients["neutron"], region.hosts)
+        if boot is None:
+            return
+        if region is None:
+            report.add(Finding("boot", Result.FAILURE, "This needs the databases.", "--config-file of a controller"))
+        elif report.result == Result.FAILURE:
+            report.add(Finding("boot", Result.FAILURE, "It was not tried.", "Correct the other failures first"))
+        else:
+            trial_server.check(report, conf, _as_one_user(service_users, clients), region.databases, boot)
+
+
+def _as_one_user(service_users: ServiceUsers, clients: dict[str, RestClient]) -> dict[str, RestClient]:
+    """The server, its port and its volume must belong to one project, although groups may have different users."""
+    token = service_users.tokens("neutron").headers()["X-Auth-Token"]
+    return {name: rest.as_user(Context(auth_token=token, overwrite=False)) for name, rest in clients.items()}

@@ -1,0 +1,52 @@
+"""Checks of Neutron: its extensions, and its agents on the compute hosts."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from functools import partial
+from typing import Any, Final
+
+from kilonova.clients import pagination
+from kilonova.clients.network import HttpNetwork
+from kilonova.clients.rest import RestClient
+from kilonova.operate.doctor.cells import listed
+from kilonova.operate.doctor.report import Caution, Problem, Report
+
+_CORE_PLUGIN: Final = "[DEFAULT] core_plugin = ml2 in neutron.conf"
+_EXTENSIONS: Final = (
+    ("binding", Problem, "connecting ports to hosts", _CORE_PLUGIN),
+    ("quota_details", Problem, "creating servers on a network", "[quotas] quota_driver in neutron.conf"),
+    ("binding-extended", Caution, "live migration", _CORE_PLUGIN),
+    ("security-group", Caution, "filtering traffic", "[securitygroup] enable_security_group in ml2_conf.ini"),
+)
+"""Alias, how bad its absence is, what needs it, and the setting that provides it. The worst come first."""
+
+
+def check(report: Report, conf: Any, rest: RestClient, hosts: Collection[str]) -> None:
+    """Run the checks. hosts: the compute hosts that must be able to bind ports."""
+    present: set[str] = set()
+    report.check("extensions of neutron", _CORE_PLUGIN, partial(_extensions, rest, present))
+    if "agent" in present and hosts:
+        fix = "[DEFAULT] host of Kilonova's agent must be the host of a running Neutron agent or OVN chassis"
+        report.check("agents of neutron", fix, partial(_agents, conf, rest, hosts))
+
+
+def _extensions(rest: RestClient, present: set[str]) -> str:
+    present |= HttpNetwork(rest).extensions()
+    for alias, problem, use, fix in _EXTENSIONS:
+        if alias not in present:
+            raise problem(f"It lacks the extension {alias}, which {use} needs.", fix)
+    return ", ".join(row[0] for row in _EXTENSIONS)
+
+
+def _agents(conf: Any, rest: RestClient, hosts: Collection[str]) -> str:
+    agents = [one for one in pagination.read_all(rest.get, "/v2.0/agents", "agents") if one["alive"]]
+    if missing := sorted(set(hosts) - {one["host"] for one in agents}):
+        raise Caution(f"Neutron has no living agent on {listed(missing)}, so it may not bind ports there.")
+    with_metadata = any(
+        "metadata" in one["agent_type"].lower() or "Neutron agent" in one["agent_type"] for one in agents
+    )
+    if with_metadata and not conf.neutron.service_metadata_proxy:
+        details = "Neutron has metadata agents, but the metadata service would not identify guests by their headers."
+        raise Caution(details, "[neutron] service_metadata_proxy")
+    return f"alive on all {len(hosts)} hosts"

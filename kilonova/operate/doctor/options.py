@@ -1,0 +1,42 @@
+"""Checks of the configuration alone: options without effect, the sealing key, and the secret for metadata."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from kilonova.compute.servers.password_seal import PasswordSeal
+from kilonova.conf import load
+from kilonova.operate.doctor.report import Caution, Report
+
+
+def check_files(report: Report, conf: Any) -> None:
+    """Warn of options that have no effect."""
+
+    def look() -> str:
+        if lines := load.without_effect(conf.config_file, load.COMPUTE):
+            raise Caution(" ".join(lines))
+        return ", ".join(conf.config_file)
+
+    report.check("configuration", "Correct or remove these options", look)
+
+
+def check_secrets(report: Report, conf: Any) -> None:
+    """Check the secrets that a controller needs."""
+    report.check("sealing key", "[DEFAULT] password_keys", lambda: _sealing_key(conf))
+    if conf.neutron.service_metadata_proxy:
+        report.check("metadata secret", "[neutron] metadata_proxy_shared_secret", lambda: _metadata_secret(conf))
+
+
+def _sealing_key(conf: Any) -> str:
+    if not PasswordSeal(conf.password_keys):
+        raise Caution(
+            "There is no key. Servers get no administrator password, and workflows cannot act as the user: new volumes"
+            " are created during the request, and the service user uploads snapshots, past the project's image quota."
+        )
+    return "set"
+
+
+def _metadata_secret(conf: Any) -> str:
+    if not conf.neutron.metadata_proxy_shared_secret:
+        raise Caution("It is empty, so whoever reaches the metadata service can read the metadata of every server.")
+    return "set"

@@ -1,0 +1,96 @@
+"""Checks of the service users: their login, their roles, and the clock of the identity service."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from email.utils import parsedate_to_datetime
+from functools import partial
+from typing import Any, Final
+
+from kilonova.clients.auth import SERVICES, has_credentials, refused
+from kilonova.clients.identity import HttpIdentity
+from kilonova.clients.rest import RemoteUnavailable, RestClient
+from kilonova.core import clock, clock_skew
+from kilonova.operate.doctor import tls
+from kilonova.operate.doctor.report import Caution, Problem, Report
+from kilonova.wiring.service_users import CREDENTIALS, ServiceUsers
+
+AUTHTOKEN: Final = "keystone_authtoken"
+
+
+def check(report: Report, conf: Any, users: ServiceUsers, used: Collection[str]) -> set[str]:
+    """Check the credentials for the used services. Returns the groups whose user can log in."""
+    clients = [group for group in SERVICES if group in used]
+    groups = [group for group in (*CREDENTIALS, *clients) if has_credentials(conf, group)]
+    callers = {users.credentials_of(group) for group in clients}
+    if AUTHTOKEN not in groups and ("compute" in used or None in callers):
+        groups.insert(0, AUTHTOKEN)
+    working = set()
+    for group in groups:
+        if check_one(report, conf, users, group, ("admin", "service") if group in callers else ("service",)):
+            working.add(group)
+    if working:
+        identity = _identity(conf, users, min(working))
+        report.check("clock of identity", "NTP on this host and on that of Keystone", partial(_clock, identity))
+    return working
+
+
+def check_one(
+    report: Report, conf: Any, users: ServiceUsers, group: str, roles: Collection[str], suffix: str = ""
+) -> bool:
+    """Check the user of one group, who needs these roles. Returns whether the user can log in."""
+    if not report.check(f"login [{group}]{suffix}", f"[{group}] auth_type", partial(_login, conf, users, group)):
+        return False
+    fix = f"[{group}] username"
+    report.check(f"roles [{group}]{suffix}", fix, partial(_roles, _identity(conf, users, group), users, group, roles))
+    return True
+
+
+def _section(conf: Any, group: str) -> str:
+    return str(conf[group].auth_section or group)
+
+
+def _identity(conf: Any, users: ServiceUsers, group: str) -> RestClient:
+    return RestClient("identity", conf[_section(conf, group)].auth_url, users.transport(group), users.tokens(group))
+
+
+def _login(conf: Any, users: ServiceUsers, group: str) -> str:
+    if not has_credentials(conf, group):
+        raise Problem("The group has no credentials.")
+    tls.check_files(conf, group)
+    tokens, section = users.tokens(group), _section(conf, group)
+    url = conf[section].auth_url
+    try:
+        tokens.headers()
+    except RemoteUnavailable as error:
+        if refused(error) and getattr(error.__cause__, "http_status", None) in (400, 401):
+            fix = f"[{section}] username, password, project_name and their domains"
+            raise Problem(f"{url} refuses the credentials.", fix) from error
+        raise tls.no_answer(url, error.details["reason"], group, f"[{section}] auth_url") from error
+    return f"{url} {tls.describe(conf, group, url)}"
+
+
+def _roles(identity: RestClient, users: ServiceUsers, group: str, needed: Collection[str]) -> str:
+    token = HttpIdentity(identity).validate(users.tokens(group).headers()["X-Auth-Token"]) or {}
+    if "project" not in token:
+        raise Problem("The token is not scoped to a project.", f"[{group}] project_name")
+    user, project = token["user"]["name"], token["project"]["name"]
+    held = {role["name"] for role in token["roles"]}
+    if missing := [role for role in needed if role not in held]:
+        commands = "; ".join(f"openstack role add --user {user} --project {project} {role}" for role in missing)
+        details = f"{user} lacks the role {' and '.join(missing)} in the project {project}."
+        raise Problem(details, f"[{group}] username, or: {commands}")
+    return f"{user} has {' and '.join(needed)} in the project {project}"
+
+
+def _clock(identity: RestClient) -> str:
+    """Tokens are renewed by their time of expiry, which is that of the identity service."""
+    before = clock.utcnow().replace(microsecond=0)
+    stated = identity.request("GET", "/").headers.get("date")
+    if stated is None:
+        return "not known: its responses have no Date"
+    there = parsedate_to_datetime(stated).replace(tzinfo=None)
+    skew = max(before - there, there - clock.utcnow())
+    if skew > clock_skew.TOLERATED:
+        raise Caution(f"It differs from that of this host by {skew.total_seconds():.0f} seconds.")
+    return "agrees with this host"

@@ -1,0 +1,133 @@
+"""`kilonova doctor` on SQLite files, without other services. tests/deploy and tests/openstack have those."""
+
+import threading
+from datetime import timedelta
+from types import SimpleNamespace
+
+import pytest
+
+from kilonova.cells import registry
+from kilonova.clients.rest import FixedToken, RestClient
+from kilonova.cmd.main import main
+from kilonova.conf.load import load
+from kilonova.core import clock, ids, json
+from kilonova.db import prepare
+from kilonova.db.queries import cell_mappings
+from kilonova.operate.doctor import databases, endpoints, network
+from kilonova.operate.doctor.report import Report, finding_of
+from kilonova.sql.engine import Database
+from tests.support.doctor import assert_named, doctor
+
+
+@pytest.fixture(scope="module")
+def state(tmp_path_factory):
+    """A folder with kilonova.conf and the databases of a deployment that no process has used."""
+    folder = tmp_path_factory.mktemp("doctor")
+    (folder / "kilonova.conf").write_text(f"[DEFAULT]\nstate_path = {folder}\n")
+    (folder / "empty.db").touch()
+    for name in ("cell", "unregistered", "api"):
+        database = Database(f"sqlite:///{folder}/{name}.db")
+        (prepare.prepare_cell if name == "cell" else prepare.prepare_api)(database)
+        if name == "api":
+            registry.map_cell0(database, f"sqlite:///{folder}/missing.db")
+            cell_mappings.ensure(database, ids.new_uuid(), "cell1", "none:///", f"sqlite:///{folder}/cell.db")
+        database.dispose()
+    return folder
+
+
+@pytest.mark.parametrize(
+    ("changes", "check", "result", "setting"),
+    [
+        ("[DEFAULT]\nreport_interval = x", "configuration", "failure", "option"),
+        ("[DEFAULT]\nreport_intervall = 1", "configuration", "warning", "options"),
+        ("", "sealing key", "warning", "[DEFAULT] password_keys"),
+        ("[DEFAULT]\npassword_keys = short", "sealing key", "failure", "[DEFAULT] password_keys"),
+        ("[neutron]\nservice_metadata_proxy = true", "metadata secret", "warning", "metadata_proxy_shared_secret"),
+        ("[api_database]\nconnection = oracle://x/y", "database api", "failure", "[api_database] connection"),
+        ("[api_database]\nconnection = sqlite:///{}/none.db", "database api", "failure", "[api_database] connection"),
+        ("[api_database]\nconnection = sqlite:///{}/empty.db", "database api", "failure", "kilonova db sync"),
+        ("[api_database]\nconnection = sqlite:///{}/cell.db", "database api", "failure", "Upgrade Kilonova"),
+        ("[api_database]\nconnection = sqlite:///{}/unregistered.db", "cells", "failure", "map_cell0"),
+        ("[database]\nconnection = sqlite:///{}/empty.db", "cells", "failure", "[database] connection"),
+        ("[placement_database]\nconnection = x://", "database placement", "failure", "[placement_database]"),
+        ("", "database cell0", "failure", "--database_connection"),
+        ("", "agents of cell1", "failure", "kilonova agent"),
+        ("", "broker", "failure", "[DEFAULT] transport_url"),
+        ("", "login [keystone_authtoken]", "failure", "[keystone_authtoken] auth_type"),
+    ],
+)
+def test_a_wrong_setting_is_named(state, tmp_path, changes, check, result, setting):
+    assert_named(doctor(tmp_path, [state / "kilonova.conf"], changes.format(state)), check, result, setting)
+    assert not (state / "none.db").exists()
+
+
+def test_no_server_is_created_after_a_failure(state, tmp_path):
+    assert_named(doctor(tmp_path, [state / "kilonova.conf"], "", "--boot"), "boot", "failure", "other failures")
+
+
+def test_a_compute_host_needs_no_database_and_no_key(tmp_path):
+    checks = doctor(tmp_path, [], "[DEFAULT]\ncompute_driver = libvirt.LibvirtDriver")
+    assert list(checks) == ["configuration", "broker", "login [keystone_authtoken]"]
+
+
+def test_the_text_has_a_line_for_the_fix(tmp_path, capsys):
+    assert main(["doctor", "--config-file", str(tmp_path / "none")]) == 2
+    failure, fix, summary = capsys.readouterr().out.splitlines()
+    assert failure.startswith("failure  configuration: ")
+    assert (fix.split()[0], summary) == ("Fix:", "Checks: 1, warnings: 0, failures: 1")
+
+
+def test_an_option_of_boot_is_refused_without_it(capsys):
+    with pytest.raises(SystemExit):
+        main(["doctor", "--image", "tiny"])
+    assert "--image needs --boot" in capsys.readouterr().err
+
+
+def test_a_check_that_hangs_fails():
+    report, ended = Report(0.01, lambda _: None), threading.Event()
+    assert not report.check("hangs", "setting", ended.wait)
+    ended.set()
+
+
+@pytest.mark.parametrize(("seconds", "result"), [(0, "SUCCESS"), (600, "WARNING"), (-600, "WARNING")])
+def test_a_clock_that_differs_is_a_warning(monkeypatch, seconds, result):
+    monkeypatch.setattr(databases, "database_time", lambda _: clock.utcnow() + timedelta(seconds=seconds))
+    assert finding_of("clock", "NTP", lambda: databases._clock(None)).result.name == result
+
+
+def service(documents):
+    """A transport that answers these documents by the end of the path, and a client that uses it."""
+
+    def send(_method, url, _headers, _body):
+        return 200, {}, json.dumps(documents[url.partition("?")[0].rpartition("/")[2]])
+
+    transport = SimpleNamespace(send=send)
+    return transport, RestClient("service", "http://service/v3", transport, FixedToken("token"))
+
+
+@pytest.mark.parametrize(("version", "result"), [("3.9", "FAILURE"), ("3.44", "WARNING"), ("3.100", "SUCCESS")])
+def test_an_old_version_is_named(version, result):
+    transport, rest = service({"": {"versions": [{"id": "v3.0", "version": version}]}})
+    cinder = next(one for one in endpoints.SERVICES if one.name == "cinder")
+    access, users = endpoints._Access(cinder, rest, "cinder", "", ""), SimpleNamespace(transport=lambda _: transport)
+    found = finding_of("", "", lambda: endpoints._look(load(), users, access, []))
+    assert (found.result.name, found.fix) == (result, None if result == "SUCCESS" else "Upgrade cinder")
+
+
+@pytest.mark.parametrize(
+    ("missing", "result", "setting"),
+    [
+        ("binding", "FAILURE", "core_plugin"),
+        ("quota_details", "FAILURE", "quota_driver"),
+        ("binding-extended", "WARNING", "core_plugin"),
+        ("security-group", "WARNING", "enable_security_group"),
+        ("host2", "WARNING", "[DEFAULT] host"),
+    ],
+)
+def test_what_neutron_lacks_is_named(missing, result, setting):
+    aliases = {"binding", "quota_details", "binding-extended", "security-group", "agent"} - {missing}
+    agents = [{"host": host, "alive": host != missing, "agent_type": "OVS"} for host in ("host1", "host2")]
+    _, rest = service({"extensions": {"extensions": [{"alias": one} for one in aliases]}, "agents": {"agents": agents}})
+    report = Report(60, lambda _: None)
+    network.check(report, load(), rest, ["host1", "host2"])
+    assert [(one.result.name, setting in one.fix) for one in report.findings if one.fix] == [(result, True)]
