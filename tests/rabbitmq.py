@@ -62,7 +62,7 @@ class OwnBroker:
         self._node = f"kilonova_test_{ids.new_hex()[:12]}@localhost"
         self._directory = Path(tempfile.mkdtemp(prefix="kilonova-rabbitmq-"))
         shutil.chown(self._directory, "rabbitmq", "rabbitmq")
-        self._port, self._distribution = _free_ports(2)
+        self._port, self._distribution = free_ports(2)
         self.url = f"rabbit://guest:guest@127.0.0.1:{self._port}/"
 
     def start(self) -> None:
@@ -103,7 +103,8 @@ class OwnBroker:
             return probe.connect_ex(("127.0.0.1", self._port)) == 0
 
 
-def _free_ports(count: int) -> list[int]:
+def free_ports(count: int) -> list[int]:
+    """Ports on loopback that nobody has."""
     sockets = [socket.socket() for _ in range(count)]
     try:
         for one in sockets:

@@ -1,0 +1,163 @@
+"""Kilonova on Galera, behind PgBouncer, on RabbitMQ 4, and on a MariaDB whose time zone has daylight saving time."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import kombu
+import pytest
+import sqlalchemy as sa
+
+from kilonova.bus import notifications
+from kilonova.bus.amqp import AmqpBus
+from kilonova.conf.load import ConfigError, load
+from kilonova.db import api_schema
+from kilonova.sql import migrate
+from kilonova.sql.engine import Database
+from tests.deploy import own_servers
+from tests.deploy.balancer import Balancer
+from tests.deploy.deployment import HOSTS, deployment
+from tests.deploy.own_servers import mariadb_url, run_sql
+from tests.deploy.people import FLAVOR, People, clear, quiet
+from tests.deploy.servers import SERVERS, databases
+from tests.deploy.test_clocks import FAKETIME
+from tests.rabbitmq import free_ports
+from tests.support.doctor import assert_named, doctor
+
+pytestmark = pytest.mark.full
+
+
+@contextmanager
+def cloud(kind: str, directory: Path, **options: Any) -> Iterator[People]:
+    with deployment(kind, directory, **options) as made:
+        people = People(made)
+        people.settle_in(2 * HOSTS)
+        yield people
+
+
+def servers_come_and_go(people: People, count: int = 40) -> None:
+    """Four clients create servers at the same time, and delete them."""
+    image = people.demo.get("/images", service="/image/v2")["images"][0]["id"]
+    network = people.demo.get("/v2.0/networks?name=private", service="/networking")["networks"][0]["id"]
+    body = {"server": {"name": "s", "flavorRef": FLAVOR["id"], "imageRef": image, "networks": [{"uuid": network}]}}
+    with ThreadPoolExecutor(4) as pool:
+        assert set(pool.map(lambda _: people.demo.status("POST", "/servers", body), range(count))) == {202}
+        quiet(people)
+        servers = people.servers()
+        assert [server["status"] for server in servers] == ["ACTIVE"] * count
+        assert set(pool.map(lambda server: people.demo.status("DELETE", f"/servers/{server['id']}"), servers)) == {204}
+    clear(people)
+
+
+def test_galera_with_one_writer_serves_and_recovers_from_a_node_that_is_not_ready(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with own_servers.galera(tmp_path) as (writer, _):
+        monkeypatch.setenv(SERVERS["mariadb"], mariadb_url(writer))
+        with cloud("mariadb", tmp_path) as people:
+            assert doctor(tmp_path, [people.made.config])["database api"]["result"] == "success"
+            run_sql(mariadb_url(writer), "SET GLOBAL wsrep_reject_queries = ALL")
+            try:
+                answer = people.demo.ask("GET", "/servers")
+            finally:
+                run_sql(mariadb_url(writer), "SET GLOBAL wsrep_reject_queries = NONE")
+            assert (answer.status, "retry-after" in answer.headers) == (503, True)
+            servers_come_and_go(people)
+
+
+def test_requests_succeed_while_two_nodes_of_galera_take_writes_as_during_a_failover(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with own_servers.galera(tmp_path) as nodes:
+        for node in nodes:
+            run_sql(mariadb_url(node), "SET GLOBAL wsrep_sync_wait = 7")
+        balancer = Balancer(free_ports(1)[0], nodes)
+        balancer.start()
+        monkeypatch.setenv(SERVERS["mariadb"], mariadb_url(balancer.port))
+        try:
+            with cloud("mariadb", tmp_path) as people:
+                assert_named(doctor(tmp_path, [people.made.config]), "database api", "warning", "[api_database]")
+                servers_come_and_go(people)
+        finally:
+            balancer.stop()
+        counters = "SHOW STATUS WHERE variable_name IN ('wsrep_local_cert_failures', 'wsrep_local_bf_aborts')"
+        assert sum(int(value) for node in nodes for _, value in run_sql(mariadb_url(node), counters)) > 0
+
+
+@pytest.fixture
+def pgbouncer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """The tests' PostgreSQL is reached through PgBouncer."""
+    server = os.environ.get(SERVERS["postgresql"]) or pytest.skip("there is no PostgreSQL")
+    with own_servers.pgbouncer(tmp_path, server) as url:
+        monkeypatch.setenv(SERVERS["postgresql"], f"{url}?prepare_threshold=none")
+        yield
+
+
+@pytest.mark.usefixtures("pgbouncer")
+def test_servers_come_and_go_through_pgbouncer(tmp_path: Path) -> None:
+    with cloud("postgresql", tmp_path) as people:
+        servers_come_and_go(people)
+        assert doctor(tmp_path, [people.made.config])["database api"]["result"] == "success"
+        prepared = f"[api_database]\nconnection = {people.made.url('api').partition('?')[0]}"
+        assert "prepare_threshold" in doctor(tmp_path, [people.made.config], prepared)["database api"]["details"]
+
+
+@pytest.mark.usefixtures("pgbouncer")
+def test_through_pgbouncer_one_process_at_a_time_creates_the_tables_and_no_lock_stays() -> None:
+    locks = "SELECT 1 FROM pg_locks JOIN pg_database d ON d.oid = database WHERE datname = current_database()"
+    with databases("postgresql", ("api",)) as url:
+        opened = [Database(url("api")) for _ in range(6)]
+        with ThreadPoolExecutor(len(opened)) as pool:
+            list(pool.map(lambda one: migrate.prepare(one, api_schema.metadata, "kilonova.db.migrations.api"), opened))
+        for database in opened:
+            database.dispose()
+        assert run_sql(url("api").partition("?")[0], f"{locks} AND locktype = 'advisory'") == []
+
+
+@pytest.mark.parametrize("hour", [0, 1])
+def test_the_clock_of_mariadb_is_right_in_the_hour_that_its_time_zone_has_twice(tmp_path: Path, hour: int) -> None:
+    if FAKETIME is None:
+        pytest.skip("libfaketime is not installed")
+    moment = datetime(2026, 10, 25, hour, 10, tzinfo=UTC).timestamp()
+    faked = {"LD_PRELOAD": str(FAKETIME), "FAKETIME": f"{int(moment - time.time()):+}"}
+    with own_servers.mariadb(tmp_path, TZ="CET-1CEST,M3.5.0,M10.5.0/3", **faked) as port:
+        database = Database(mariadb_url(port, "mysql"))
+        for opened in (database.read, database.write):
+            with opened() as connection:
+                assert abs(connection.execute(sa.select(database.now())).scalar_one() / 1000 - moment) < 1800
+        database.dispose()
+
+
+@pytest.fixture(scope="module")
+def rabbitmq_4(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    with own_servers.rabbitmq_4(tmp_path_factory.mktemp("rabbitmq")) as url:
+        yield url
+
+
+def test_servers_come_and_go_on_rabbitmq_4_and_are_notified(rabbitmq_4: str, tmp_path: Path) -> None:
+    more = "[oslo_messaging_notifications]\ndriver = messagingv2\n"
+    with cloud("sqlite", tmp_path, transport_url=rabbitmq_4, more=more) as people:
+        servers_come_and_go(people, 4)
+    with kombu.Connection(rabbitmq_4.replace("rabbit", "amqp", 1)) as connection:
+        assert connection.default_channel.queue_declare("notifications.info", passive=True).message_count >= 4
+
+
+@pytest.mark.parametrize("option", ["rabbit_transient_quorum_queue", "rabbit_quorum_queue"])
+def test_options_that_rabbitmq_4_refuses_are_named(rabbitmq_4: str, tmp_path: Path, option: str) -> None:
+    file = tmp_path / "kilonova.conf"
+    file.write_text(f"[oslo_messaging_rabbit]\n{option} = false\n[oslo_messaging_notifications]\ndriver = messagingv2")
+    conf = load([file], {"transport_url": rabbitmq_4})
+    with closing(AmqpBus(conf)) as bus:
+        for start in (bus.connect, lambda: bus.serve("conductor", {})):
+            with pytest.raises(ConfigError, match=f"set {option}"):
+                start()
+    if option == "rabbit_quorum_queue":
+        with pytest.raises(ConfigError, match=f"set {option}"):
+            notifications.from_conf(conf).open()
