@@ -10,6 +10,8 @@ from pathlib import Path
 from keystoneauth1 import adapter, session
 from keystoneauth1.identity import v3
 
+from kilonova.tiny_image.build import PROPERTIES
+
 PASSWORD = os.environ["OS_PASSWORD"]
 ADMIN = session.Session(
     v3.Password(
@@ -74,7 +76,7 @@ def image(name, file):
     glance = adapter.Adapter(ADMIN, endpoint_override="http://controller:9292/v2")
     if not glance.get(f"/images?name={name}").json()["images"]:
         fields = {"name": name, "visibility": "public", "disk_format": "qcow2", "container_format": "bare"}
-        path = f"/images/{glance.post('/images', json=fields).json()['id']}/file"
+        path = f"/images/{glance.post('/images', json=fields | PROPERTIES).json()['id']}/file"
         glance.put(path, data=Path(file).read_bytes(), headers={"Content-Type": "application/octet-stream"})
 
 

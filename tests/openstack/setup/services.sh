@@ -3,6 +3,7 @@
 
 CONTROLLER=198.51.100.10
 FSID=5b1e6a52-7c0d-4f39-9a44-0c6f1d2e8b73
+POPULATE=(env "PYTHONPATH=$ROOT" "$ROOT/.venv/bin/python" "$SETUP/populate.py")
 
 render() { # render SERVICE TEMPLATE...: prints files of conf/ with this cloud's values
     local service=$1
@@ -24,7 +25,7 @@ serve() { # serve SERVICE PORT FILE APPLICATION [OPTION...]
 }
 
 await_api() { await_process "$1" curl --silent --max-time 60 --cacert "$ETC/ca.pem" "$2"; }
-populate() { once "populate-$1" python "$SETUP/populate.py" "$@"; }
+populate() { once "populate-$1" "${POPULATE[@]}" "$@"; }
 ready() { printf '%4d s  %s\n' $SECONDS "$*"; }
 
 make_keys() {
@@ -149,7 +150,7 @@ up_cinder() {
     await_api cinder http://controller:8776
     await_keystone
     populate volumes
-    await_process cinder-volume python "$SETUP/populate.py" check_pools
+    await_process cinder-volume "${POPULATE[@]}" check_pools
     ready Cinder
 }
 

@@ -6,7 +6,8 @@ from pathlib import Path
 
 from kilonova.api.compute.versions import VERSIONS
 from kilonova.http.versions import show
-from tests.openstack.access import User, output
+from tests.openstack.access import User
+from tests.openstack.setup import populate
 from tests.suites.tempest.__main__ import ROOT
 
 FIXED = "10.100.0.0/16"
@@ -54,5 +55,5 @@ def _add_multiattach_type(admin):
 
 def _image(admin, name, state):
     """Return the id of an image, which is a copy of tiny if it is new."""
-    output(state / "venv/bin/python", ROOT / "tests/openstack/setup/populate.py", "image", name, state / "tiny.qcow2")
+    populate.image(name, state / "tiny.qcow2")
     return admin.image.get(f"/images?name={name}")["images"][0]["id"]
