@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Protocol, Self
 
 from kilonova.clients import pagination
-from kilonova.clients.rest import Doc, Response, RestClient, failure, segment
+from kilonova.clients.rest import Doc, RemoteInvalid, Response, RestClient, failure, segment
 from kilonova.core import json
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, NotFound
@@ -110,7 +110,11 @@ class HttpImages:
         return self._rest.expect(response, {409: ImageConflict}, image=image) is None
 
     def upload(self, image: str, data: bytes | Iterable[bytes]) -> None:
-        """Store the data of a new record. Raises ImageNotFound, and ImageConflict if the image has data already."""
+        """Store the data of a new record.
+
+        Raises ImageNotFound, ImageConflict if the image has data already, and RemoteInvalid if they do not have its
+        disk format.
+        """
         path = f"/v2/images/{segment(image)}/file"
         kind = {"Content-Type": "application/octet-stream"}
         status, headers, pieces = self._rest.stream("PUT", path, data, headers=kind)
@@ -127,7 +131,7 @@ class HttpImages:
 
 
 _IMAGE = {404: ImageNotFound, 403: ImageNotFound}
-_UPLOAD = {404: ImageNotFound, 409: ImageConflict, 410: ImageNotFound}
+_UPLOAD = {404: ImageNotFound, 409: ImageConflict, 410: ImageNotFound, 415: RemoteInvalid}
 
 
 def _pointer(key: str) -> str:

@@ -88,7 +88,7 @@ def _name(path: Any) -> str:
 def _set_attribute(changes: Row, row: Row, operation: str, name: str, value: Any) -> None:
     if operation == "remove":
         raise NotRemovable(name=name)
-    if name in ("disk_format", "container_format") and row["status"] != "queued" and value != row[name]:
+    if name in ("disk_format", "container_format") and row["status"] != "queued":
         raise FormatFixed(name=name)
     value = CHECKS[name].read(value)
     changes[name] = list(dict.fromkeys(value)) if name == "tags" else value

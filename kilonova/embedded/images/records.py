@@ -177,7 +177,9 @@ def check_bounds(values: Row) -> None:
 
 
 def check_property(name: str, value: Any) -> None:
-    """Refuse a free property that cannot be kept."""
+    """Refuse a free property that cannot be kept, or that Glance reserves for itself."""
+    if name.startswith("os_glance"):
+        raise ReadOnly(name=name)
     if not 0 < len(name) <= 255 or not isinstance(value, str) or "\0" in name + value:
         raise BadProperty(name=name)
 

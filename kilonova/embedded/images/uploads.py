@@ -6,9 +6,10 @@ quota together.
 
 from __future__ import annotations
 
-from kilonova.core.errors import Conflict, Gone, Invalid
+from kilonova.core.errors import Conflict, Gone, Invalid, KilonovaError
+from kilonova.disk_images import checks
 from kilonova.embedded.images import quotas
-from kilonova.embedded.images.files import Source
+from kilonova.embedded.images.files import Source, Stored
 from kilonova.embedded.images.quotas import Quota
 from kilonova.embedded.images.records import ImageContext, ImageNotFound, stamped
 from kilonova.embedded.images.tables import IMAGES
@@ -20,6 +21,7 @@ _CLAIM = 4 * 1024 * 1024
 
 After as many, each upload checks that its image still exists.
 """
+_WITHOUT_SIGNATURE = ("ami", "aki", "ari", "ploop")
 
 
 class NotQueued(Conflict):
@@ -32,6 +34,11 @@ class FormatsMissing(Invalid):
 
 class Truncated(Invalid):
     code, message = "truncated", "Of {expected} bytes only {size} arrived."
+
+
+class FormatMismatch(KilonovaError):
+    status, code = 415, "format_mismatch"
+    message = "The disk_format of the image is {declared}, but its data are {found}."
 
 
 class DeletedMeanwhile(Gone):
@@ -98,14 +105,16 @@ class Upload:
 def fill(api: ImageContext, row: Row, source: Source, expected: int | None = None) -> None:
     """Store the data of an image that is `saving`, and make it active. After a failure the image is queued again.
 
-    Raises Truncated, DeletedMeanwhile, StorageFull and what the source raises.
+    Raises Truncated, FormatMismatch, DeletedMeanwhile, StorageFull and what the source raises.
     """
     image_id = row["id"]
     try:
         stored = api.files.receive(image_id, source)
-        if expected is not None and stored.size != expected:
+        try:
+            _check(row, stored, expected)
+        except BaseException:
             api.files.discard(stored)
-            raise Truncated(expected=expected, size=stored.size)
+            raise
     except BaseException:
         with api.database.write() as connection:
             IMAGES.update(connection, {"id": image_id, "status": "saving"}, {"status": "queued", "size": None})
@@ -129,6 +138,17 @@ def fill(api: ImageContext, row: Row, source: Source, expected: int | None = Non
     if not done:
         api.files.remove(image_id)
         raise DeletedMeanwhile(id=image_id)
+
+
+def _check(row: Row, stored: Stored, expected: int | None) -> None:
+    """As in Glance, a raw image may hold anything, and the content of a container is not examined."""
+    if expected is not None and stored.size != expected:
+        raise Truncated(expected=expected, size=stored.size)
+    declared = row["disk_format"]
+    if row["container_format"] == "bare" and declared != "raw":
+        found = checks.detect_format(stored.part)
+        if found != ("raw" if declared in _WITHOUT_SIGNATURE else declared):
+            raise FormatMismatch(declared=declared, found=found)
 
 
 def _virtual_size(disk_format: str, head: bytes, size: int) -> int | None:

@@ -59,6 +59,12 @@ def test_the_header_of_a_disk_is_read_however_small_the_pieces_are(demo: Client)
     assert demo.get(f"/v2/images/{image}")["virtual_size"] == 16 * 2**20
 
 
+def test_data_of_another_format_are_refused_and_not_kept(demo: Client, api: ImageContext) -> None:
+    image = demo.create(disk_format="qcow2")["id"]
+    assert demo.upload(image, Pieces([b"no disk"])).status == 415
+    assert list(api.files.path(image).parent.glob(f"{image}*")) == []
+
+
 def test_an_image_is_never_whole_in_memory(demo: Client, api: ImageContext) -> None:
     image = demo.create()["id"]
     body = Pieces(b"\0" * 1_000_000 for _ in range(20))

@@ -299,8 +299,9 @@ def test_formats_are_fixed_once_there_is_data(demo: Client) -> None:
     change = {"op": "replace", "path": "/disk_format", "value": "iso"}
     image = demo.create()["id"]
     assert demo.patch(image, change).body["disk_format"] == "iso"
+    demo.patch(image, {**change, "value": "raw"})
     demo.upload(image, b"x")
-    assert demo.patch(image, {**change, "value": "raw"}).status == 403
+    assert demo.patch(image, change).status == 403
 
 
 def test_a_protected_image_is_not_deleted(demo: Client) -> None:
