@@ -5,17 +5,29 @@ Request and response bodies are Neutron's own dictionaries without the outer key
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Any, Protocol, Self
 
 from kilonova.clients import pagination
-from kilonova.clients.rest import Doc, Errors, QuotaExceeded, RestClient, segment
+from kilonova.clients.rest import (
+    Doc,
+    Errors,
+    QuotaExceeded,
+    RemoteNotFound,
+    Response,
+    RestClient,
+    explain,
+    query,
+    segment,
+)
 from kilonova.core import clock
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, NotFound
 
 _EXTENSIONS_CACHE_S = 600.0
+_FILTER_BYTES = 3500
+"""The longest query for the values of one filter. uWSGI refuses a request line of 4 KiB, most proxies one of 8 KiB."""
 
 
 class NetworkNotFound(NotFound):
@@ -67,7 +79,10 @@ class AutoAllocationFailed(Conflict):
 
 
 class Network(Protocol):
-    """Calls that compute makes to the network service. Lists are complete."""
+    """Calls that compute makes to the network service. Lists are complete.
+
+    A filter may be a list of any length, of which a row must match one value.
+    """
 
     def as_user(self, ctx: Context | None) -> Self: ...
 
@@ -148,8 +163,6 @@ class HttpNetwork:
         networks.
         """
         chosen = filters if ids is None else {**filters, "id": sorted(set(ids))}
-        if ids is not None and not chosen["id"]:
-            return []
         if project_id is None:
             return self._list("networks", chosen)
         own = self._list("networks", {**chosen, "tenant_id": project_id, "shared": False})
@@ -187,7 +200,11 @@ class HttpNetwork:
         return list(found["ports"])
 
     def update_port(self, port: str, body: Doc) -> Doc:
-        """Change the given keys of a port. Raises PortNotFound, FixedIpInUse and MacInUse."""
+        """Change the given keys of a port. Raises PortNotFound, FixedIpInUse and MacInUse.
+
+        `binding:host_id` must not name a host on which the port has an inactive binding: Neutron would retry that for
+        minutes, and then fail.
+        """
         return self._update("port", port, body, _PORT, port=port, network=None)
 
     def delete_port(self, port: str) -> bool:
@@ -199,15 +216,21 @@ class HttpNetwork:
         return pagination.read_all(partial(self._rest.get, errors=_PORT, port=port), _bindings(port), "bindings")
 
     def create_binding(self, port: str, host: str, *, vnic_type: str = "normal", profile: Doc | None = None) -> Doc:
-        """Bind a port on another host; inactive if the port has an active binding. An existing one is returned.
+        """Bind a port on another host; inactive if the port has an active binding.
 
-        Raises PortNotFound and BindingRefused.
+        An existing binding is returned, but an inactive one is replaced if it differs or is no longer bound. Raises
+        PortNotFound and BindingRefused.
         """
-        body = {"binding": {"host": host, "vnic_type": vnic_type, "profile": profile or {}}}
-        response = self._rest.request("POST", _bindings(port), json=body)
+        wanted = {"host": host, "vnic_type": vnic_type, "profile": profile or {}}
+        create = partial(self._rest.request, "POST", _bindings(port), json={"binding": wanted})
+        response = create()
         if response.status == 409:
-            response = self._rest.request("GET", _bindings(port, host))
-        return dict(self._rest.expect(response, _BINDING, port=port, host=host)["binding"])
+            found: Doc = self._expect_binding(self._rest.request("GET", _bindings(port, host)), port, host)["binding"]
+            if found["status"] == "ACTIVE" or (found["vif_type"] != "unbound" and found | wanted == found):
+                return found
+            self.delete_binding(port, host)
+            response = create()
+        return dict(self._expect_binding(response, port, host)["binding"])
 
     def activate_binding(self, port: str, host: str) -> None:
         """Make the binding on a host the active one, unless it is. The former one stays, inactive.
@@ -216,7 +239,12 @@ class HttpNetwork:
         """
         response = self._rest.request("PUT", _bindings(port, host, "activate"))
         if response.status != 409:
-            self._rest.expect(response, _BINDING, port=port, host=host)
+            self._expect_binding(response, port, host)
+
+    def _expect_binding(self, response: Response, port: str, host: str) -> Any:
+        if response.status == 500 and explain(response)[0] != "PortBindingError":
+            self.show_port(port)  # Neutron answers 500 for a port that does not exist
+        return self._rest.expect(response, _BINDING, port=port, host=host)
 
     def delete_binding(self, port: str, host: str) -> None:
         """Delete the binding on a host, if the port and the binding exist."""
@@ -252,11 +280,14 @@ class HttpNetwork:
         return self._delete("security-group-rule", rule, {})
 
     def list_floatingips(self, port_ids: Iterable[str] | None = None, **filters: Any) -> list[Doc]:
-        """Floating IPs that match. port_ids: only those of these ports."""
-        if port_ids is None:
-            return self._list("floatingips", filters)
-        ports = sorted(set(port_ids))
-        return self._list("floatingips", {**filters, "port_id": ports}) if ports else []
+        """Floating IPs that match. port_ids: only those of these ports. A service without routers has none."""
+        chosen = filters if port_ids is None else {**filters, "port_id": sorted(set(port_ids))}
+        try:
+            return self._list("floatingips", chosen)
+        except RemoteNotFound:
+            if "router" in self.extensions():
+                raise
+            return []
 
     def create_floatingip(self, body: Doc) -> Doc:
         """Allocate a floating IP. Raises NoMoreFixedIps if its network has no free address, and QuotaExceeded."""
@@ -300,7 +331,8 @@ class HttpNetwork:
         return str(found["auto_allocated_topology"]["id"])
 
     def _list(self, plural: str, filters: Doc) -> list[Doc]:
-        return pagination.read_all(self._rest.get, f"/v2.0/{plural}", plural.replace("-", "_"), filters)
+        path, key = f"/v2.0/{plural}", plural.replace("-", "_")
+        return [row for part in _split(filters) for row in pagination.read_all(self._rest.get, path, key, part)]
 
     def _show(self, noun: str, key: str, errors: Errors, **details: Any) -> Doc:
         found = self._rest.call("GET", f"/v2.0/{noun}s/{segment(key)}", errors=errors, **details)
@@ -319,6 +351,29 @@ class HttpNetwork:
         if response.status == 404:
             return False
         return self._rest.expect(response, errors, **details) is None
+
+
+def _split(filters: Doc) -> list[Doc]:
+    """Filters whose URLs are short enough, and which together match the same rows. An empty list matches none."""
+    parts = [filters]
+    for name, values in filters.items():
+        if isinstance(values, list) and name != "fields":
+            parts = [part | {name: some} for some in _batches(name, values) for part in parts]
+    return parts
+
+
+def _batches(name: str, values: list[Any]) -> Iterator[list[Any]]:
+    batch: list[Any] = []
+    size = 0
+    for value in dict.fromkeys(values):
+        length = len(query({name: value}))
+        if batch and size + length > _FILTER_BYTES:
+            yield batch
+            batch, size = [], 0
+        batch.append(value)
+        size += length
+    if batch:
+        yield batch
 
 
 def _bindings(port: str, *more: str) -> str:

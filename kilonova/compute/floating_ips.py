@@ -92,7 +92,7 @@ def _described(network: Network, rows: list[dict[str, Any]]) -> list[FloatingIp]
     """Add the names of the networks, and the servers of the ports."""
     names = {one["id"]: _name(one) for one in network.list_networks(ids={row["floating_network_id"] for row in rows})}
     bound = sorted({row["port_id"] for row in rows if row["port_id"]})
-    ports = network.list_ports(id=bound) if bound else []
+    ports = network.list_ports(id=bound)
     servers = {port["id"]: port["device_id"] for port in ports if port["device_owner"].startswith(_SERVERS)}
     return [
         FloatingIp(

@@ -181,7 +181,7 @@ def networking(api: ApiContext, run: BuildRun) -> Done[BuildState]:
         interfaces = [with_allocation(entry, mappings) for entry in interfaces]
     made: list[str] = []
     run.on_fenced(lambda: ports.delete_unused(api, made, run.state.vifs), at_end=True)
-    vifs = ports.ensure(api, server, interfaces, run.params.groups, may_exist=is_repeated(run), made=made)
+    vifs = ports.ensure(api, server, interfaces, run.params.groups, may_exist=is_repeated(run), made=made, ctx=run.ctx)
     if not vifs:
         return Done()
     return Done(BuildState(vifs=tuple(vifs)), lambda connection: _set(connection, run.subject, {"network_info": vifs}))

@@ -137,6 +137,7 @@ def disks_on_record(api: ApiContext, run: AnyRun) -> tuple[Disk, ...]:
 
 
 def store_connections(run: AnyRun, connection: Connection) -> None:
-    """Store the volume connections with which the guest was started."""
+    """Store the networks and the volume connections with which the guest was started."""
+    ports.store_networks(connection, run.subject, run.notes.get(_NOTE, {}).get("vifs", ()))
     for device, text in run.notes.get(_NOTE, {}).get("volumes", {}).items():
         block_devices.change(connection, device, connection_info=text)

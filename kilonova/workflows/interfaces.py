@@ -20,7 +20,7 @@ from kilonova.compute.servers.port_binding import change_vifs, is_detaching, wit
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows import guests, unreleased
+from kilonova.workflows import guests, ports, unreleased
 from kilonova.workflows.answered import if_answered
 from kilonova.workflows.commands import command
 from kilonova.workflows.preempt import these_end
@@ -33,7 +33,6 @@ from kilonova.workflows.step import (
     Outcome,
     Run,
     Step,
-    StepFailed,
     StepFunction,
     Workflow,
     Write,
@@ -100,12 +99,6 @@ def detach_interface() -> Workflow[DetachInterface, NoState]:
     )
 
 
-class BindingFailed(StepFailed):
-    """The network service cannot connect the port on the server's host."""
-
-    code, message = "binding_failed", "Binding failed for port {port}, please check neutron logs for more information."
-
-
 def _host(run: InterfaceRun) -> str | None:
     return run.order.host
 
@@ -143,8 +136,7 @@ def _if_possible(change: StepFunction[Any, NoState], api: ApiContext, run: Inter
 
 def plug(api: ApiContext, run: AttachRun) -> Outcome[NoState]:
     """Give the guest the interface. Raises BindingFailed."""
-    if run.params.vif["vif_type"] == "binding_failed":
-        raise BindingFailed(port=run.params.vif["id"])
+    ports.check_bound([run.params.vif])
     return _PLUG(api, run)
 
 

@@ -13,14 +13,29 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Any
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import port_binding
+from kilonova.compute.servers import port_binding, port_names
 from kilonova.compute.servers.port_binding import Vif
 from kilonova.compute.servers.ports import MADE_FOR, made_for
 from kilonova.core import json
+from kilonova.core.context import Context
 from kilonova.core.port_resources import with_allocation
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
-from kilonova.workflows.step import AnyRun
+from kilonova.sql.connection import Connection
+from kilonova.workflows.step import AnyRun, StepFailed
+
+
+class BindingFailed(StepFailed):
+    """The network service cannot connect the port on the server's host."""
+
+    code, message = "binding_failed", "Binding failed for port {port}, please check neutron logs for more information."
+
+
+def check_bound(vifs: Iterable[Vif]) -> None:
+    """Raises BindingFailed, after which another host may be tried."""
+    for vif in vifs:
+        if vif["vif_type"] == port_binding.BINDING_FAILED:
+            raise BindingFailed(port=vif["id"], retriable=True)
 
 
 def ensure(
@@ -31,10 +46,12 @@ def ensure(
     *,
     may_exist: bool,
     made: list[str] | None = None,
+    ctx: Context | None = None,
 ) -> list[Vif]:
     """Create the missing ports of a server and bind all to its host. Returns their vifs, one for each interface.
 
     may_exist: an earlier call may have created some ports. made: gets the ids of the ports that this call creates.
+    ctx: of the user, who publishes the ports' names. Raises BindingFailed.
     """
     if not interfaces:
         return []
@@ -52,7 +69,12 @@ def ensure(
         made += [port["id"] for port in new]
     for index, port in zip(missing, new, strict=True):
         ports[index] = port
-    return [port_binding.vif_of(port, entry) for port, entry in zip(ports, interfaces, strict=True) if port is not None]
+    bound = [(port, entry) for port, entry in zip(ports, interfaces, strict=True) if port is not None]
+    vifs = [port_binding.vif_of(port, entry) for port, entry in bound]
+    check_bound(vifs)
+    for port, entry in bound:
+        port_names.publish(api, ctx, server, port, entry)
+    return vifs
 
 
 def _ports_of_build(api: ApiContext, server: Server, interfaces: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
@@ -85,18 +107,34 @@ def _pop_port(ports: list[dict[str, Any]], network: str) -> dict[str, Any] | Non
 
 
 def vifs_of(api: ApiContext, server: Server) -> list[Vif]:
-    """The vifs with which a guest starts, with the current bindings of their ports.
+    """The vifs with which a guest starts, with the current bindings of their ports and MTUs of their networks.
 
-    Those that are being detached are left out.
+    Those that are being detached are left out. A binding that has failed is tried again. Raises BindingFailed.
     """
     if not server.network_info:
         return []
     ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid)}
-    return [
-        port_binding.updated(vif, ports.get(vif["id"]))
-        for vif in server.network_info
-        if not port_binding.is_detaching(vif)
-    ]
+    vifs = []
+    for vif in server.network_info:
+        if not port_binding.is_detaching(vif):
+            port = ports.get(vif["id"])
+            if port is not None and port.get("binding:vif_type") == port_binding.BINDING_FAILED:
+                port = port_binding.move(api, server, port, vif["profile"].get("allocation"))
+            vifs.append(port_binding.updated(vif, port))
+    check_bound(vifs)
+    return port_binding.with_current_networks(api, vifs)
+
+
+def store_networks(connection: Connection, server: str, started: Sequence[Vif]) -> None:
+    """Store the names and MTUs of the networks with which a guest was started: a live migration must keep them."""
+    networks = {vif["id"]: vif["network"] for vif in started}
+    row = servers.read(connection, server) if networks else None
+    if row is not None and any(networks.get(vif["id"], vif["network"]) != vif["network"] for vif in row.network_info):
+        port_binding.change_vifs(
+            connection,
+            server,
+            lambda vifs: [vif | {"network": networks.get(vif["id"], vif["network"])} for vif in vifs],
+        )
 
 
 def release(

@@ -14,6 +14,7 @@ from kilonova.core import ids, states
 from kilonova.db import cell_schema
 from kilonova.db.queries import migrations, servers
 from kilonova.db.queries.hosts import COMPUTE
+from kilonova.embedded.network.ports import _SIMULATED
 from kilonova.virt.simulated_faults import FaultPlan, parse
 from kilonova.virt.simulated_settings import MigrationLink
 from tests.workflows.census import assert_stable, living, ports
@@ -139,9 +140,22 @@ def test_the_destination_decides_if_the_source_cannot_say_how_it_ended(
     assert end(cloud, server) == ("completed", OTHER, states.ACTIVE)
 
 
-def test_the_guest_is_sent_when_the_network_service_has_prepared_its_port_on_the_destination(
-    cloud: Cloud, server: str
+@pytest.mark.parametrize(("driver", "announced"), [("ovn", False), ("openvswitch", True)])
+def test_only_ports_of_neutrons_agents_name_a_destination_that_has_not_accepted_the_guest(
+    cloud: Cloud, server: str, monkeypatch: pytest.MonkeyPatch, driver: str, announced: bool
 ) -> None:
+    monkeypatch.setitem(_SIMULATED, "vif_details", {"bound_drivers": {"0": driver}})
+    (port,) = ports(cloud)
+    revision, cloud.bad_hosts = cloud.network.show_port(port)["revision_number"], {OTHER}
+    migrate_live(cloud, server, OTHER)
+    assert end(cloud, server) == ("error", HOST, states.ACTIVE)
+    assert (cloud.network.show_port(port)["revision_number"] > revision) == announced
+
+
+def test_the_guest_is_sent_when_the_network_service_has_prepared_its_port_on_the_destination(
+    cloud: Cloud, server: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(_SIMULATED, "vif_details", {"bound_drivers": {"0": "ovn"}})
     (port,) = ports(cloud)
     cloud.hold_events = True
     migrate_live(cloud, server, OTHER)

@@ -2,7 +2,7 @@
 
 The result is a list of interfaces, which the workflow `build` creates later. An interface is a dictionary, because the
 journal stores it: {network: {id, label, mtu}, port: id|None, fixed_ip, tag}. Existing ports may add vnic_type,
-resource_request (as Neutron shows it), and project (see `ports.voucher`).
+resource_request (as Neutron shows it), and project (see `ports.voucher`). For dns_domain see `port_names`.
 """
 
 from __future__ import annotations
@@ -10,8 +10,10 @@ from __future__ import annotations
 from ipaddress import ip_address, ip_network
 from typing import Any
 
-from kilonova.clients.network import NetworkNotFound, PortNotFound, SecurityGroupNotFound
+from kilonova.clients.network import NetworkNotFound, PortNotFound
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers import port_names
+from kilonova.compute.servers.port_binding import network_of
 from kilonova.compute.servers.ports import voucher
 from kilonova.core import ids
 from kilonova.core.context import Context
@@ -93,25 +95,23 @@ def interfaces(
     """
     if asked == "none":
         return []
-    network = api.network.as_user(ctx)
-    if asked == "auto":
-        return [_from_network(_auto(api, ctx), {})]
-    if not asked:
-        usable = network.list_networks(ctx.project_id)
-        usable = [found for found in usable if not found.get("router:external")]
-        if len(usable) > 1:
-            raise NetworkAmbiguous
-        return [_from_network(_checked(found, may_attach_external), {}) for found in usable]
-    return _named(api, ctx, list(asked), may_attach_external)  # type: ignore[arg-type]
+    if asked and not isinstance(asked, str):
+        return _named(api, ctx, list(asked), may_attach_external)
+    usable = [_checked(net, may_attach_external) for net in _default_network(api, ctx, auto=asked == "auto")]
+    if not usable and asked == "auto":
+        usable = [api.network.show_network(api.network.auto_allocate(ctx.project_id))]
+    return [_from_network(net, {}) for net in usable]
 
 
-def _auto(api: ApiContext, ctx: Context) -> dict[str, Any]:
-    usable = [net for net in api.network.as_user(ctx).list_networks(ctx.project_id) if not net.get("router:external")]
+def _default_network(api: ApiContext, ctx: Context, *, auto: bool) -> list[dict[str, Any]]:
+    """The project's only network, or none. A shared external one counts if there is no internal one."""
+    every = api.network.as_user(ctx).list_networks(ctx.project_id)
+    if auto:  # Neutron keeps a network disabled while it builds or removes an allocated topology
+        every = [net for net in every if net.get("shared") or net.get("admin_state_up", True)]
+    usable = [net for net in every if not net.get("router:external")] or [net for net in every if net.get("shared")]
     if len(usable) > 1:
         raise NetworkAmbiguous
-    if usable:
-        return _checked(usable[0], False)
-    return api.network.show_network(api.network.auto_allocate(ctx.project_id))
+    return usable
 
 
 def _named(api: ApiContext, ctx: Context, asked: list[dict[str, Any]], may_attach_external: bool) -> list[Interface]:
@@ -156,13 +156,13 @@ def _checked(net: dict[str, Any], may_attach_external: bool) -> dict[str, Any]:
     return net
 
 
-def _from_network(net: dict[str, Any], entry: dict[str, Any]) -> Interface:
+def _from_network(net: dict[str, Any], entry: dict[str, Any], port: dict[str, Any] | None = None) -> Interface:
     return {
-        "network": {"id": net["id"], "label": net.get("name") or "", "mtu": net.get("mtu")},
+        "network": network_of(net),
         "port": None,
         "fixed_ip": entry.get("fixed_ip"),
         "tag": entry.get("tag"),
-    }
+    } | port_names.asked(net, port)
 
 
 def _from_port(api: ApiContext, ctx: Context, port_id: str, entry: dict[str, Any]) -> Interface:
@@ -178,9 +178,11 @@ def _from_port(api: ApiContext, ctx: Context, port_id: str, entry: dict[str, Any
         raise NetworkUnusable(what="Port", id=port_id, why="is on a network that could not be found") from None
     if port.get("device_id"):
         raise PortTaken(id=port_id, device=port["device_id"])
-    if not port.get("fixed_ips") and port.get("ip_allocation") != "deferred":
+    if not port.get("fixed_ips") and port.get("ip_allocation") not in ("deferred", "none"):
         raise NetworkUnusable(what="Port", id=port_id, why="requires a fixed IP in order to be used")
-    return _from_network(net, {"tag": entry.get("tag")}) | {"port": port_id} | voucher(port, ctx) | _needs(api, port)
+    return (
+        _from_network(net, {"tag": entry.get("tag")}, port) | {"port": port_id} | voucher(port, ctx) | _needs(api, port)
+    )
 
 
 def _needs(api: ApiContext, port: dict[str, Any]) -> dict[str, Any]:
@@ -209,19 +211,32 @@ def check_quota(api: ApiContext, ctx: Context, wanted: list[Interface], least: i
 
 
 def security_groups(api: ApiContext, ctx: Context, names: list[str]) -> list[str]:
-    """Ids of the security groups with these names or ids. Empty if only `default` is requested."""
+    """Ids of the security groups with these names or ids. Empty if only `default` is requested.
+
+    The project's own groups come first, and then those that others share with it.
+    """
     if not names or set(names) == {"default"}:
         return []
-    try:
-        known = api.network.as_user(ctx).list_security_groups(ctx.project_id)
-    except SecurityGroupNotFound:
-        known = []
+    network = api.network.as_user(ctx)
+    own = network.list_security_groups(ctx.project_id, fields=["id", "name"])
+    shared = [] if all(_matching(own, name) for name in names) else shared_groups(api, ctx)
     chosen: dict[str, None] = {}
     for name in names:
-        matching = [group["id"] for group in known if name in (group["id"], group["name"])]
+        matching = _matching(own, name) or _matching(shared, name)
         if not matching:
             raise SecurityGroupUnusable(name=name, project=ctx.project_id)
         if len(matching) > 1:
             raise SecurityGroupAmbiguous(name=name)
         chosen[matching[0]] = None
     return list(chosen)
+
+
+def shared_groups(api: ApiContext, ctx: Context) -> list[dict[str, Any]]:
+    """Ids and names of the security groups that RBAC policies share with the caller's project."""
+    if "security-groups-shared-filtering" not in api.network.extensions():
+        return []
+    return api.network.as_user(ctx).list_security_groups(shared=True, fields=["id", "name"])
+
+
+def _matching(groups: list[dict[str, Any]], name: str) -> list[str]:
+    return [one["id"] for one in groups if one["id"] == name] or [one["id"] for one in groups if one["name"] == name]

@@ -14,7 +14,7 @@ import msgspec
 from kilonova.clients.placement import AllocationRefused
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.journaled_call import begin_call
-from kilonova.compute.servers import actions, boot_networks, port_claims
+from kilonova.compute.servers import actions, boot_networks, port_claims, port_names
 from kilonova.compute.servers.begin import begin
 from kilonova.compute.servers.boot_networks import PortTaken
 from kilonova.compute.servers.lookup import FoundServer, in_cell
@@ -157,6 +157,7 @@ def attach(
         AttachInterface(key, vif),
         lambda connection: change_vifs(connection, server.uuid, lambda vifs: _with_bound(vifs, vif)),
     )
+    port_names.publish(api, ctx, server, port, entry)
     return Interface(port, wanted.tag)
 
 

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from kilonova.clients.network import PortNotFound
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers import port_names
 from kilonova.compute.servers.ports import MADE_FOR
 from kilonova.core.errors import Invalid
 from kilonova.core.port_resources import held_by
@@ -56,7 +57,7 @@ def new_port(server: Server, entry: dict[str, Any], groups: Sequence[str]) -> di
         body["fixed_ips"] = [{"ip_address": entry["fixed_ip"]}]
     if groups:
         body["security_groups"] = groups
-    return body
+    return body | port_names.at_binding(server, entry)
 
 
 def create_ports(api: ApiContext, server: Server, bodies: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
@@ -82,10 +83,10 @@ def bind(api: ApiContext, server: Server, port: str, entry: dict[str, Any]) -> d
         "device_owner": _owner(server),
         "binding:host_id": server.host,
     }
-    if entry.get("allocation"):
-        profile = api.network.show_port(port).get("binding:profile") or {}
-        body["binding:profile"] = {**profile, "allocation": entry["allocation"]}
-    return api.network.update_port(port, body)
+    added = port_names.mark(server, entry) | ({"allocation": entry["allocation"]} if entry.get("allocation") else {})
+    if added:
+        body["binding:profile"] = (api.network.show_port(port).get("binding:profile") or {}) | added
+    return api.network.update_port(port, body | port_names.at_binding(server, entry))
 
 
 def move(api: ApiContext, server: Server, port: dict[str, Any], allocation: Any) -> dict[str, Any]:
@@ -104,7 +105,17 @@ def move(api: ApiContext, server: Server, port: dict[str, Any], allocation: Any)
     failed = server.host and port.get("binding:vif_type") in (BINDING_FAILED, "unbound")
     if not failed and all((port.get(key) or None) == (value or None) for key, value in body.items()):
         return port
+    if server.host and server.host != port.get("binding:host_id"):
+        _delete_inactive_bindings(api, port)
     return api.network.update_port(port["id"], body)
+
+
+def _delete_inactive_bindings(api: ApiContext, port: dict[str, Any]) -> None:
+    """Those that a failed live migration has left: Neutron cannot move a port to their hosts."""
+    if port.get("device_owner", "").startswith("compute:"):
+        for binding in api.network.list_bindings(port["id"]):
+            if binding["status"] == "INACTIVE":
+                api.network.delete_binding(port["id"], binding["host"])
 
 
 def announce_migration(api: ApiContext, port: dict[str, Any], destination: str) -> None:
@@ -133,12 +144,13 @@ def _without(profile: dict[str, Any] | None, *keys: str) -> dict[str, Any]:
 
 
 def unbind(api: ApiContext, port: dict[str, Any]) -> None:
-    """Remove the device and the host from a user's port. A deleted port is ignored."""
-    body: dict[str, Any] = {"device_id": "", "device_owner": "", "binding:host_id": None}
+    """Remove the device, the host and the server's name from a user's port. A deleted port is ignored."""
+    body = {"device_id": "", "device_owner": "", "binding:host_id": None} | port_names.at_unbinding(port)
     profile = port.get("binding:profile") or {}
-    if (kept := _without(profile, "allocation", MIGRATING_TO)) != profile:
+    if (kept := _without(profile, "allocation", MIGRATING_TO, port_names.NAMED)) != profile:
         body["binding:profile"] = kept
     try:
+        _delete_inactive_bindings(api, port)
         api.network.update_port(port["id"], body)
     except PortNotFound:
         return
@@ -170,6 +182,18 @@ def vif_of(port: dict[str, Any], entry: dict[str, Any]) -> Vif:
         "active": is_ready(port),
         "resources": held_by(entry),
     }
+
+
+def network_of(network: dict[str, Any]) -> dict[str, Any]:
+    """The key `network` of a vif. network: from the network service."""
+    return {"id": network["id"], "label": network.get("name") or "", "mtu": network.get("mtu")}
+
+
+def with_current_networks(api: ApiContext, vifs: Sequence[Vif]) -> list[Vif]:
+    """The vifs with the names and MTUs that their networks have now. Only a guest that starts can take another MTU."""
+    listed = api.network.list_networks(ids=[vif["network"]["id"] for vif in vifs], fields=["id", "name", "mtu"])
+    networks = {network["id"]: network_of(network) for network in listed}
+    return [vif | {"network": networks.get(vif["network"]["id"], vif["network"])} for vif in vifs]
 
 
 def binding_of(port: dict[str, Any]) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from kilonova.clients.rest import RemoteInvalid
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.security_groups import SecurityGroups, with_sources
+from kilonova.compute.servers.boot_networks import shared_groups
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.compute.servers.ports import Port, attached
 from kilonova.core import ids
@@ -16,7 +17,7 @@ from kilonova.core.server import Server
 
 
 class GroupNotFound(NotFound):
-    """The caller's project has no security group of this name, and the caller sees none with this id."""
+    """No security group of the caller's project, or shared with it, has this name, and the caller sees no such id."""
 
     code, message = "security_group_not_found", "Security group {name} not found for project {project}."
 
@@ -55,7 +56,7 @@ def of(api: ApiContext, ctx: Context, found: FoundServer) -> SecurityGroups:
 
 
 def add(api: ApiContext, ctx: Context, found: FoundServer, name: str) -> None:
-    """Give a security group to each port of a server. name: a name in the caller's project, or an id.
+    """Give a security group to each port of a server. name: a name or an id.
 
     Ports without addresses, or without port security, cannot have security groups and are left out.
     """
@@ -68,7 +69,7 @@ def add(api: ApiContext, ctx: Context, found: FoundServer, name: str) -> None:
 
 
 def remove(api: ApiContext, ctx: Context, found: FoundServer, name: str) -> None:
-    """Take a security group from each port of a server. name: a name in the caller's project, or an id."""
+    """Take a security group from each port of a server. name: a name or an id."""
     group = _find(api, ctx, name)
     having = [port for port in _ports(api, found.server) if group in (port.get("security_groups") or ())]
     if not having:
@@ -87,6 +88,7 @@ def _find(api: ApiContext, ctx: Context, name: str) -> str:
     network = api.network.as_user(ctx)
     found = network.list_security_groups(id=name) if ids.is_uuid_like(name) else []
     found = found or network.list_security_groups(ctx.project_id, name=name)
+    found = found or [group for group in shared_groups(api, ctx) if group["name"] == name]
     if not found:
         raise GroupNotFound(name=name, project=ctx.project_id)
     if len(found) > 1:

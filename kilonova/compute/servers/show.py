@@ -137,7 +137,7 @@ def _security_groups(api: ApiContext, ctx: Context, listed: Sequence[Server]) ->
     try:
         ports = _ports_of(api, with_ports)
         ids = sorted({group for port in ports for group in port.get("security_groups") or ()})
-        groups = api.network.list_security_groups(id=ids, fields=["id", "name"]) if ids else []
+        groups = api.network.list_security_groups(id=ids, fields=["id", "name"])
     except KilonovaError:  # a list must not fail with the network service
         return {}
     names = {group["id"]: group.get("name") or group["id"] for group in groups}
@@ -148,15 +148,9 @@ def _security_groups(api: ApiContext, ctx: Context, listed: Sequence[Server]) ->
     return found
 
 
-_MAX_IDS = 100
-"""Ids of servers in one request to the network service. A URL with more might be too long."""
-
-
 def _ports_of(api: ApiContext, listed: Sequence[Server]) -> list[dict[str, Any]]:
     by_uuid = {server.uuid: server for server in listed}
-    uuids, fields = list(by_uuid), ["id", "device_id", "security_groups"]
-    chunks = [uuids[start : start + _MAX_IDS] for start in range(0, len(uuids), _MAX_IDS)]
-    ports = [port for chunk in chunks for port in api.network.list_ports(device_id=chunk, fields=fields)]
+    ports = api.network.list_ports(device_id=list(by_uuid), fields=["id", "device_id", "security_groups"])
     return [port for port in ports if port["device_id"] in by_uuid and attached(port, by_uuid[port["device_id"]])]
 
 

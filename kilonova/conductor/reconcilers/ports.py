@@ -30,8 +30,8 @@ from kilonova.db.queries import leftovers, servers
 from kilonova.db.queries.leftovers import Quiet, Standing
 from kilonova.workflows.moves.alignment import bind_ports
 
-_HOSTS = 100  # in one call
-_FIELDS = ["id", "device_id", "device_owner", "binding:host_id", "binding:profile"]
+_HOSTS = 100  # whose ports are compared at a time
+_FIELDS = ["id", "device_id", "device_owner", "binding:host_id", "binding:profile", "dns_name"]
 
 
 def find(api: ApiContext, memory: Memory) -> Iterator[Finding]:

@@ -17,6 +17,7 @@ from kilonova.embedded.network.networks import NETWORK, SUBNET
 from kilonova.embedded.network.plugged_ports import recently_plugged
 from kilonova.embedded.network.ports import PORT
 from kilonova.embedded.network.qos import QOS_POLICY
+from kilonova.embedded.network.rbac import RBAC_POLICY
 from kilonova.embedded.network.routers import ROUTER
 from kilonova.embedded.network.tables import METADATA
 from kilonova.embedded.resource import changes, handlers
@@ -27,7 +28,7 @@ from kilonova.http.app import App, HttpService
 from kilonova.http.fields import Any_, Field, Obj, Query
 from kilonova.sql.engine import Database
 
-RESOURCES: tuple[Resource, ...] = (NETWORK, SUBNET, PORT, ROUTER, FLOATING_IP, GROUP, RULE, QOS_POLICY)
+RESOURCES: tuple[Resource, ...] = (NETWORK, SUBNET, PORT, ROUTER, FLOATING_IP, GROUP, RULE, QOS_POLICY, RBAC_POLICY)
 
 # alias: name. Only what is true of this service; clients and suites decide by it what they try.
 EXTENSIONS: dict[str, str] = {
@@ -35,11 +36,13 @@ EXTENSIONS: dict[str, str] = {
     "auto-allocated-topology": "Auto Allocated Topology Services",
     "binding": "Port Binding",
     "binding-extended": "Port Bindings Extended",
+    "dns-integration": "DNS Integration",
     "external-net": "Neutron external network",
     "extra_dhcp_opt": "Neutron Extra DHCP options",
     "extraroute": "Neutron Extra Route",
     "ext-gw-mode": "Neutron L3 Configurable external gateway mode",
     "filter-validation": "Filter parameters validation",
+    "ip_allocation": "IP Allocation",
     "net-mtu": "Network MTU",
     "net-mtu-writable": "Network MTU (writable)",
     "pagination": "Pagination support",
@@ -58,9 +61,11 @@ EXTENSIONS: dict[str, str] = {
     "qos-rule-type-details": "Details of QoS rule types",
     "quota_details": "Quota details management support",
     "quotas": "Quota management support",
+    "rbac-security-groups": "Add security_group type to network RBAC",
     "router": "Neutron L3 Router",
     "security-group": "security-group",
     "security-groups-normalized-cidr": "Normalized CIDR field for security group rules",
+    "security-groups-shared-filtering": "Security group filtering on the shared field",
     "sorting": "Sorting support",
     "standard-attr-description": "standard-attr-description",
     "standard-attr-revisions": "Resource revision numbers",
@@ -79,7 +84,6 @@ NOT_SERVED: tuple[Absent, ...] = (
     Absent("/v2.0/subnetpools", "ranges are given with the subnet", "subnetpools"),
     Absent("/v2.0/address-scopes", "no subnet pools, so no scopes of them", "address_scopes"),
     Absent("/v2.0/address-groups", "rules name a range or a group", "address_groups"),
-    Absent("/v2.0/rbac-policies", "a network is shared with everybody or with nobody", "rbac_policies"),
     Absent("/v2.0/segments", "a network has one segment"),
     Absent("/v2.0/network-ip-availabilities", "use is seen by listing ports"),
     Absent("/v2.0/service-providers", "there is one implementation of everything", "service_providers"),
@@ -134,7 +138,7 @@ def _ops_of(resource: Resource) -> tuple[Op, ...]:
         Op("GET", path, _with_default_group(listing) if resource in (GROUP, RULE) else listing, query=_QUERY),
         Op("POST", path, _create(resource), body=_OPEN, ok=201, errors=(409,)),
         Op("GET", one, handlers.showing(resource), query=_QUERY),
-        Op("PUT", one, handlers.updating(resource), body=named, errors=(409,)),
+        Op("PUT", one, handlers.updating(resource), body=named, errors=(409, 500) if resource is PORT else (409,)),
         Op("DELETE", one, handlers.deleting(resource), ok=204, errors=(409,)),
     )
     return tuple(op for op in rows if op.method != "PUT" or resource is not RULE)

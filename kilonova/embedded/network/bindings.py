@@ -11,7 +11,7 @@ from typing import Any
 
 from kilonova.core import clock
 from kilonova.embedded.network import errors, ports, tables
-from kilonova.embedded.network.conventions import SERVICES, SERVICES_ONLY, Op, Request
+from kilonova.embedded.network.conventions import POLICY, SERVICES, SERVICES_ONLY, Op, Request
 from kilonova.embedded.network.tables import inactive_bindings
 from kilonova.embedded.resource.changes import commit, fetch
 from kilonova.embedded.resource.definition import Caller, Handler, caller_of
@@ -25,7 +25,7 @@ _FILTERS = ("host", "status", "vif_type", "vnic_type")
 
 
 def _view(binding: Row, status: str) -> Row:
-    return {name: binding[name] for name in _STORED} | {"status": status}
+    return {name: binding[name] for name in _STORED} | {"status": status, "was_active": binding.get("was_active")}
 
 
 def _active(port: Row) -> Row:
@@ -60,18 +60,32 @@ def _bind(c: Connection, caller: Caller, port: Row, binding: Row) -> None:
         "updated_at": clock.utcnow(),
         "revision_number": port["revision_number"] + 1,
     }
-    ports.PORT.update(c, caller, port, changes)
+    inactive_bindings.delete(c, {"port_id": port["id"], "host": binding["host"]})
+    ports.follow_binding(caller, port, changes)
     tables.ports.update(c, port["id"], changes)
 
 
 def _shown(req: Request, port: Row, binding: Row) -> Row:
-    return binding | ports.vif(req.api, port)
+    """A binding that was active once is no longer bound."""
+    vif = ports.vif(req.api, port | {"binding_vnic_type": binding["vnic_type"]})
+    return {name: binding[name] for name in (*_STORED, "status")} | (ports.UNBOUND if binding["was_active"] else vif)
+
+
+def _sees_bindings(req: Request) -> bool:
+    return POLICY.allowed(SERVICES, req.ctx, {})
+
+
+def _hide(req: Request) -> None:
+    """A binding does not exist for callers who may not see it."""
+    if not _sees_bindings(req):
+        raise errors.HTTPNotFound("The resource could not be found.")
 
 
 def _list(req: Request) -> Row:
     with req.api.database.read() as c:
         port = fetch(c, caller_of(req), ports.PORT, req.path["id"])
-        found = [_shown(req, port, binding) for binding in _bindings(c, port)]
+        _check_owner(port)
+        found = [_shown(req, port, binding) for binding in _bindings(c, port) if _sees_bindings(req)]
     asked = [name for name in _FILTERS if name in req.query]
     return {"bindings": [binding for binding in found if all(binding[name] in req.query[name] for name in asked)]}
 
@@ -89,6 +103,8 @@ def _create(c: Connection, caller: Caller, port: Row, req: Request) -> Row:
     new = {"host": given["host"], "vnic_type": given.get("vnic_type", "normal"), "profile": given.get("profile") or {}}
     if any(binding["host"] == new["host"] for binding in _bindings(c, port)):
         raise errors.PortBindingAlreadyExists(port=port["id"], host=new["host"])
+    if not ports.can_bind(new["vnic_type"]):
+        raise errors.PortBindingError(port=port["id"], host=new["host"], reason="no driver has its vnic_type")
     if port["binding_host_id"]:
         inactive_bindings.insert(c, {"port_id": port["id"], **new})
         return {"binding": _shown(req, port, _view(new, INACTIVE))}
@@ -103,7 +119,7 @@ def _activate(c: Connection, caller: Caller, port: Row, req: Request) -> Row:
     if binding["status"] == ACTIVE:
         raise errors.PortBindingAlreadyActive(port=port["id"], host=binding["host"])
     if port["binding_host_id"]:
-        inactive_bindings.insert(c, {"port_id": port["id"], **_active(port)})
+        inactive_bindings.insert(c, {"port_id": port["id"], "was_active": True, **_active(port)})
     _bind(c, caller, port, binding)
     return _shown(req, port, _view(binding, ACTIVE))
 
@@ -134,10 +150,10 @@ _BINDING = Obj(
 )
 _ALL, _ONE = "/v2.0/ports/{id}/bindings", "/v2.0/ports/{id}/bindings/{host}"
 OPS: tuple[Op, ...] = (
-    Op("GET", _ALL, _list, policy=SERVICES, query=Query(open=True)),
+    Op("GET", _ALL, _list, query=Query(open=True)),
     Op("POST", _ALL, _changing(_create), policy=SERVICES_ONLY, body=Obj(Field("binding", _BINDING, required=True)),
-       ok=201, errors=(409,)),
-    Op("GET", _ONE, _show, policy=SERVICES),
-    Op("PUT", _ONE + "/activate", _changing(_activate), policy=SERVICES_ONLY, errors=(400, 409)),
-    Op("DELETE", _ONE, _changing(_delete), policy=SERVICES_ONLY, ok=204),
+       ok=201, errors=(409, 500)),
+    Op("GET", _ONE, _show, target=_hide),
+    Op("PUT", _ONE + "/activate", _changing(_activate), target=_hide, policy=SERVICES_ONLY, errors=(400, 409)),
+    Op("DELETE", _ONE, _changing(_delete), target=_hide, policy=SERVICES_ONLY, ok=204),
 )  # fmt: skip

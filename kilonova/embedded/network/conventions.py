@@ -11,7 +11,7 @@ import sqlalchemy as sa
 
 from kilonova.core import clock
 from kilonova.embedded.events import Event
-from kilonova.embedded.list_queries import EVERYTHING, columns_are
+from kilonova.embedded.list_queries import Conditions, columns_are
 from kilonova.embedded.network import errors, quotas
 from kilonova.embedded.network.tag_filters import TAG_FILTERS, by_tags
 from kilonova.embedded.network.types import PROJECT, TEXT
@@ -152,7 +152,7 @@ _LIST_WORDS = frozenset(("fields", "limit", "marker", "sort_key", "sort_dir", "p
 def search(req: Request, caller: Caller, resource: Resource) -> Search:
     """The list that a query asks for: every stored attribute is a filter. Raises HTTPBadRequest for unknown ones."""
     where: Row = {}
-    wanted = EVERYTHING
+    wanted = Conditions(values={"me": caller.project_id})
     for name, values in req.query.items():
         attribute = resource.named.get(name)
         if name in resource.filters:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kilonova.core.errors import Conflict, Forbidden, Invalid, NotFound
+from kilonova.core.errors import Conflict, Forbidden, Invalid, KilonovaError, NotFound
 
 
 class HTTPBadRequest(Invalid):
@@ -47,6 +47,26 @@ class PortBindingAlreadyExists(Conflict):
 
 class PortBindingAlreadyActive(Conflict):
     code, message = "port_binding_active", "The binding of port {port} on host {host} is already active."
+
+
+class PortBindingError(KilonovaError):
+    status, code, message = 500, "port_binding_error", "Port {port} cannot be bound on host {host}: {reason}."
+
+
+class PortBound(Conflict):
+    code, message = "port_bound", "The MAC address of port {id} cannot change while it is bound to a host."
+
+
+class RbacPolicyNotFound(NotFound):
+    code, message = "rbac_policy_not_found", "RBAC policy {id} could not be found."
+
+
+class RbacPolicyInUse(Conflict):
+    code, message = "rbac_policy_in_use", "Ports of another project depend on this policy for security group {id}."
+
+
+class DuplicateRbacPolicy(Conflict):
+    code, message = "rbac_policy_exists", "An RBAC policy with these values exists already."
 
 
 class RouterNotFound(NotFound):
@@ -131,6 +151,10 @@ class AllowedAddressPairExhausted(Invalid):
 
 class PortSecurityPortHasSecurityGroup(Conflict):
     code, message = "port_has_groups", "A port without port security cannot have security groups."
+
+
+class PortSecurityAndIPRequiredForSecurityGroups(Invalid):
+    code, message = "groups_need_security", "Security groups need port security."
 
 
 class AddressPairAndPortSecurityRequired(Conflict):

@@ -6,7 +6,7 @@ import ipaddress
 
 import sqlalchemy as sa
 
-from kilonova.embedded.network import errors, qos
+from kilonova.embedded.network import dns, errors, qos
 from kilonova.embedded.network import ports as port_rules
 from kilonova.embedded.network.conventions import ADMINS, CONVENTIONS, MANAGERS, STANDARD, TAGS
 from kilonova.embedded.network.networks import NETWORK
@@ -40,6 +40,8 @@ def _create(c: Connection, caller: Caller, row: Row) -> None:
     network = fetch(c, caller, NETWORK, row["floating_network_id"])
     if not network["external"]:
         raise errors.HTTPBadRequest(f"Network {network['id']} is not an external network.")
+    if bool(row["dns_name"]) != bool(row["dns_domain"]):
+        raise errors.HTTPBadRequest("dns_name and dns_domain go together.")
     qos.check_usable(c, caller, row)
     port = port_rules.internal(network, FLOATING, row["id"], "", fixed_ips=_wanted(row))
     port_rules.add(c, network, port, versions=(4,))
@@ -123,6 +125,8 @@ FLOATING_IP = Resource(
         Attribute("fixed_ip_address", IPV4_OR_NONE),
         Attribute("router_id"),
         Attribute("qos_policy_id", UUID_OR_NONE),
+        Attribute("dns_name", dns.NAME, "", set="create"),
+        Attribute("dns_domain", dns.ZONE, "", set="create"),
         Attribute("status", default="DOWN"),
     ),
     create=_create,

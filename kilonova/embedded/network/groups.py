@@ -8,15 +8,18 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from kilonova.embedded.list_queries import ME, Conditions, condition
 from kilonova.embedded.network import errors
-from kilonova.embedded.network.conventions import CONVENTIONS, NAMED, STANDARD, Request
+from kilonova.embedded.network.conventions import CONVENTIONS, NAMED, STANDARD, Request, only_owners
 from kilonova.embedded.network.tables import (
     DEFAULT_GROUPS,
     GROUPS,
+    RBAC_POLICIES,
     RULES,
     default_groups,
     groups,
     port_groups,
+    rbac_policies,
     rules,
 )
 from kilonova.embedded.network.types import FLAG, PREFIX_OR_NONE, UUID, UUID_OR_NONE
@@ -28,6 +31,8 @@ from kilonova.http.fields import Converted, Enum, Int, Null, Raw
 from kilonova.sql.connection import Connection
 
 DEFAULT = "default"
+EVERYBODY = "*"
+"""The target of an RBAC policy for all projects."""
 
 # protocol names: (numbers that mean the same); IANA protocol numbers, as Neutron names them.
 PROTOCOLS = {
@@ -43,6 +48,11 @@ _RULES_OF = (
     .order_by(RULES.c.created_at, RULES.c.id)
 )
 _VISIBLE = sa.select(GROUPS.c.id).where(GROUPS.c.id.in_(sa.bindparam("ids", type_=sa.String, expanding=True)))
+_SHARED = sa.select(RBAC_POLICIES.c.object_id).where(
+    sa.or_(RBAC_POLICIES.c.target_project == ME, RBAC_POLICIES.c.target_project == EVERYBODY)
+)
+_USABLE = _VISIBLE.where(sa.or_(GROUPS.c.project_id == ME, GROUPS.c.id.in_(_SHARED)))
+_BY_SHARING = {"true": condition("ids", _SHARED), "false": condition("test", GROUPS.c.id.not_in(_SHARED))}
 _DEFAULT_OF = sa.select(DEFAULT_GROUPS.c.group_id).where(
     DEFAULT_GROUPS.c.project_id == sa.bindparam("project", type_=sa.String)
 )
@@ -94,8 +104,8 @@ def of_port(c: Connection, caller: Caller, project: str, asked: Sequence[str] | 
         return [default_of(c, project)]
     if not asked:
         return []
-    statement = _VISIBLE if caller.privileged else _VISIBLE.where(GROUPS.c.project_id == project)
-    known = set(c.execute(statement, {"ids": list(asked)}).scalars())
+    statement = _VISIBLE if caller.privileged else _USABLE
+    known = set(c.execute(statement, {"ids": list(asked), "me": project}).scalars())
     for group in asked:
         if group not in known:
             raise errors.SecurityGroupNotFound(id=group)
@@ -129,6 +139,7 @@ def _delete_group(c: Connection, caller: Caller, row: Row) -> None:
         raise errors.SecurityGroupCannotRemoveDefault
     for place in ("security_group_id", "remote_group_id"):
         rules.delete(c, {place: row["id"]})
+    rbac_policies.delete(c, {"object_id": row["id"]})
     groups.remove(c, row)
 
 
@@ -138,8 +149,22 @@ def _derive_group(c: Connection, rows: list[Row]) -> None:
     _derive_rule(c, found)
     for rule in found:
         of[rule["security_group_id"]].append(rule)
+    targets: dict[str, set[str]] = {key: set() for key in of}
+    for policy in rbac_policies.find(c, {"object_id": list(of)}) if of else ():
+        targets[policy["object_id"]].add(policy["target_project"])
     for row in rows:
-        row["security_group_rules"] = of[row["id"]]
+        row["security_group_rules"], row["shared_with"] = of[row["id"]], targets[row["id"]]
+
+
+def _is_shared(row: Row, req: Request) -> bool:
+    """Whether the group is shared with the caller's project."""
+    return not {req.ctx.project_id, EVERYBODY}.isdisjoint(row.get("shared_with", ()))
+
+
+def _by_sharing(values: Sequence[str]) -> Conditions:
+    if values[-1].lower() not in _BY_SHARING:
+        raise errors.HTTPBadRequest("shared is true or false.")
+    return _BY_SHARING[values[-1].lower()]
 
 
 # -- rules -------------------------------------------------------------------------------------------------------
@@ -158,6 +183,7 @@ def _rules_shown(row: Row, req: Request) -> list[Row]:
 
 def _create_rule(c: Connection, caller: Caller, row: Row) -> None:
     group = fetch(c, caller, GROUP, row["security_group_id"], lock=True)
+    only_owners(caller, GROUP, group)
     row["project_id"] = group["project_id"]
     _check_rule(row)
     if row["remote_group_id"] is not None:
@@ -259,9 +285,11 @@ GROUP = Resource(
     (
         *NAMED,
         Attribute("stateful", FLAG, True),
-        Attribute("shared", default=False, column=""),
+        Attribute("shared", default=False, column="", get=_is_shared),
         Attribute("security_group_rules", column="", get=_rules_shown),
     ),
+    shared={"id": _SHARED},
+    filters={"shared": _by_sharing},
     create=_create_group,
     update=_change_group,
     delete=_delete_group,

@@ -7,7 +7,7 @@ import ipaddress
 import sqlalchemy as sa
 
 from kilonova.embedded.list_queries import ME
-from kilonova.embedded.network import addresses, errors, qos
+from kilonova.embedded.network import addresses, dns, errors, qos
 from kilonova.embedded.network import types as t
 from kilonova.embedded.network.conventions import ADMINS, CONVENTIONS, NAMED
 from kilonova.embedded.network.tables import (
@@ -114,6 +114,7 @@ NETWORK = Resource(
         Attribute("provider:segmentation_id", Int(1, 2**24 - 1, null=True),
                   set="create", set_by=ADMINS, seen_by=ADMINS, column="segmentation_id"),
         Attribute("qos_policy_id", t.UUID_OR_NONE),
+        Attribute("dns_domain", dns.ZONE, ""),
         Attribute("subnets", default=(), column=""),
         Attribute("ipv4_address_scope", column=""),
         Attribute("ipv6_address_scope", column=""),

@@ -13,9 +13,10 @@ import sqlalchemy as sa
 from kilonova.core import ids
 from kilonova.embedded.events import Event
 from kilonova.embedded.list_queries import ME, Conditions, condition
-from kilonova.embedded.network import addresses, errors, groups, port_resources, qos
+from kilonova.embedded.network import addresses, dns, errors, groups, port_resources, qos
 from kilonova.embedded.network import types as t
 from kilonova.embedded.network.conventions import (
+    ADMINS,
     CONVENTIONS,
     NAMED,
     SERVICES,
@@ -52,7 +53,8 @@ _MAC_PREFIX = "fa:16:3e"
 _VIF_DETAILS = {"port_filter": True, "connectivity": "l2", "bridge_name": "br-int", "datapath_type": "system",
                 "ovs_hybrid_plug": False, "bound_drivers": {"0": "kilonova"}}  # fmt: skip
 _SIMULATED: Row = {"vif_type": "ovs", "vif_details": _VIF_DETAILS}
-_UNBOUND: Row = {"vif_type": "unbound", "vif_details": {}}
+UNBOUND: Row = {"vif_type": "unbound", "vif_details": {}}
+_FAILED: Row = {"vif_type": "binding_failed", "vif_details": {}}
 VNIC_TYPES = ("normal", "direct", "macvtap", "baremetal", "direct-physical", "virtio-forwarder", "smart-nic", "vdpa",
               "accelerator-direct", "accelerator-direct-physical", "remote-managed")  # fmt: skip
 
@@ -62,8 +64,15 @@ def bridge_name(network_id: str) -> str:
     return f"brq{network_id[:11]}"
 
 
+def can_bind(vnic_type: str) -> bool:
+    """Whether ports of this type can be bound. Like OVN, the service has no driver for the SmartNICs of Ironic."""
+    return vnic_type != "smart-nic"
+
+
 def vif(api: NetworkContext, port: Row) -> Row:
     """How any host plugs the port in: `vif_type` and `vif_details`."""
+    if not can_bind(port["binding_vnic_type"]):
+        return _FAILED
     if not api.wired:
         return _SIMULATED
     details = {name: _VIF_DETAILS[name] for name in ("port_filter", "connectivity", "bound_drivers")}
@@ -88,8 +97,12 @@ def serves_server(port: Row) -> bool:
 
 
 def plugged(port: Row) -> bool:
-    """Whether the port should work: it has a device, a host, and is administratively up."""
-    return bool(port["admin_state_up"] and port["device_id"] and port["binding_host_id"])
+    """Whether the port should work: it has a device, is bound to a host, and is administratively up."""
+    return bool(port["admin_state_up"] and port["device_id"] and _is_bound(port))
+
+
+def _is_bound(port: Row) -> bool:
+    return bool(port["binding_host_id"]) and can_bind(port["binding_vnic_type"])
 
 
 def _status(port: Row, has_wire: bool) -> str:
@@ -112,10 +125,8 @@ def _add_events(caller: Caller, old: Row, new: Row) -> None:
     was, now = serves_server(old) and plugged(old), serves_server(new) and plugged(new)
     if now and (not was or _moved(old, new) or _begins_to_migrate(old, new)) and new["status"] == "ACTIVE":
         caller.events.append(event("network-vif-plugged", new))
-    elif was and not now and not caller.service:
+    elif was and not now:
         caller.events.append(event("network-vif-unplugged", new, old["device_id"]))
-    if now and was and old["fixed_ips"] != new["fixed_ips"]:
-        caller.events.append(event("network-changed", new))
 
 
 # -- create ------------------------------------------------------------------------------------------------------
@@ -146,6 +157,7 @@ def add(c: Connection, network: Row, row: Row, versions: tuple[int, ...] = (4, 6
         row["mac_address"] = f"{_MAC_PREFIX}:{tail[:2]}:{tail[2:4]}:{tail[4:]}"
     elif ports.find(c, {"network_id": network["id"], "mac_address": row["mac_address"]}):
         raise errors.MacAddressInUse(mac=row["mac_address"], network=network["id"])
+    row["ip_allocation"] = "none" if row["fixed_ips"] == [] else "immediate"
     row["fixed_ips"] = addresses.choose(c, network["id"], row["mac_address"], row["fixed_ips"], (), versions)
     row |= {"status": _status(row, has_wire), "qos_network_policy_id": network["qos_policy_id"]}
     PORT.insert(c, row)
@@ -205,11 +217,13 @@ def _settle_security(c: Connection, caller: Caller, network: Row, row: Row, mine
     if row["port_security_enabled"]:
         row["security_groups"] = groups.of_port(c, caller, row["project_id"], row["security_groups"])
         return
-    _check_insecure(row)
+    _check_insecure(row, row)
     row["security_groups"] = []
 
 
-def _check_insecure(row: Row) -> None:
+def _check_insecure(row: Row, given: Row) -> None:
+    if given.get("security_groups"):
+        raise errors.PortSecurityAndIPRequiredForSecurityGroups
     if row["security_groups"]:
         raise errors.PortSecurityPortHasSecurityGroup
     if row["allowed_address_pairs"]:
@@ -235,14 +249,23 @@ def _change(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
     if "mac_address" in changes and changes["mac_address"] != row["mac_address"]:
         if ports.find(c, {"network_id": row["network_id"], "mac_address": changes["mac_address"]}):
             raise errors.MacAddressInUse(mac=changes["mac_address"], network=row["network_id"])
-        if plugged(row):
-            raise errors.PortInUse(id=row["id"], device=row["device_id"])
+        if _is_bound(row):
+            raise errors.PortBound(id=row["id"])
     _change_security(c, caller, row, changes)
     _change_policy(c, caller, row, changes)
     if "fixed_ips" in changes:
         _change_addresses(c, row, changes)
-    if changes.get("binding_host_id"):
-        inactive_bindings.delete(c, {"port_id": row["id"], "host": changes["binding_host_id"]})
+    if changes.get("binding_vnic_type", row["binding_vnic_type"]) != row["binding_vnic_type"] and _is_bound(row):
+        raise errors.PortInUse(id=row["id"], device=row["device_id"])
+    if (host := changes.get("binding_host_id")) and inactive_bindings.any(c, {"port_id": row["id"], "host": host}):
+        raise errors.PortBindingError(port=row["id"], host=host, reason="it has an inactive binding there")
+    follow_binding(caller, row, changes)
+    if serves_server(new := row | changes):
+        caller.events.append(event("network-changed", new))
+
+
+def follow_binding(caller: Caller, row: Row, changes: Row) -> None:
+    """Add the status that follows from the changes to them, and the events about it to the caller's."""
     new = row | changes
     has_wire = not caller.api.wired or (row["status"] == "ACTIVE" and not _moved(row, new))
     changes["status"] = new["status"] = _status(new, has_wire)
@@ -254,7 +277,7 @@ def _change_security(c: Connection, caller: Caller, row: Row, changes: Row) -> N
         return
     new = row | changes
     if not new["port_security_enabled"]:
-        _check_insecure(new)
+        _check_insecure(new, changes)
     if "security_groups" in changes:
         changes["security_groups"] = groups.of_port(c, caller, row["project_id"], changes["security_groups"])
         port_groups.delete(c, row["id"])
@@ -285,7 +308,7 @@ def _delete(c: Connection, caller: Caller, row: Row) -> None:
     if row["device_owner"].startswith(_OF_SERVERS) and not (caller.service or caller.manages_all(PORT)):
         raise errors.PolicyNotAuthorized(action=f"deleting a port that {row['device_owner']} has")
     remove(c, row)
-    if serves_server(row) and row["binding_host_id"] and not caller.service:
+    if serves_server(row):
         caller.events.append(event("network-vif-deleted", row))
 
 
@@ -302,7 +325,7 @@ FREE: Row = {"port_id": None, "fixed_ip_address": None, "router_id": None, "stat
 
 
 def _of_binding(key: str) -> Getter:
-    return lambda row, req: (vif(req.api, row) if row["binding_host_id"] else _UNBOUND)[key]
+    return lambda row, req: (vif(req.api, row) if row["binding_host_id"] else UNBOUND)[key]
 
 
 def _by_address(values: Sequence[str]) -> Conditions:
@@ -374,9 +397,12 @@ PORT = Resource(
                   set_by=SERVICES_ONLY, seen_by=SERVICES, column="binding_profile"),
         Attribute("binding:vif_type", seen_by=SERVICES, column="", get=_of_binding("vif_type")),
         Attribute("binding:vif_details", seen_by=SERVICES, column="", get=_of_binding("vif_details")),
+        Attribute("ip_allocation", default="immediate"),
+        Attribute("dns_name", dns.NAME, ""),
+        Attribute("dns_assignment", column="", get=lambda row, req: dns.assignment(row)),
         Attribute("qos_policy_id", t.UUID_OR_NONE),
         Attribute("qos_network_policy_id"),
-        Attribute("resource_request", seen_by=SERVICES, column=""),
+        Attribute("resource_request", seen_by=ADMINS, column=""),
     ),
     shared={"network_id": sa.select(NETWORKS.c.id).where(NETWORKS.c.project_id == ME)},
     create=_create,

@@ -20,7 +20,7 @@ DEFAULTS: dict[str, int] = {
 }  # fmt: skip
 """Neutron's limits of a project that has none of its own. `router_route` is for each router.
 
-This service has no RBAC policies and no subnet pools, but Terraform sets their limits together with the others.
+This service has no subnet pools, but Terraform sets their limit together with the others.
 """
 LIMITS = ProjectLimits(quotas, DEFAULTS, USAGE)
 _BODY = Body(Obj(*(Field(name, Int(UNLIMITED, 2**31 - 1)) for name in DEFAULTS)), None)

@@ -33,13 +33,18 @@ def _qos_policy(table: str) -> sa.Column[Any]:
     return sa.Column("qos_policy_id", Uuid, key)
 
 
+def _dns(name: str) -> sa.Column[Any]:
+    return sa.Column(name, sa.String(255), nullable=False, server_default="")
+
+
 _COMMON = ("created_at", "project_id", "name")
 
 
-def _standard(table: str, *columns: Any, lists: Sequence[str] = ()) -> sa.Table:
+def _standard(table: str, *columns: Any, lists: Sequence[str] = (), later: Sequence[Any] = ()) -> sa.Table:
     """The table of a resource: columns that all resources have, and its own.
 
     lists: columns by which lists find resources; by default all, for resources of which servers have one each.
+    later: columns that migrations have appended.
     """
     made = sa.Table(
         table,
@@ -53,6 +58,7 @@ def _standard(table: str, *columns: Any, lists: Sequence[str] = ()) -> sa.Table:
         sa.Column("revision_number", sa.Integer, nullable=False, default=0),
         *columns,
         sa.Column("tags", Json),  # null in rows that are older than the column
+        *later,
     )
     index_for_lists(made, *lists)
     return made
@@ -92,6 +98,7 @@ NETWORKS = _standard(
     sa.Column("segmentation_id", sa.Integer),
     _qos_policy("networks"),
     lists=(*_COMMON, "shared", "external", "qos_policy_id"),
+    later=[_dns("dns_domain")],
 )
 SUBNETS = _standard(
     "subnets",
@@ -128,6 +135,7 @@ PORTS = _standard(
     _qos_policy("ports"),
     sa.Column("qos_network_policy_id", Uuid),  # that of the network, so that no port needs its network to be read
     sa.UniqueConstraint("network_id", "mac_address"),
+    later=[_dns("dns_name"), sa.Column("ip_allocation", sa.String(16), nullable=False, server_default="immediate")],
 )
 # The active binding of a port is in the port's row.
 INACTIVE_BINDINGS = sa.Table(
@@ -137,6 +145,7 @@ INACTIVE_BINDINGS = sa.Table(
     sa.Column("host", sa.String(255), primary_key=True),
     sa.Column("vnic_type", sa.String(64), nullable=False),
     sa.Column("profile", Json, nullable=False),
+    sa.Column("was_active", sa.Boolean),
 )
 ALLOCATIONS = sa.Table(
     "ip_allocations",
@@ -158,6 +167,14 @@ RULES = _standard(
     sa.Column("remote_ip_prefix", sa.String(64)),
     _ref("remote_group_id", "security_groups.id", cascade=True),
     lists=(*_COMMON, "security_group_id", "remote_group_id"),
+)
+RBAC_POLICIES = _standard(
+    "rbac_policies",
+    sa.Column("object_type", sa.String(32), nullable=False),
+    _ref("object_id", "security_groups.id", cascade=True, nullable=False),
+    sa.Column("action", sa.String(32), nullable=False),
+    sa.Column("target_project", sa.String(255), nullable=False),
+    lists=("created_at", "project_id", "object_id", "target_project"),
 )
 # One default group per project: the key makes two first uses at once create one group.
 DEFAULT_GROUPS = sa.Table(
@@ -193,6 +210,7 @@ FLOATING_IPS = _standard(
     _qos_policy("floating_ips"),
     # MariaDB and SQLite take any number of nulls in a unique key, PostgreSQL too.
     sa.UniqueConstraint("port_id", "fixed_ip_address"),
+    later=[_dns("dns_name"), _dns("dns_domain")],
 )
 QUOTAS = sa.Table(
     "quotas",
@@ -218,6 +236,7 @@ USAGE = ProjectUsage(
         FLOATING_IPS: {"floatingip": ONE},
         GROUPS: {"security_group": ONE},
         RULES: {"security_group_rule": ONE},
+        RBAC_POLICIES: {"rbac_policy": ONE},
     },
 )
 """The resources that quotas limit. Delete their rows by `Rows` and not by a foreign key, which counts nothing."""
@@ -231,6 +250,7 @@ inactive_bindings = Rows(INACTIVE_BINDINGS, key="port_id")
 allocations = Rows(ALLOCATIONS, key="port_id")
 groups = Rows(GROUPS, usage=USAGE)
 rules = Rows(RULES, usage=USAGE)
+rbac_policies = Rows(RBAC_POLICIES, usage=USAGE)
 default_groups = Rows(DEFAULT_GROUPS, key="project_id")
 port_groups = Rows(PORT_GROUPS, key="port_id")
 routers = Rows(ROUTERS, usage=USAGE)

@@ -40,8 +40,8 @@ from kilonova.workflows.step import NOTHING, TRIES, AnyRun, Done, Failure, Outco
 
 LOG = logging.getLogger(__name__)
 
-_OF_BINDING: Final = ("vnic_type", "vif_type", "details", "profile", "resources", "active")
-"""The keys of a vif that depend on the host."""
+_OF_BINDING: Final = ("vnic_type", "vif_type", "details", "profile", "resources", "active", "network")
+"""The keys of a vif that depend on the host, or that a guest takes when it starts."""
 
 
 # -- the guest at the destination ------------------------------------------------------------------------------------

@@ -11,10 +11,10 @@ from msgspec.structs import replace
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import boot_devices
-from kilonova.compute.servers.port_binding import Vif
+from kilonova.compute.servers.port_binding import Vif, with_current_networks
 from kilonova.core.server import BlockDevice, Server, ServerShare
 from kilonova.db.queries import block_devices
-from kilonova.workflows import disks, guest_shares, guests, share_access
+from kilonova.workflows import disks, guest_shares, guests, ports, share_access
 from kilonova.workflows.guest_spec import server_of
 from kilonova.workflows.moves.alignment import align_volumes, bind_ports, compensated
 from kilonova.workflows.moves.state import (
@@ -32,13 +32,14 @@ _SHARE_ADDRESS: Final = "share_address"  # note: of the destination
 
 
 def connect(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
-    """Connect everything to the destination. Raises AccessRefused and HostSilent."""
+    """Connect everything to the destination. Raises AccessRefused, BindingFailed and HostSilent."""
     shares = _shares_at_destination(api, run)
     if pending := [share for share in shares if not share_access.grant(api, share)]:
         return share_access.wait(api, run, pending[0], "not active yet")
     server = server_at_destination(api, run)
     devices = attach_volumes(api, run, server)
-    vifs = bind_ports(api, server, server.network_info)
+    vifs = bind_ports(api, server, with_current_networks(api, server.network_info))
+    ports.check_bound(vifs)
     mounts = tuple(guest_shares.with_key(api, share) for share in shares)
     return Done(MoveState(vifs=tuple(vifs), devices=devices, shares=shares, mounts=mounts))
 

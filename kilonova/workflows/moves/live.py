@@ -33,9 +33,9 @@ def live_migration() -> Workflow[Move, MoveState]:
         on_each_host(*_preparations()),
         Step(
             "plug",
-            plug,
+            compensated(plug),
             NOTHING,
-            why="Waits until the network service has prepared the interfaces on the destination.",
+            why="The network service prepares the interfaces on the destination. The undo of `connect` ends that.",
             tries=TRIES,
             event="compute_pre_live_migration",
             notifies=("live_migration_pre.start",),
@@ -101,7 +101,8 @@ def _preparations() -> tuple[MoveStep, ...]:
 
 
 def plug(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
-    """Wait for the events network-vif-plugged, if the options say so. Raises VifsNotPlugged."""
+    """Announce the migration, and wait for network-vif-plugged if the options say so. Raises VifsNotPlugged."""
+    live_connections.announce(api, run)
     wait = plugging.until_plugged(live_connections.awaited_vifs, lambda _api, _run: None)
     return wait(api, run) if api.settings.live_migration_wait_for_vif_plug else None
 

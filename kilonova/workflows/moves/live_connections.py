@@ -46,6 +46,16 @@ def connect(api: ApiContext, run: MoveRun) -> Done[MoveState]:
     return Done(MoveState(vifs=vifs, devices=attach_volumes(api, run, server)))
 
 
+def announce(api: ApiContext, run: MoveRun) -> None:
+    """Name the destination in the ports that do not name it yet.
+
+    OVN's ports get it only after the hypervisors' checks, because Neutron shows them as DOWN once it is removed again.
+    """
+    for port in api.network.list_ports(id=[vif["id"] for vif in run.state.vifs], device_id=run.subject):
+        with suppress(PortNotFound):
+            port_binding.announce_migration(api, port, destination_host(run) or "")
+
+
 def awaited_vifs(run: MoveRun) -> list[Vif]:
     """The interfaces for which the network service sends network-vif-plugged when they work on the destination."""
     return [vif | {"active": False} for vif in run.state.vifs if vif.get(_AWAITED)]
@@ -75,7 +85,8 @@ def _prepare_port(api: ApiContext, server: Server, vif: Vif, port: dict[str, Any
     host, kind = server.host or "", vif.get("vnic_type", "normal")
     try:
         binding = api.network.create_binding(vif["id"], host, vnic_type=kind, profile=vif.get("profile"))
-        port_binding.announce_migration(api, port, host)
+        if "ovn" not in (port["binding:vif_details"].get("bound_drivers") or {}).values():
+            port_binding.announce_migration(api, port, host)  # Neutron's agents read it when the tap appears
     except PortNotFound:
         return port_binding.updated(vif, None)
     except BindingRefused as error:

@@ -23,6 +23,11 @@ def _router(**gateway: Any) -> dict[str, Any]:
     return {"router": {"external_gateway_info": {"network_id": "<public>"} | gateway}}
 
 
+def _grant(target: str) -> dict[str, Any]:
+    policy = {"object_type": "security_group", "object_id": "<group>", "action": "access_as_shared"}
+    return {"rbac_policy": policy | {"target_tenant": target}}
+
+
 _ADDRESS = [{"ip_address": "10.9.0.9"}]
 _RULE = {
     "security_group_rule": {
@@ -80,6 +85,7 @@ THINGS = {
     "topology": Thing("/v2.0/auto-allocated-topology/<project>", None, "auto_allocated_topology.project_id",
                       method="GET"),
     "rule": Thing("/v2.0/security-group-rules", _RULE, "security_group_rule.id"),
+    "rbac policy": Thing("/v2.0/rbac-policies", _grant("<new>"), "rbac_policy.id"),
     "qos policy": Thing(_POLICIES, _POLICY, "policy.id", by="manager"),
     "lone qos policy": Thing(_POLICIES, _POLICY, "policy.id", by="manager", once=True),
     **{
@@ -111,6 +117,7 @@ PATHS = {
     "/v2.0/floatingips/{id}": "/v2.0/floatingips/<floating ip>",
     "/v2.0/security-groups/{id}": "/v2.0/security-groups/<group>",
     "/v2.0/security-group-rules/{id}": "/v2.0/security-group-rules/<rule>",
+    "/v2.0/rbac-policies/{id}": "/v2.0/rbac-policies/<rbac policy>",
     "/v2.0/qos/rule-types/{type}": "/v2.0/qos/rule-types/dscp_marking",
     f"{_POLICIES}/{{id}}": f"{_POLICIES}/<qos policy>",
     f"DELETE {_POLICIES}/{{id}}": f"{_POLICIES}/<lone qos policy>",
@@ -160,6 +167,8 @@ BODIES = {
     "POST /v2.0/security-groups": {"security_group": {"name": "<new>"}},
     "PUT /v2.0/security-groups/{id}": {"security_group": {"name": "<new>"}},
     "POST /v2.0/security-group-rules": _RULE,
+    "POST /v2.0/rbac-policies": _grant("<new>"),
+    "PUT /v2.0/rbac-policies/{id}": {"rbac_policy": {"target_tenant": "<new>"}},
     f"POST {_POLICIES}": _POLICY,
     f"PUT {_POLICIES}/{{id}}": _POLICY,
     **{f"POST {_POLICIES}/{{policy}}/{kind}_rules": body for kind, body in _QOS_RULES.items()},

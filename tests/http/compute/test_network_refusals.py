@@ -65,6 +65,31 @@ def test_a_server_needs_a_network_to_get_an_interface(member: Client) -> None:
     assert f"none are available for project {member.project}" in attach(member, server, 400)
 
 
+@pytest.mark.usefixtures("nothing_shared")
+def test_a_shared_external_network_is_the_default_of_a_project_without_another(member: Client, admin: Client) -> None:
+    provider = network(admin, name="provider", shared=True, **{"router:external": True})
+    servers = [boot(member, networks="auto"), boot(member)]
+    assert list(servers[0]["addresses"]) == ["provider"]
+    assert attach(member, servers[1])["net_id"] == provider
+    network(member)
+    assert list(boot(member, networks="auto")["addresses"]) == ["n"]
+    for server in servers:
+        remove(member, server["id"])
+    admin.ok("DELETE", f"/networks/{provider}", service=NETWORK)
+
+
+def test_a_server_gets_a_security_group_once_it_is_shared_with_its_project(member: Client, alt: Client) -> None:
+    group = alt.ok("POST", "/security-groups", {"security_group": {"name": "web"}}, service=NETWORK)["security_group"]
+    asked = {"networks": [{"uuid": network(member)}], "security_groups": [{"name": group["id"]}, {"name": "web"}]}
+    assert "not found for project" in member.refused(400, "POST", "/servers", wanted(member, **asked))
+    grant = {"object_type": "security_group", "object_id": group["id"], "action": "access_as_shared"}
+    alt.ok("POST", "/rbac-policies", {"rbac_policy": grant | {"target_tenant": member.project}}, service=NETWORK)
+    server = boot(member, **asked)
+    assert (server["status"], server["security_groups"]) == ("ACTIVE", [{"name": "web"}])
+    member.ok("POST", f"/servers/{server['id']}/action", {"removeSecurityGroup": {"name": "web"}}, status=202)
+    alt.ok("DELETE", f"/security-groups/{group['id']}", service=NETWORK)
+
+
 def test_of_several_networks_one_must_be_chosen(member: Client) -> None:
     for cidr in "127.102.1.0/24", "127.102.2.0/24":
         network(member, cidr)

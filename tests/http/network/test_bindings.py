@@ -42,9 +42,10 @@ def test_a_port_without_its_active_binding_is_down_until_it_gets_one(service: An
     assert service.ask("DELETE", port)[0] == 204
 
 
-def test_a_host_has_one_binding_after_an_update_of_the_port(service: Any, port: str) -> None:
-    service.ask("PUT", port, {"port": {"binding:host_id": "b"}})
-    assert [binding["status"] for binding in service.get(f"{port}/bindings")["bindings"]] == ["ACTIVE"]
+def test_an_update_cannot_move_a_port_to_the_host_of_an_inactive_binding(service: Any, port: str) -> None:
+    status, body = service.ask("PUT", port, {"port": {"binding:host_id": "b"}})
+    assert (status, body["NeutronError"]["type"]) == (500, "PortBindingError")
+    assert _states(service, port) == {"a": "ACTIVE", "b": "INACTIVE"}
 
 
 def test_refusals_have_neutrons_types(service: Any, port: str) -> None:

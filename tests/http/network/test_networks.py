@@ -184,7 +184,7 @@ def test_several_at_once_are_made_all_or_none(demo: Any) -> None:
 def test_documents_name_what_is_served_and_unknown_paths_are_neutrons_404(demo: Any) -> None:
     aliases = {row["alias"] for row in demo.get("/extensions")["extensions"]}
     assert aliases >= {"security-group", "router", "external-net", "quotas", "auto-allocated-topology", "port-security"}
-    assert aliases.isdisjoint({"trunk", "agent", "dns-integration"})
+    assert aliases.isdisjoint({"trunk", "agent", "segment"})
     assert demo.get("/extensions/router")["extension"]["alias"] == "router"
     assert demo.ask("GET", "/extensions/trunk")[1]["NeutronError"]["type"] == "ExtensionNotFound"
     status, document = demo.ask("GET", "/segments")

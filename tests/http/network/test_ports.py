@@ -123,6 +123,7 @@ def test_groups_and_port_security_go_together(demo: Any, network: str) -> None:
     assert (status, document["port"]["security_groups"]) == (200, [])
     bare = demo.make("port", network_id=network, port_security_enabled=False)
     assert bare["security_groups"] == []
+    assert demo.put("port", bare["id"], security_groups=[default])[0] == 400
     pairs = [{"ip_address": "10.9.0.0/24"}]
     assert _kind(demo.put("port", bare["id"], allowed_address_pairs=pairs)) == (
         409,
@@ -154,6 +155,7 @@ def test_binding_is_for_services_and_hidden_from_users(demo: Any, service: Any, 
     assert [row["id"] for row in found] == [port["id"]]
     assert service.get("/ports?binding:host_id=h")["ports"][0]["id"] == port["id"]
     assert service.put("port", port["id"], mac_address="fa:16:3e:11:11:11")[0] == 409
+    assert service.put("port", port["id"], binding__vnic_type="normal")[0] == 409
 
 
 def test_the_life_of_a_servers_port_is_told_to_compute(
@@ -172,12 +174,14 @@ def test_the_life_of_a_servers_port_is_told_to_compute(
     app.start()
     app.stop()
     assert len(notifier.batches) == 1
+    plugged, changed = ["network-vif-plugged", "network-changed"], ["network-changed"]
     assert notifier.names == [
-        "network-vif-plugged",
-        "network-vif-plugged",
-        "network-changed",
+        *plugged,
+        *changed,
+        *plugged,
+        *changed,
         "network-vif-unplugged",
-        "network-vif-plugged",
+        *plugged,
         "network-vif-deleted",
     ]
     assert notifier.batches[0][0] == {
@@ -188,7 +192,7 @@ def test_the_life_of_a_servers_port_is_told_to_compute(
     }
 
 
-def test_what_compute_does_itself_is_not_told_to_it(app: Any, notifier: Any, service: Any, network: str) -> None:
+def test_what_compute_does_itself_is_told_to_it_too(app: Any, notifier: Any, service: Any, network: str) -> None:
     made = service.make(
         "port",
         network_id=network,
@@ -200,7 +204,7 @@ def test_what_compute_does_itself_is_not_told_to_it(app: Any, notifier: Any, ser
     service.ask("DELETE", f"/ports/{made['id']}")
     app.start()
     app.stop()
-    assert notifier.names == ["network-vif-plugged"]
+    assert notifier.names == ["network-vif-plugged", "network-vif-deleted"]
 
 
 def test_events_that_compute_does_not_take_are_sent_again(app: Any, notifier: Any, service: Any, network: str) -> None:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 import pytest
 
 from kilonova.clients import compute, identity, images, network, volumes
-from kilonova.clients.rest import QuotaExceeded, RemoteUnavailable
+from kilonova.clients.rest import QuotaExceeded, RemoteNotFound, RemoteUnavailable
 from kilonova.core import clock
 from kilonova.core.context import Context
 from tests.unit.clients.scripted import Scripted, rest
@@ -68,13 +69,39 @@ def test_deleting_a_port_that_is_gone_is_no_error() -> None:
 
 def test_calls_for_bindings_can_be_repeated() -> None:
     exists, missing = (409, neutron("PortBindingAlreadyExists")), (404, neutron("PortBindingNotFound"))
-    answers = exists, (200, {"binding": {"host": "h"}}), (409, neutron("PortBindingAlreadyActive")), missing
+    answers = exists, (200, {"binding": {"status": "ACTIVE"}}), (409, neutron("PortBindingAlreadyActive")), missing
     client = network.HttpNetwork(rest(Scripted(*answers, (500, neutron("PortBindingError")))))
-    assert client.create_binding("p", "h") == {"host": "h"}
+    assert client.create_binding("p", "h") == {"status": "ACTIVE"}
     client.activate_binding("p", "h")
     client.delete_binding("p", "h")
     with pytest.raises(network.BindingRefused):
         client.create_binding("p", "h")
+
+
+def test_neutrons_500_for_a_binding_of_a_deleted_port_is_no_outage() -> None:
+    failed = 500, neutron("HTTPInternalServerError")
+    client = network.HttpNetwork(rest(Scripted(failed, (404, neutron("PortNotFound")))))
+    with pytest.raises(network.PortNotFound):
+        client.activate_binding("p", "h")
+
+
+def test_only_a_network_service_without_routers_has_no_list_of_floating_ips() -> None:
+    def listed(alias: str) -> list[Any]:
+        answers = (404, neutron("HTTPNotFound")), (200, {"extensions": [{"alias": alias}]})
+        return network.HttpNetwork(rest(Scripted(*answers))).list_floatingips(["p"])
+
+    assert listed("binding") == []
+    with pytest.raises(RemoteNotFound):
+        listed("router")
+
+
+def test_a_long_filter_is_split_into_requests_that_a_proxy_accepts() -> None:
+    wanted = [f"{number:036}" for number in range(205)]
+    transport = Scripted(*((200, {"security_groups": [{"id": page}]}) for page in "abc"))
+    found = network.HttpNetwork(rest(transport)).list_security_groups(id=wanted, fields=["id", "name"])
+    assert found == [{"id": page} for page in "abc"]
+    assert re.findall(r"id=(\d+)", " ".join(transport.lines)) == wanted
+    assert all(len(line) < 4000 and line.endswith("fields=id&fields=name") for line in transport.lines)
 
 
 def test_quota_usage_counts_reservations() -> None:

@@ -32,6 +32,9 @@ class Network:
     def show_port(self, port: str) -> dict[str, Any]:
         return self.port
 
+    def list_bindings(self, port: str) -> list[dict[str, Any]]:
+        return []
+
     def update_port(self, port: str, body: dict[str, Any]) -> dict[str, Any]:
         self.port |= body
         return self.port
@@ -107,5 +110,5 @@ def test_a_port_that_the_network_service_could_not_bind_is_named() -> None:
     params = AttachInterface("key", {"id": PORT, "vif_type": "binding_failed"})
     run: Any = SimpleNamespace(params=params)
     api: Any = None
-    with pytest.raises(interfaces.BindingFailed, match="Binding failed for port p1"):
+    with pytest.raises(ports.BindingFailed, match="Binding failed for port p1"):
         interfaces.plug(api, run)

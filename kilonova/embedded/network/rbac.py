@@ -1,0 +1,78 @@
+"""RBAC policies, which share a security group with one project or with all. Other resources cannot be shared so."""
+
+from __future__ import annotations
+
+import sqlalchemy as sa
+
+from kilonova.embedded.network import errors
+from kilonova.embedded.network.conventions import CONVENTIONS
+from kilonova.embedded.network.groups import EVERYBODY, GROUP
+from kilonova.embedded.network.tables import PORT_GROUPS, PORTS, groups, rbac_policies
+from kilonova.embedded.network.types import PROJECT, UUID
+from kilonova.embedded.resource.changes import fetch
+from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
+from kilonova.embedded.store import Row
+from kilonova.http.fields import Enum
+from kilonova.sql.connection import Connection
+
+_USERS = (
+    sa.select(PORTS.c.project_id)
+    .distinct()
+    .join(PORT_GROUPS, PORT_GROUPS.c.port_id == PORTS.c.id)
+    .where(PORT_GROUPS.c.group_id == sa.bindparam("group", type_=sa.String))
+)
+
+
+def _create(c: Connection, caller: Caller, row: Row) -> None:
+    group = fetch(c, caller, GROUP, row["object_id"], lock=True)
+    if group["project_id"] != caller.project_id and not caller.privileged:
+        raise errors.InvalidInput(reason="only administrators may share the resources of another project")
+    _check_target(c, caller, row)
+    RBAC_POLICY.insert(c, row)
+
+
+def _check_target(c: Connection, caller: Caller, row: Row) -> None:
+    if row["target_project"] == EVERYBODY and not caller.privileged:
+        raise errors.PolicyNotAuthorized(action="sharing a resource with all projects")
+    if rbac_policies.any(c, {"object_id": row["object_id"], "target_project": row["target_project"]}):
+        raise errors.DuplicateRbacPolicy
+
+
+def _check_unused(c: Connection, row: Row) -> None:
+    """Raises RbacPolicyInUse if a project has ports in the group, and no other right to it."""
+    group = groups.get(c, row["object_id"], lock=True) or {}
+    others = rbac_policies.find(c, {"object_id": row["object_id"]})
+    allowed = {group.get("project_id"), *(one["target_project"] for one in others if one["id"] != row["id"])}
+    losing = set(c.execute(_USERS, {"group": row["object_id"]}).scalars()) - allowed
+    if EVERYBODY not in allowed and any(row["target_project"] in (project, EVERYBODY) for project in losing):
+        raise errors.RbacPolicyInUse(id=row["object_id"])
+
+
+def _change(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
+    if changes.get("target_project", row["target_project"]) != row["target_project"]:
+        _check_target(c, caller, row | changes)
+        if changes["target_project"] != EVERYBODY:
+            _check_unused(c, row)
+
+
+def _delete(c: Connection, caller: Caller, row: Row) -> None:
+    _check_unused(c, row)
+    rbac_policies.remove(c, row)
+
+
+RBAC_POLICY = Resource(
+    "rbac_policy", "rbac_policies", rbac_policies, errors.RbacPolicyNotFound, CONVENTIONS,
+    (
+        Attribute("id"),
+        Attribute("project_id", PROJECT, set="create"),
+        Attribute("tenant_id", PROJECT, set="create", column="project_id"),
+        Attribute("object_type", Enum("security_group"), REQUIRED, set="create"),
+        Attribute("object_id", UUID, REQUIRED, set="create"),
+        Attribute("action", Enum("access_as_shared"), REQUIRED, set="create"),
+        Attribute("target_tenant", PROJECT, REQUIRED, column="target_project"),
+        Attribute("target_project", PROJECT, REQUIRED),
+    ),
+    create=_create,
+    update=_change,
+    delete=_delete,
+)  # fmt: skip

@@ -1,0 +1,98 @@
+"""Ports of real guests with Neutron and OVN."""
+
+import pytest
+
+from tests.openstack.access import User, control, eventually, other_host
+from tests.openstack.leftovers import assert_no_leftovers
+
+MIGRATE = {"host": None, "block_migration": "auto"}
+
+
+def port_of(project, key):
+    return project.admin.network.get(f"/ports/{key}")["port"]
+
+
+def own_port(project, **fields):
+    made = project.member.network.create("port", network_id=project.network, **fields)["id"]
+    project.ports.add(made)
+    return made
+
+
+def macs(server):
+    return set(server.run("cat /sys/class/net/eth*/address").split())
+
+
+@pytest.fixture
+def shared_group(project):
+    """A security group of another project."""
+    neutron = User("alt", "alt").network
+    group = neutron.create("security_group", name="shared")["id"]
+    grant = {"object_type": "security_group", "object_id": group, "action": "access_as_shared"}
+    neutron.post("/rbac-policies", {"rbac_policy": grant | {"target_tenant": project.id}})
+    yield group
+    project.clear()
+    neutron.delete(f"/security-groups/{group}")
+
+
+def test_a_guest_boots_and_moves_with_a_trunk_a_disabled_port_and_a_shared_group(project, shared_group):
+    neutron = project.member.network
+    parent, disabled = own_port(project), own_port(project, admin_state_up=False)
+    trunk = neutron.create("trunk", port_id=parent)["id"]
+    try:
+        networks = [{"port": parent}, {"port": disabled}, {"uuid": project.network}]
+        server = project.boot(name="Web", networks=networks, security_groups=[{"name": shared_group}])
+        ports = neutron.get(f"/ports?device_id={server.id}")["ports"]
+        assert [port["dns_name"] for port in ports] == ["web"] * 3
+        assert [port["security_groups"] for port in ports if port["id"] not in project.ports] == [[shared_group]]
+        for action, value, status in (("os-migrateLive", MIGRATE, "ACTIVE"), ("migrate", None, "VERIFY_RESIZE")):
+            destination = other_host(server.host)
+            assert server.act(action, value, then=status, user=project.admin) is None
+            assert server.host == destination
+        server.act("revertResize")
+        eventually(lambda: port_of(project, parent)["status"] == "ACTIVE")
+        assert_no_leftovers(project)
+        server.delete()
+    finally:
+        eventually(lambda: neutron.send("DELETE", f"/trunks/{trunk}").ok)
+    assert [port_of(project, key)["dns_name"] for key in (parent, disabled)] == ["", ""]
+
+
+def test_a_guest_gets_and_loses_interfaces(project):
+    server, compute = project.boot(), project.member.compute
+    first, path = macs(server), f"{server.path}/os-interface"
+    bare = own_port(project, fixed_ips=[])
+    given, made = (
+        compute.post(path, {"interfaceAttachment": wanted})["interfaceAttachment"]
+        for wanted in ({"port_id": bare}, {"net_id": project.network})
+    )
+    eventually(lambda: macs(server) == first | {given["mac_addr"], made["mac_addr"]})
+    compute.delete(f"{path}/{bare}")
+    project.admin.network.delete(f"/ports/{made['port_id']}")
+    eventually(lambda: macs(server) == first)
+    eventually(lambda: port_of(project, bare)["device_id"] == "")
+    eventually(lambda: server.address in [row["addr"] for row in server.show()["addresses"]["private"]])
+    assert_no_leftovers(project)
+
+
+def test_a_guest_takes_a_new_mtu_at_a_hard_reboot_and_keeps_it_and_its_port_in_live_migrations(project):
+    server, neutron = project.boot(), project.member.network
+    (port,) = neutron.get(f"/ports?device_id={server.id}")["ports"]
+    neutron.put(f"/networks/{project.network}", {"network": {"mtu": 1300}})
+    server.act("reboot", {"type": "HARD"})
+    source, domain = server.booted().host, f"kn-{server.id}"
+
+    control("on", source, "virsh", "migrate-setspeed", domain, "1")
+    project.admin.compute.post(f"{server.path}/action", {"os-migrateLive": MIGRATE})
+    eventually(lambda: "Outgoing migration" in control("on", source, "virsh", "domjobinfo", domain))
+    (migration,) = project.admin.compute.get(f"{server.path}/migrations")["migrations"]
+    project.admin.compute.delete(f"{server.path}/migrations/{migration['id']}")
+    assert server.becomes("ACTIVE").host == source
+    assert "migrating_to" not in port_of(project, port["id"])["binding:profile"]
+    assert server.run("echo reached") == "reached"
+    assert_no_leftovers(project)
+
+    control("on", source, "virsh", "migrate-setspeed", domain, "1000")
+    server.act("os-migrateLive", MIGRATE, user=project.admin)
+    assert control("on", other_host(source), "cat", f"/sys/class/net/tap{port['id'][:11]}/mtu") == "1300"
+    assert server.run("cat /sys/class/net/eth0/mtu") == "1300"
+    eventually(lambda: port_of(project, port["id"])["status"] == "ACTIVE")
