@@ -26,3 +26,6 @@ class Overlay:
 
     def __getitem__(self, name: str) -> Any:
         return getattr(self, name)
+
+    def __contains__(self, name: str) -> bool:
+        return name in self._values or name in self._below
