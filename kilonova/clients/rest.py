@@ -178,6 +178,11 @@ class RestClient:
             service_tokens=self._service_tokens,
         )
 
+    def without_service_token(self) -> Self:
+        """This client with its caller's token alone."""
+        own = self._tokens.caller if isinstance(self._tokens, WithServiceToken) else self._tokens
+        return type(self)(self.service, self._endpoint, self._transport, own, microversion=self._microversion)
+
     def url(self, path: str) -> str:
         """The URL of a path that begins with a slash."""
         endpoint = self._endpoint if isinstance(self._endpoint, str) else self._endpoint()

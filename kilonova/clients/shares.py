@@ -91,7 +91,10 @@ class HttpShares:
         if not (rule.get("metadata") or {}).items() >= _OURS.items():
             return False
         body = {"deny_access": {"access_id": rule["id"], "unrestrict": True}}
-        response = self._rest.request("POST", _path(share) + "/action", json=body, headers=_HEADERS)
+        path = _path(share) + "/action"
+        response = self._rest.request("POST", path, json=body, headers=_HEADERS)
+        if response.status == 403:  # a rule made without a service token has an administrator's lock
+            response = self._rest.without_service_token().request("POST", path, json=body, headers=_HEADERS)
         if response.status != 404:
             self._rest.expect(response)
         return True

@@ -1,7 +1,8 @@
 """An accelerator service in memory: device profiles, and requests whose binding takes until `resolve` is called.
 
 It keeps to Cyborg's API v2: ARQs are made one for each device of a profile's groups; all of a server are bound by one
-PATCH, which is answered before they are; a server that has some gets no more.
+PATCH, which is answered before they are; a server that has some gets no more. Binding, and deleting by
+server, need a service token.
 """
 
 from __future__ import annotations
@@ -31,9 +32,14 @@ class Cyborg:
         raw = environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
         asked = {key: values[0] for key, values in parse_qs(environ.get("QUERY_STRING", "")).items()}
         version = environ.get("HTTP_OPENSTACK_API_VERSION", "accelerator 2.0")
-        status, document = self._answer(
-            f"{environ['REQUEST_METHOD']} {environ['PATH_INFO']}", asked, json.loads(raw) if raw else None, version
-        )
+        method = environ["REQUEST_METHOD"]
+        if "HTTP_X_SERVICE_TOKEN" not in environ and (
+            method == "PATCH" or (method == "DELETE" and "instance" in asked)
+        ):
+            status, document = _fault(403, "this needs a service token")
+        else:
+            body = json.loads(raw) if raw else None
+            status, document = self._answer(f"{method} {environ['PATH_INFO']}", asked, body, version)
         content = b"" if document is None else json.dumps(document)
         head = [("Content-Type", "application/json"), ("Content-Length", str(len(content)))]
         start_response(f"{status} {HTTPStatus(status).phrase}", head)

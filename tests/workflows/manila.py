@@ -1,7 +1,8 @@
 """A shared file system service in memory: shares with their access rules, which take effect when they are looked at.
 
 It keeps to Manila's API at 2.82: a rule is "queued_to_apply" when it is created, and "queued_to_deny" until it is gone;
-there is one rule at most for each type and receiver; a locked rule is deleted only with `unrestrict`.
+there is one rule at most for each type and receiver; a locked rule is deleted only with `unrestrict`, and
+not with a service token if it was created without one.
 """
 
 from __future__ import annotations
@@ -35,8 +36,11 @@ class Manila:
         assert environ["HTTP_X_OPENSTACK_MANILA_API_VERSION"] == "2.82"
         raw = environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
         _, _, path = environ["PATH_INFO"].rpartition("/v2/")
+        body = json.loads(raw) if raw else {}
+        for asked in body.values():
+            asked["lock_context"] = "service" if "HTTP_X_SERVICE_TOKEN" in environ else "admin"
         status, document = self._answer(
-            environ["REQUEST_METHOD"], path.split("/"), environ.get("QUERY_STRING", ""), json.loads(raw) if raw else {}
+            environ["REQUEST_METHOD"], path.split("/"), environ.get("QUERY_STRING", ""), body
         )
         content = b"" if document is None else json.dumps(document)
         head = [("Content-Type", "application/json"), ("Content-Length", str(len(content)))]
@@ -82,7 +86,8 @@ class Manila:
         rule = self.rules.get(asked["access_id"])
         if rule is None:
             return 404, {"itemNotFound": {"code": 404, "message": "No such rule."}}
-        if rule.get("lock_deletion") and not asked.get("unrestrict"):
+        may_lift = asked.get("unrestrict") and (rule.get("lock_context"), asked["lock_context"]) != ("admin", "service")
+        if rule.get("lock_deletion") and not may_lift:
             return 403, {"forbidden": {"code": 403, "message": "The rule is locked."}}
         rule["state"] = "queued_to_deny"
         return 202, None

@@ -4,7 +4,7 @@ import os
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from kilonova.clients.auth import password_tokens, rest_client
+from kilonova.clients.auth import catalog_endpoint, password_tokens, rest_client
 from kilonova.clients.rest import RestClient
 from kilonova.conf.load import load
 from kilonova.core.context import Context
@@ -74,9 +74,12 @@ class Neighbours:
 
     def rest(self, group, ctx=None):
         """A plain client without a service token, for set-up. group: `cinder`, `neutron`, `glance` or `keystone`."""
-        full = rest_client(self._conf, group, self._transport, self._service)
-        name = "volume" if group == "cinder" else group
-        return RestClient(name, lambda: full.url(""), self._transport, self._service).as_user(ctx)
+        return rest_client(self._conf, group, self._transport, self._service).without_service_token().as_user(ctx)
+
+    def compute(self, ctx):
+        """A plain client of the Compute API."""
+        endpoint = catalog_endpoint(self._service, ("compute",))
+        return RestClient("compute", endpoint, self._transport, self._service).as_user(ctx)
 
     @property
     def status(self):
