@@ -18,6 +18,7 @@ from kilonova.bus import guest_commands
 from kilonova.bus.call import Call
 from kilonova.bus.calls import DISK_KEPT, ConsoleOutput, ConsoleText, Guest, GuestList, Guests
 from kilonova.bus.guest import GuestSpec
+from kilonova.core import context
 from kilonova.core.errors import KilonovaError, TryAgain
 from kilonova.virt.driver import (
     Console,
@@ -180,7 +181,9 @@ def unrescue(driver: Driver, claims: Claims, asked: guest_commands.Unrescue) -> 
 
 def snapshot(driver: Driver, _claims: Claims, asked: guest_commands.Snapshot) -> Result:
     """Nothing."""
-    need(driver, Snapshots).snapshot(asked.ticket.host, asked.ticket.server, asked.image)
+    with context.preserved():  # `AgentSources.upload` finds the token in the thread's context
+        (context.current() or context.Context()).with_token(asked.token).update_store()
+        need(driver, Snapshots).snapshot(asked.ticket.host, asked.ticket.server, asked.image)
     return {}
 
 

@@ -9,7 +9,7 @@ from kilonova.bus.bus import Bus
 from kilonova.bus.calls import ConfigDriveOf
 from kilonova.bus.guest import GuestSpec
 from kilonova.clients.images import Images
-from kilonova.core import phases
+from kilonova.core import context, phases
 from kilonova.virt.driver import ImageData
 
 
@@ -27,11 +27,12 @@ class AgentSources:
         return ImageData.of(record, pieces)
 
     def upload(self, image: str, data: ImageData) -> None:
-        """The formats are set first: the image service takes no bytes without them."""
-        if self._images.show(image)["status"] != "active":
-            self._images.update(image, {"disk_format": data.disk_format, "container_format": data.container_format})
+        """Upload as the user who has ordered it, if known. The image service takes no bytes without their formats."""
+        images = self._images.as_user(context.current())
+        if images.show(image)["status"] != "active":
+            images.update(image, {"disk_format": data.disk_format, "container_format": data.container_format})
             with phases.timed(phases.IMAGE_UPLOAD):
-                self._images.upload(image, data.pieces)
+                images.upload(image, data.pieces)
 
     def config_drive(self, guest: GuestSpec) -> Mapping[str, bytes]:
         """Rendered by a conductor, which has the server's data."""

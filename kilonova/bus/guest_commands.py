@@ -124,10 +124,17 @@ class Unrescue(msgspec.Struct, frozen=True):
 
 
 class Snapshot(msgspec.Struct, frozen=True):
-    """Upload a guest's root disk. image: the id of a record of the image service that has no data yet."""
+    """Upload a guest's root disk. image: the id of a record of the image service that has no data yet.
+
+    token: of the user, whose project's limits apply to the upload. Without one the agent's service user uploads.
+    """
 
     ticket: Ticket
     image: str
+    token: str | None = None
+
+    def __repr__(self) -> str:
+        return f"Snapshot({self.ticket!r}, {self.image!r})"
 
 
 class Pack(msgspec.Struct, frozen=True):

@@ -1,4 +1,4 @@
-"""The Compute API for the network and volume services: external events."""
+"""The Compute API for the network and volume services."""
 
 from __future__ import annotations
 
@@ -15,6 +15,8 @@ class Compute(Protocol):
     def external_events(self, events: list[Doc]) -> list[Doc]: ...
 
     def swap_volume(self, server: str, old: str, new: str) -> None: ...
+
+    def attachment_of(self, server: str, volume: str) -> str | None: ...
 
 
 class HttpCompute:
@@ -42,3 +44,12 @@ class HttpCompute:
         response = self._rest.request("PUT", path, json={"volumeAttachment": {"volumeId": new}}, version=VERSION)
         if response.status != 202:
             raise failure("compute", response)
+
+    def attachment_of(self, server: str, volume: str) -> str | None:
+        """The id of the attachment by which a server has a volume; None if there is no such server or volume."""
+        path = f"/servers/{segment(server)}/os-volume_attachments/{segment(volume)}"
+        response = self._rest.request("GET", path, version=VERSION)
+        if response.status == 404:
+            return None
+        found: str | None = self._rest.expect(response)["volumeAttachment"]["attachment_id"]
+        return found

@@ -92,7 +92,7 @@ class HttpIdentity:
     def limits(self, project_id: str, region: str | None = None, service: str | None = None) -> dict[str, int]:
         """The unified limits of a project by resource: its own, or else the registered defaults; -1 for unlimited.
 
-        Keystone shows a project's own limits to that project only. region: leave out limits of other regions, and
+        Keystone shows a project's own limits to it and to services. region: leave out limits of other regions, and
         prefer those of this region to those without one. service: a type in the catalogue; leave out the limits of
         other services.
         """

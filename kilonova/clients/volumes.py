@@ -1,9 +1,8 @@
 """Volumes (Cinder v3): volumes, attachments, snapshots, types.
 
-Each method takes the request's context. With a user's token, the URL contains the user's project. Work that came over
-the bus has no such token: it uses this service's own token and a URL without a project, except to create a volume,
-which must belong to the user's project. (The embedded service allows that; Cinder answers 400.) Attachments need
-microversion 3.44.
+Each method takes the request's context. With a user's token, the URL contains the user's project. Without one, the
+service user calls a URL without a project. A new volume or snapshot belongs to the project of the token that creates
+it. Attachments need microversion 3.44.
 """
 
 from __future__ import annotations
@@ -127,8 +126,7 @@ class HttpVolumes:
         given = {key: value for key, value in fields.items() if value is not None}
         errors: Errors = {413: VolumeQuotaExceeded, 404: VolumeNotFound}
         source = given.get("source_volid") or given.get("snapshot_id") or given.get("imageRef")
-        path = "/volumes" if ctx is None or ctx.auth_token else f"/{segment(ctx.project_id)}/volumes"
-        found = self._call(ctx, "POST", path, {"volume": {"size": size, **given}}, errors, volume=source)
+        found = self._call(ctx, "POST", "/volumes", {"volume": {"size": size, **given}}, errors, volume=source)
         return dict(found["volume"])
 
     def delete(self, ctx: Context | None, volume: str, *, cascade: bool = False, force: bool = False) -> bool:

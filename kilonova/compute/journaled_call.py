@@ -75,7 +75,7 @@ class JournaledCall:
         refused: SQL that undoes what was written with the workflow, for the case that the other service refuses.
         """
         try:
-            with self._renewed():
+            with self.renewed():
                 yield
         except KilonovaError as error:
             if error.status < 500:
@@ -88,7 +88,7 @@ class JournaledCall:
             raise
 
     @contextmanager
-    def _renewed(self) -> Iterator[None]:
+    def renewed(self) -> Iterator[None]:
         """Renew the hold for as long as the call takes."""
         answered = threading.Event()
         database, tables = self.api.database(self.database)

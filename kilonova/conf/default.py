@@ -64,9 +64,9 @@ OPTS = (
         "password_keys",
         default=[],
         secret=True,
-        help="Keys that encrypt administrators' passwords until the guests of new servers are made: 32 random bytes "
+        help="Keys that encrypt administrators' passwords and users' tokens while workflows need them: 32 random bytes "
         "each, in base64. The first encrypts, all decrypt. APIs and conductors need the same; without any, servers get "
-        "no password.",
+        "no password, and workflows do not act as their users.",
     ),
     cfg.StrOpt(
         "instance_name_template",

@@ -35,6 +35,12 @@ class Context(oslo.RequestContext):  # type: ignore[misc]
             "global_request_id": self.global_request_id,
         }
 
+    def with_token(self, token: str | None) -> Context:
+        """A copy of the context with a user's token."""
+        made = from_message(self.to_message(), overwrite=False)
+        made.auth_token = token
+        return made
+
     def elevated(self) -> Context:
         """The same context with administrator rights, for operations that the user could not do directly."""
         message = self.to_message()

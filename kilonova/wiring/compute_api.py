@@ -50,7 +50,10 @@ def api_app(conf: Any, shared: Region | None = None) -> WsgiApp:
     auth, api = Auth(conf), shared.api()
     shared.notifier.start()  # here, because other WSGI servers start no parts
     if not api.passwords:
-        LOG.warning("[DEFAULT] password_keys is not set: new servers get no administrator password")
+        LOG.warning(
+            "[DEFAULT] password_keys is not set: new servers get no administrator password, requests create new volumes"
+            " themselves, and the limits of users' projects do not apply to uploads of images"
+        )
     options = middleware.settings(conf)
 
     def behind(service: str, rules: Policy) -> Callable[[WsgiApp], WsgiApp]:

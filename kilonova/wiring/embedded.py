@@ -245,8 +245,9 @@ class Embedded:
         context = images.make_context(
             self.databases["images"],
             self.settings.image_dir,
-            # With the caller's token: Keystone shows the limits of a project to its members only.
-            lambda ctx, project: identity.as_user(ctx).limits(project, region),
+            lambda project: identity.limits(
+                project, region
+            ),  # as the service user: the caller's token may have expired
         )
         if self.settings.starter_images:
             bootstrap_images(context, owner=owner)

@@ -141,6 +141,10 @@ class ComputeForEmbedded:
         """Have compute copy the data of a volume that a server uses to a new one. Raises an error if it refuses."""
         self._compute.swap_volume(server, old, new)
 
+    def attachment_of(self, server: str, volume: str) -> str | None:
+        """The id of the attachment by which a server has a volume; None if it does not have it."""
+        return self._compute.attachment_of(server, volume)
+
 
 def mounted(
     apps: Mapping[str, WsgiApp],

@@ -13,15 +13,18 @@ from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.hosts import ForgetHost, MirrorAggregates
-from kilonova.compute.servers.delete import DeleteVolumes
-from kilonova.workflows.step import NOTHING, NoState, Run, Step, Workflow, declare
+from kilonova.compute.servers import device_volumes
+from kilonova.compute.servers.boot_volumes import DeleteVolumes
+from kilonova.workflows.step import NOTHING, NoState, Parked, Run, Step, Workflow, declare
 
 LOG = logging.getLogger(__name__)
+
+_LONGEST_CREATION_S = 6 * 3600
 
 
 @declare
 def delete_volumes() -> Workflow[DeleteVolumes, NoState]:
-    """Deletes volumes with delete_on_termination whose server was deleted before it was handed over to a cell."""
+    """Gives back the volumes of a server that was not built. If it was deleted, delete_on_termination applies."""
     return Workflow(
         "delete_volumes",
         DeleteVolumes,
@@ -52,12 +55,17 @@ def forget_host() -> Workflow[ForgetHost, NoState]:
     )
 
 
-def _delete_volumes(api: ApiContext, run: Run[DeleteVolumes, NoState]) -> None:
+def _delete_volumes(api: ApiContext, run: Run[DeleteVolumes, NoState]) -> Parked | None:
+    if not device_volumes.give_back(api, run.ctx, run.subject, run.params.devices):
+        if run.elapsed < _LONGEST_CREATION_S:
+            return Parked((), min(30.0, 0.05 + run.elapsed / 2))
+        LOG.warning("A volume for server %s is still being created, and stays", run.subject)
     for volume in run.params.volumes:
         try:
             api.volumes.delete(run.ctx, volume)
         except VolumeUnusable as error:
             LOG.warning("Volume %s of server %s was to be deleted with it, but stays: %s", volume, run.subject, error)
+    return None
 
 
 def _mirror(api: ApiContext, run: Run[MirrorAggregates, NoState]) -> None:

@@ -29,6 +29,7 @@ from kilonova.clients.placement import ConsumerConflict
 from kilonova.compute.accelerators import profile_of
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.availability import zone_of_host
+from kilonova.compute.servers import boot_volumes, device_volumes
 from kilonova.compute.servers.actions import CREATE
 from kilonova.compute.servers.create import Boot
 from kilonova.compute.waking import wake
@@ -41,7 +42,7 @@ from kilonova.core.server import Server
 from kilonova.db.queries import actions, block_devices, journal, requests, servers
 from kilonova.db.queries.new_workflow import NewWorkflow, Order
 from kilonova.sql.connection import Connection
-from kilonova.workflows import disks
+from kilonova.workflows.answered import RequestLost
 from kilonova.workflows.build_parameters import Build
 from kilonova.workflows.step import NOTHING, Done, Run, Step, Workflow, declare
 
@@ -97,11 +98,13 @@ def boot() -> Workflow[Boot, BootState]:
 def schedule(api: ApiContext, run: BootRun) -> Done[BootState]:
     """Have the scheduler select and claim hosts for all servers or for none.
 
-    A request that already failed, with `fault` in the parameters, is not scheduled.
+    A request that already failed, with `fault` in the parameters or while it reserved volumes, is not scheduled.
     """
     uuids = run.params.servers
     if run.params.fault is not None:
         return Done(BootState(fault=run.params.fault))
+    if not run.order.answered:
+        return Done(BootState(fault={"code": 500, "text": RequestLost().text}))
     run.on_fenced(lambda: _release_unused_claims(api, uuids), at_end=True)
     pending = requests.several(api.cells.api, uuids)
     there = _in_cells(api, pending)
@@ -171,6 +174,8 @@ def hand_over(api: ApiContext, run: BootRun) -> Done[BootState]:
     for uuid, request in pending.items():
         if uuid in specs and (uuid in selections or fault is not None):  # else deleted meanwhile
             by_cell.setdefault(_cell_of(selections.get(uuid)), []).append(request)
+    for request in by_cell.get(CELL0, ()):
+        boot_volumes.give_back(api, run.ctx, request.server, request.devices)
     for cell, waiting in by_cell.items():
         _insert_servers(api, run, cell, waiting, selections, specs, fault)
     mapped = _map_to_cells(api, run, selections)
@@ -228,7 +233,7 @@ def _insert_servers(
             servers.insert(connection, server, request.extra, request.tags)
             block_devices.insert(connection, uuid, request.devices)
             actions.start(connection, uuid, "create", run.ctx)
-            volumes = bool(disks.volumes_of(request.devices))
+            volumes = bool(device_volumes.volumes_of(request.devices))
             row = _new_build(run, server, specs[uuid], selections[uuid], sealed, has_volumes=volumes)
             journal.insert(connection, tables, row, held=True)
 
@@ -264,7 +269,7 @@ def _new_build(
         project_id=server.project_id if profile else "",
         has_volumes=has_volumes,
     )
-    order = Order(CREATE.name, CREATE.action, CREATE.event, selections[0].host)
+    order = Order(CREATE.name, CREATE.action, CREATE.event, selections[0].host, sealed_token=run.order.sealed_token)
     return NewWorkflow(
         id=build_id(run.id, server.uuid),
         name="build" if profile is None else "build_with_accelerators",
@@ -376,6 +381,8 @@ def failed(api: ApiContext, run: BootRun, failure: Any) -> None:
     # This commit decides where each server is, also if a conductor that has lost the workflow still runs its hand-over.
     in_cell0 = _map_to_cells(api, run, {})
     _remove_unmapped(api, run, {}, in_cell0)
+    for server in servers.several(api.cells.database(CELL0), sorted(in_cell0)):
+        boot_volumes.give_back(api, run.ctx, server, block_devices.of(api.cells.database(CELL0), server.uuid))
     for uuid in in_cell0 & set(selections):
         _remove_from_cell(api, run, _cell_of(selections[uuid]), uuid)
     _release_builds(api, run, _cells_of(api, uuids))

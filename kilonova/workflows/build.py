@@ -22,7 +22,7 @@ from kilonova.core.server import ServerExtra
 from kilonova.db.queries import compute_nodes, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows import accelerators, group_hosts, guests, plugging, ports
-from kilonova.workflows.build_devices import devices, local_disks, undo_devices
+from kilonova.workflows.build_devices import devices, give_back_volumes, local_disks, undo_devices
 from kilonova.workflows.build_parameters import Build, BuildRun, BuildState, is_repeated, server_of
 from kilonova.workflows.commands import command
 from kilonova.workflows.guest_spec import guest_of
@@ -279,8 +279,10 @@ def complete(api: ApiContext, run: BuildRun) -> Write:
 def failed(api: ApiContext, run: BuildRun, failure: Failure) -> Write:
     """Set the server to ERROR, unless the user has cancelled the build."""
     group_hosts.keep_decision(api, run, failure)
+    forget_volumes = give_back_volumes(api, run)
 
     def write(connection: Connection) -> None:
+        forget_volumes(connection)
         if failure.code == "cancelled":
             return
         values = {

@@ -6,20 +6,30 @@ from typing import Any
 
 import msgspec
 
+from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers import boot_volumes, device_volumes
+from kilonova.compute.servers.device_volumes import BEING_CREATED
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import BlockDevice, Server
 from kilonova.db.queries import block_devices, servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows import disks
+from kilonova.workflows import disks, user_token
 from kilonova.workflows.build_parameters import BuildRun, BuildState, is_repeated, server_of
-from kilonova.workflows.step import Done, Outcome, Parked
+from kilonova.workflows.step import Done, Outcome, Parked, Write
 
 
 class VolumeNotMade(KilonovaError):
     """A volume that the server needs did not become available."""
 
     status, code, message = 500, "volume_not_made", "Build failed: volume {volume} is {state}, not available."
+
+
+class NoUserToken(KilonovaError):
+    """An API of an earlier release has accepted the request, or the conductor lacks the key of the API."""
+
+    code = "no_user_token"
+    message = "A new volume needs the request's token, which is not available. Create the server again."
 
 
 def local_disks(api: ApiContext, run: BuildRun) -> Done[BuildState] | None:
@@ -34,36 +44,56 @@ def devices(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
     """Create the missing volumes, wait until all are available, and attach them."""
     database = api.cells.database(run.database)
     mapped = block_devices.of(database, run.subject)
-    wanted = disks.volumes_of(mapped)
+    wanted = device_volumes.volumes_of(mapped)
     if not wanted:
         return Done(BuildState(disks=tuple(disks.disk_of(device, None) for device in mapped)))
     server = server_of(api, run)
-    may_exist = is_repeated(run) or "volumes" in run.notes
+    may_exist = is_repeated(run) or "volumes" in run.notes or run.order.sealed_token is None
     if "volumes" not in run.notes:
         run.note("volumes", True)
-    waiting = False
     created: dict[str, str] = {}  # by the device's uuid
     attached: list[str] = []
-    run.on_fenced(lambda: disks.delete_replaced(api, run.ctx, database, run.subject, created))
+    run.on_fenced(lambda: disks.delete_replaced(api, database, run.subject, created))
     run.on_fenced(lambda: disks.delete_unused(api, run.ctx, created.values(), attached, _used(run)), at_end=True)
     volumes: dict[str, dict[str, Any]] = {}
     for device in wanted:
-        volume = disks.ensure_volume(api, run.ctx, server, device, may_exist=may_exist)
+        volume = volumes[device.uuid] = _volume_of(api, run, server, device, may_exist=may_exist)
         if device.volume_id is None:
             created[device.uuid] = volume["id"]
-        volumes[device.uuid] = volume
-        if volume["status"] not in ("available", "in-use", "reserved", "attaching"):
-            if volume["status"] not in ("creating", "downloading"):
+        if volume["status"] not in ("available", "in-use", "reserved", "attaching", *BEING_CREATED):
+            raise VolumeNotMade(volume=volume["id"], state=volume["status"])
+    for volume in volumes.values():
+        if volume["status"] in BEING_CREATED or not _reserve_shared(api, run, volume):
+            interval = api.settings.block_device_allocate_retries_interval
+            if run.elapsed > api.settings.block_device_allocate_retries * interval:
                 raise VolumeNotMade(volume=volume["id"], state=volume["status"])
-            waiting = True
-    if waiting:
-        settings = api.settings
-        limit = settings.block_device_allocate_retries * settings.block_device_allocate_retries_interval
-        if run.elapsed > limit:
-            raise VolumeNotMade(volume=next(iter(volumes.values()))["id"], state="creating")
-        seconds = min(settings.block_device_allocate_retries_interval, 0.05 + run.elapsed)
-        return Parked((), seconds, disks.keep_choice(wanted, volumes))
-    return _attach_volumes(api, run, server, mapped, volumes, may_exist, attached)
+            return Parked((), min(interval, 0.05 + run.elapsed), disks.keep_choice(wanted, volumes))
+    return _attach_volumes(api, run, server, mapped, volumes, attached, may_exist=may_exist)
+
+
+def _volume_of(
+    api: ApiContext, run: BuildRun, server: Server, device: BlockDevice, *, may_exist: bool
+) -> dict[str, Any]:
+    """The volume of a device, created if there is none. may_exist: the request or an earlier call may have done so."""
+    if device.volume_id:
+        return api.volumes.show(run.ctx, device.volume_id)
+    if may_exist and (found := device_volumes.created_for(api, run.ctx, device)) is not None:
+        return found
+    with user_token.as_user(api, run) as user:
+        if user.auth_token is None:
+            raise NoUserToken
+        return device_volumes.create(api, user, server, device)
+
+
+def _reserve_shared(api: ApiContext, run: BuildRun, volume: dict[str, Any]) -> bool:
+    """Reserve a multiattach volume. Returns False while the volume service attaches it to another server."""
+    if not volume.get("multiattach") or device_volumes.attachments_of(api, volume["id"], run.subject):
+        return True
+    try:
+        api.volumes.create_attachment(run.ctx, volume["id"], run.subject)
+    except VolumeUnusable:
+        return False
+    return True
 
 
 def _attach_volumes(
@@ -72,14 +102,17 @@ def _attach_volumes(
     server: Server,
     mapped: list[BlockDevice],
     volumes: dict[str, dict[str, Any]],
-    may_exist: bool,
     attached: list[str],
+    *,
+    may_exist: bool,
 ) -> Done[BuildState]:
-    names = {device.uuid: device.device_name for device in mapped}
     attachments: dict[str, dict[str, Any]] = {}
-    for uuid, volume in volumes.items():
-        attachments[uuid] = disks.attach(api, run.ctx, server, volume["id"], names[uuid], may_exist=may_exist)
-        attached.append(attachments[uuid]["id"])
+    for device in device_volumes.volumes_of(mapped):
+        volume = volumes[device.uuid]
+        reserved = may_exist or device.source_type == "volume" or bool(volume.get("multiattach"))
+        made = disks.attach(api, run.ctx, server, volume["id"], device.device_name, may_exist=reserved)
+        attachments[device.uuid] = made
+        attached.append(made["id"])
     known = [
         msgspec.structs.replace(device, volume_id=volumes[device.uuid]["id"]) if device.uuid in volumes else device
         for device in mapped
@@ -111,19 +144,39 @@ def _used(run: BuildRun) -> set[str | None]:
 
 
 def undo_devices(api: ApiContext, run: BuildRun) -> Done[BuildState]:
-    """Detach the volumes, and delete those that the build created."""
-    mapped = block_devices.of(api.cells.database(run.database), run.subject)
-    wanted = disks.volumes_of(mapped)
+    """Detach the volumes, and delete those that the build created.
+
+    Those that the request created stay for the next host, because the build could not create them again.
+    """
+    wanted = device_volumes.volumes_of(block_devices.of(api.cells.database(run.database), run.subject))
     if not wanted:
         return Done()
-    disks.remove_created(api, run.ctx, run.subject, wanted)
+    deleted = device_volumes.to_create(wanted) if run.order.sealed_token else []
+    for device in wanted:
+        if device not in deleted:
+            device_volumes.detach(api, run.ctx, run.subject, device)
+    finished = device_volumes.give_back(api, run.ctx, run.subject, deleted)
 
     def write(connection: Connection) -> None:
         for device in wanted:
-            made = device.source_type != "volume"
             block_devices.change(connection, device.uuid, attachment_id=None, connection_info=None)
-            if made:
-                block_devices.change(connection, device.uuid, volume_id=None)
+        for device in deleted if finished else ():  # the others are left to `give_back_volumes`
+            block_devices.change(connection, device.uuid, volume_id=None)
         servers.change(connection, run.subject, {"attachments": []})
 
     return Done(write=write)
+
+
+def give_back_volumes(api: ApiContext, run: BuildRun) -> Write:
+    """After the last attempt: give back what the request has reserved or created, and what an undo has left."""
+    database = api.cells.database(run.database)
+    server = servers.get(database, run.subject, deleted=True) if run.params.has_volumes else None
+    mapped = block_devices.of(database, run.subject) if server is not None else []
+    if server is not None:
+        boot_volumes.give_back(api, run.ctx, server, mapped)
+
+    def write(connection: Connection) -> None:
+        for device in device_volumes.to_create(mapped):
+            block_devices.change(connection, device.uuid, volume_id=None)
+
+    return write

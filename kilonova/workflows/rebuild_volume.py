@@ -1,4 +1,4 @@
-"""Workflow `rebuild_volume`, in the server's cell: a root disk that is a volume gets the content of another image.
+"""Workflow `rebuild_volume`, in the server's cell: a root disk that is a volume gets the content of an image.
 
 The volume service can only replace the content of a volume that no host uses, and that is reserved. So the guest is
 off meanwhile, and the server has a new attachment, which keeps the volume from others. After a failure the volume is
@@ -13,13 +13,14 @@ from kilonova.bus.calls import GUEST_NOT_FOUND
 from kilonova.bus.guest_commands import Power, Ticket, guest_power
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.images import GIB
+from kilonova.compute.servers import device_volumes
 from kilonova.compute.servers.rebuild import Rebuild
 from kilonova.core import states
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices, servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows import disks, guests
+from kilonova.workflows import disks, guests, user_token
 from kilonova.workflows.commands import command
 from kilonova.workflows.guest_spec import server_of
 from kilonova.workflows.image_check import ImageRefused, check_host
@@ -53,6 +54,8 @@ from kilonova.workflows.step import (
 
 _EVENT: Final = "volume-reimaged"
 _POLL_S: Final = 30.0  # interval for asking the volume service, in case an event was lost
+_BEGUN: Final = "reimage"  # note
+_LONGEST_REIMAGE_S: Final = 3600.0  # for which an undo waits after the timeout
 
 
 @declare
@@ -83,8 +86,8 @@ def rebuild_volume() -> Workflow[Rebuild, NoState]:
             Step(
                 "reserve",
                 reserve,
-                attach_again,
-                why="Nobody else may take the volume. The undo connects it to the server's host again.",
+                attach_when_idle,
+                why="Nobody else may take the volume. The undo connects it again once the volume service is done.",
                 tries=TRIES,
             ),
             Step(
@@ -134,7 +137,8 @@ def _root(api: ApiContext, run: AnyRun) -> BlockDevice:
 
 def check(api: ApiContext, run: RebuildRun) -> None:
     """Raise ImageRefused if the server's host must not run the image."""
-    check_host(api, run, server_of(api, run), run.params.image)
+    if run.params.other_image:
+        check_host(api, run, server_of(api, run), run.params.image)
 
 
 def _release_request(api: ApiContext, run: AnyRun, ticket: Ticket) -> Power:
@@ -158,8 +162,7 @@ def release(api: ApiContext, run: RebuildRun) -> Outcome[NoState]:
 
 
 def _attachments(api: ApiContext, run: AnyRun, volume: str) -> list[str]:
-    found = api.volumes.list_attachments(None, all_tenants=True, volume_id=volume, instance_id=run.subject)
-    return sorted(one["id"] for one in found)
+    return sorted(one["id"] for one in device_volumes.attachments_of(api, volume, run.subject))
 
 
 def reserve(api: ApiContext, run: RebuildRun) -> Done[NoState]:
@@ -183,24 +186,32 @@ def _delete_unused(api: ApiContext, run: AnyRun, made: list[str]) -> None:
 
 
 def reimage(api: ApiContext, run: RebuildRun) -> Outcome[NoState]:
-    """Have the volume service replace the content, and wait for its event. The volume itself says what was done."""
+    """Have the volume service replace the content, and wait for its event.
+
+    The volume's metadata may name the image beforehand, so a note says that the work has begun. Without the note, the
+    call is repeated, which does no harm while the guest is off.
+    """
     image, volume = run.params.image, _root(api, run).volume_id or ""
     shown, event = api.volumes.show(run.ctx, volume), run.event(_EVENT, volume)
     status = shown["status"]
     if status == "error" or (event is not None and event.payload.get("status") == "failed"):
         raise VolumeNotReimaged(volume=volume, image=image.id, reason="the volume service reports an error")
-    if _has_image(shown, run) and (event is not None or status != "downloading"):
+    begun = _BEGUN in run.notes
+    if _has_image(shown, run) and (event is not None or (begun and status != "downloading")):
         return Done(write=take_image(api, run))
     limit = api.settings.reimage_timeout_per_gb * max(1, -(-image.size // GIB))
     if run.elapsed >= limit:
         raise VolumeNotReimaged(volume=volume, image=image.id, reason=f"it has not within {limit} seconds")
     if status != "downloading":
-        api.volumes.reimage(run.ctx, volume, image.id or "")
+        with user_token.as_user(api, run) as user:  # the volume service reads the image and its keys as the caller
+            api.volumes.reimage(user, volume, image.id or "")
+    if not begun:
+        run.note(_BEGUN, True)
     return Parked([(_EVENT, volume)], min(limit - run.elapsed, _POLL_S))
 
 
 def _has_image(volume: dict[str, Any], run: RebuildRun) -> bool:
-    """Whether the volume service has begun to give the volume its new content."""
+    """Whether the metadata of the volume name the image."""
     return bool((volume.get("volume_image_metadata") or {}).get("image_id") == run.params.image.id)
 
 
@@ -214,6 +225,19 @@ def connect(api: ApiContext, run: AnyRun) -> Done[Any]:
     api.volumes.complete_attachment(run.ctx, attachment["id"])
     text = disks.connection_text(attachment)
     return Done(write=lambda connection: block_devices.change(connection, root.uuid, connection_info=text))
+
+
+def attach_when_idle(api: ApiContext, run: AnyRun) -> Outcome[Any]:
+    """Wait for a reimage that has timed out, at whose end the volume service sets the status; then `attach_again`."""
+    if servers.get(api.cells.database(run.database), run.subject) is None:
+        return Done()
+    volume = _root(api, run).volume_id or ""
+    status = api.volumes.show(None, volume)["status"]
+    if status == "downloading" and run.elapsed < _LONGEST_REIMAGE_S:
+        return Parked((), min(_POLL_S, 0.05 + run.elapsed / 2))
+    if status in ("downloading", "error"):
+        return Done()  # it stays reserved, and a reconciler connects it when it is usable
+    return attach_again(api, run)
 
 
 def attach_again(api: ApiContext, run: AnyRun) -> Done[Any]:

@@ -91,7 +91,7 @@ def volume_image() -> Workflow[VolumeImage, NoState]:
 
 
 _OTHERS_END = others_end()
-_UPLOAD = root_image.upload(lambda run: run.params.image)
+_UPLOAD = root_image.upload(lambda run: run.params.image, lambda _api, run: run.params.owner)
 
 
 def settle(api: ApiContext, run: SnapshotRun) -> Outcome[NoState]:

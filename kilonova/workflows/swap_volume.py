@@ -14,6 +14,7 @@ from kilonova.bus.guest import Disk
 from kilonova.bus.guest_commands import SwapDisk, Ticket, guest_swap_disk
 from kilonova.clients.volumes import VolumeNotFound, VolumeUnusable
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers import device_volumes
 from kilonova.compute.servers.volume_swap import SwapVolume
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import BlockDevice
@@ -33,6 +34,8 @@ class SwapState(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 SwapRun = Run[SwapVolume, SwapState]
+
+_TOLD = (None, "completing", "success", "error")  # migration statuses after a report
 
 
 @declare
@@ -91,7 +94,7 @@ def connect(api: ApiContext, run: SwapRun) -> Done[SwapState]:
 
 def disconnect_new(api: ApiContext, run: SwapRun) -> None:
     """Delete the attachment of the new volume, if it exists."""
-    disks.detach(api, run.ctx, run.subject, _new_device(run))
+    device_volumes.detach(api, run.ctx, run.subject, _new_device(run))
 
 
 def _swap(_api: ApiContext, run: SwapRun, ticket: Ticket) -> SwapDisk:
@@ -119,10 +122,11 @@ def complete(api: ApiContext, run: SwapRun) -> None:
     """Complete the new attachment, delete the old one, and tell the volume service that the data have moved."""
     old = run.params.device
     api.volumes.complete_attachment(run.ctx, run.params.attachment)
-    with suppress(VolumeNotFound):  # told already: the new volume has the old one's id
-        api.volumes.show(None, run.params.new)
-        api.volumes.finish_migration(None, old.volume_id or "", run.params.new)
+    # First, or Cinder drops the attachment without ending the host's access to the old data.
     api.volumes.delete_attachment(None, old.attachment_id or "")
+    with suppress(VolumeNotFound):
+        if api.volumes.show(None, old.volume_id or "").get("migration_status") not in _TOLD:
+            api.volumes.finish_migration(None, old.volume_id or "", run.params.new)
 
 
 def completed_late(api: ApiContext, run: SwapRun, _failure: Failure) -> Write | None:

@@ -14,6 +14,7 @@ from kilonova.bus.guest import Disk
 from kilonova.bus.guest_commands import DeviceChange, Ticket, guest_device
 from kilonova.clients.volumes import VolumeNotFound
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers import device_volumes
 from kilonova.compute.servers.attachments import OfVolume
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import block_devices, servers
@@ -124,7 +125,7 @@ def connect(api: ApiContext, run: VolumeRun) -> Done[VolumeState]:
 
 def disconnect(api: ApiContext, run: VolumeRun) -> None:
     """Delete the attachment, if it exists."""
-    disks.detach(api, run.ctx, run.subject, run.params.device)
+    device_volumes.detach(api, run.ctx, run.subject, run.params.device)
 
 
 def _plug(_api: ApiContext, run: VolumeRun, ticket: Ticket) -> DeviceChange:

@@ -56,7 +56,7 @@ from kilonova.workflows.engine_settings import EngineSettings
 from kilonova.workflows.recorder import ServerRecorder
 from tests.sim.hypervisors import EFFECT, Hypervisors
 from tests.sim.turns import Process, SimulatedClock, Turns, caller, current
-from tests.workflows.cloud import DATABASES, HOSTS, PROJECT, USER, Cloud, behind, template
+from tests.workflows.cloud import DATABASES, HOSTS, PROJECT, ROLES, TOKEN, USER, Cloud, template
 from tests.workflows.cyborg import Cyborg
 from tests.workflows.folders import quick_folder
 from tests.workflows.manila import Manila
@@ -218,7 +218,8 @@ class SimulatedCloud(Cloud):
     troubles: Troubles = field(default_factory=Troubles)
 
     def __post_init__(self) -> None:
-        self.context = Context(user_id=USER, project_id=PROJECT, roles=["member"], overwrite=False)
+        self.context = Context(user_id=USER, project_id=PROJECT, roles=ROLES, auth_token=TOKEN, overwrite=False)
+        self.users = {TOKEN: self.context}
         self.files = {name: PacedDatabase(file, name) for name, file in opened().items()}  # type: ignore[misc]
         self.processes: dict[str, Process] = {}
         self.contexts: dict[str, ApiContext] = {}
@@ -322,8 +323,8 @@ class SimulatedCloud(Cloud):
         self.shares = HttpShares(self._rest("shared-file-system", self.manila, ""))
 
     def _rest(self, name: str, app: Any, path: str) -> RestClient:
-        way = Wire(behind(app, ""), name, self)
-        return RestClient(name, f"http://{name}{path.rstrip('/')}", way, FixedToken("token", None))
+        way, own = Wire(self._behind(name, app), name, self), FixedToken("token")
+        return RestClient(name, f"http://{name}{path.rstrip('/')}", way, own, service_tokens=own)
 
     def send(self, events: list[Any]) -> None:
         """As the notifier of the network service: tell compute."""
@@ -334,6 +335,10 @@ class SimulatedCloud(Cloud):
     def swap_volume(self, server: str, old: str, new: str) -> None:
         """As the volume service's compute. Nobody in these stories migrates volumes."""
         raise AssertionError(f"volume {old} of server {server} migrates to {new}")
+
+    def attachment_of(self, server: str, volume: str) -> str | None:
+        """The volume service asks only when a call has no service token."""
+        raise AssertionError(f"no service token for volume {volume} of server {server}")
 
 
 # -- files -------------------------------------------------------------------------------------------------------------

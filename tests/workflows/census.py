@@ -11,6 +11,7 @@ import sqlalchemy as sa
 
 from kilonova.compute.accelerators import profile_of
 from kilonova.compute.servers import volume_image
+from kilonova.compute.servers.device_volumes import OUR_KEY
 from kilonova.compute.servers.moves import Move
 from kilonova.core import json, states
 from kilonova.core.server import BlockDevice, Server, boots_from_volume
@@ -21,7 +22,6 @@ from kilonova.embedded.network.tables import INACTIVE_BINDINGS, PORTS
 from kilonova.embedded.volumes.tables import ATTACHMENTS, SNAPSHOTS, VOLUMES
 from kilonova.placement.store import schema as placement
 from kilonova.virt.simulated_snapshots import is_frozen
-from kilonova.workflows.disks import OUR_KEY
 from tests.workflows.cloud import Cloud
 from tests.workflows.harness import live_rows
 

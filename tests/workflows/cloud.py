@@ -92,6 +92,7 @@ PROJECT, USER, SERVICE = "d" * 32, "u" * 32, "5" * 32
 HOSTS = 4
 DATABASES = ("api", "cell0", "cell1", "network", "volumes", "images", "placement")
 KEY = ids.new_key()
+TOKEN, ROLES = "the-token-of-the-user", ["member", "reader"]
 QUOTAS = {**ComputeSettings().quotas, "instances": -1, "cores": -1, "ram": -1}
 
 
@@ -121,19 +122,20 @@ class Process:
     timers: ManualTimers | None = None
 
 
-def behind(app: Any, script: str) -> Any:
-    """The application as its pipeline would call it, for the service's own account."""
+def behind(app: Any, script: str, users: dict[str, Context] | None = None) -> Any:
+    """The application as its pipeline would call it. users: by their valid tokens; without it all are the service."""
 
     def call(environ: dict[str, Any], start_response: Any) -> Any:
         environ["SCRIPT_NAME"] = script
-        environ["kilonova.context"] = Context(
-            request_id=ids.new_request_id(),
-            overwrite=False,
-            roles=["admin", "service"],
-            is_admin=True,
-            project_id=SERVICE,
-            user_id=SERVICE,
-        )
+        token = environ.get("HTTP_X_AUTH_TOKEN")
+        who = {"roles": ["admin", "service"], "is_admin": True, "project_id": SERVICE, "user_id": SERVICE}
+        if users is not None and token != "token":
+            if token not in users:
+                start_response("401 Unauthorized", [("Content-Type", "application/json")])
+                return [b"{}"]
+            who = {name: getattr(users[token], name) for name in who}
+        service_roles = ["service"] if environ.get("HTTP_X_SERVICE_TOKEN") else []
+        environ["kilonova.context"] = Context(overwrite=False, service_roles=service_roles, **who)
         return app(environ, start_response)
 
     return call
@@ -166,7 +168,8 @@ class Cloud:
     def __post_init__(self) -> None:
         self.clock = TickingClock()
         self._clock_before = clock.install(self.clock)
-        self.context = Context(user_id=USER, project_id=PROJECT, roles=["member"], overwrite=False)
+        self.context = Context(user_id=USER, project_id=PROJECT, roles=ROLES, auth_token=TOKEN, overwrite=False)
+        self.users = {TOKEN: self.context}
         self.files = {name: Database(f"sqlite:///{self.folder}/{name}.db", pool_size=2) for name in DATABASES}
         self._open_services()
         bootstrap_cells(self.files["api"], "cell0", "cell1", "local:///")
@@ -209,9 +212,12 @@ class Cloud:
     def _pictures(self) -> Any:
         return images.make_context(self.files["images"], self.folder / "pictures")
 
+    def _behind(self, name: str, app: Any) -> Any:
+        return behind(app, "", self.users if name in ("volume", "images") else None)
+
     def _rest(self, name: str, app: Any, path: str) -> RestClient:
-        way = Effects(behind(app, ""), name, self)
-        return RestClient(name, f"http://{name}{path.rstrip('/')}", way, FixedToken("token", None))
+        way, own = Effects(self._behind(name, app), name, self), FixedToken("token")
+        return RestClient(name, f"http://{name}{path.rstrip('/')}", way, own, service_tokens=own)
 
     def _process(self) -> Process:
         pool = ManualPool()
@@ -465,7 +471,7 @@ def template() -> Path:
     volumes.make_app(files["volumes"], images=lambda _ctx, _image: {})
     prepare_placement(files["placement"])
     way = WsgiTransport(behind(placement.make_app(files["placement"]), ""))
-    client = HttpPlacement(RestClient("placement", "http://placement", way, FixedToken("token", None)))
+    client = HttpPlacement(RestClient("placement", "http://placement", way, FixedToken("token")))
     bus = LocalBus()
     directory = AgentDirectory(lambda: [files["cell1"]], 60)
     reports = AgentReports(files["cell1"], files["api"], cell1, bus, NewHosts(), lambda *_: None, directory)

@@ -20,6 +20,7 @@ from kilonova.compute.servers.lookup import find
 from kilonova.core.context import Context, preserved
 from kilonova.core.errors import Unavailable
 from kilonova.core.pool import Executor
+from kilonova.db.queries import block_devices
 from kilonova.http.transport import WsgiTransport
 from kilonova.virt.driver import Device, GuestAborted, GuestFailed, GuestState, Keep, PowerTarget
 from kilonova.virt.simulated import SimulatedDriver
@@ -200,6 +201,10 @@ class ComputeForVolumes:
 
     def send(self, events: list[dict[str, str]]) -> None:
         raise AssertionError(events)
+
+    def attachment_of(self, server: str, volume: str) -> str | None:
+        devices = block_devices.of(self._cloud.files["cell1"], server)
+        return next((device.attachment_id for device in devices if device.volume_id == volume), None)
 
     def swap_volume(self, server: str, old: str, new: str) -> None:
         """The request of a migration."""

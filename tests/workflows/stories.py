@@ -186,7 +186,9 @@ def detach_share(cloud: Cloud, uuid: str, share: str) -> None:
 
 
 def _request(cloud: Cloud) -> Context:
-    return from_message(cloud.context.to_message() | {"request_id": ids.new_request_id()})
+    made = from_message(cloud.context.to_message() | {"request_id": ids.new_request_id()})
+    made.auth_token = cloud.context.auth_token
+    return made
 
 
 def booted(cloud: Cloud, count: int = 1, **values: Any) -> list[str]:

@@ -116,7 +116,7 @@ def test_without_an_accelerator_service_in_the_catalogue_the_flavor_is_refused(c
 
     endpoint = catalog_endpoint(Catalogue(), ("accelerator",))  # type: ignore[arg-type]
     nothing: Any = None
-    client = HttpAccelerators(RestClient("accelerator", endpoint, nothing, FixedToken("token", None)))
+    client = HttpAccelerators(RestClient("accelerator", endpoint, nothing, FixedToken("token")))
     equip(cloud).process.api = replace(cloud.api, accelerators=client)
     with pytest.raises(DeviceProfileUnusable, match="this cloud has no accelerator service"):
         accelerated(cloud)

@@ -11,6 +11,7 @@ import sqlalchemy as sa
 
 from kilonova.bus.calls import Reconcile
 from kilonova.compute import archive
+from kilonova.compute.servers import device_volumes
 from kilonova.compute.servers.ports import MADE_FOR
 from kilonova.compute.settings import ComputeSettings
 from kilonova.conductor import reconciler_loop
@@ -20,7 +21,7 @@ from kilonova.db import cell_schema
 from kilonova.db.queries import block_devices
 from kilonova.embedded.network.tables import PORTS
 from kilonova.embedded.resource import lists
-from kilonova.workflows import accelerators, disks
+from kilonova.workflows import accelerators
 from tests.workflows import moving
 from tests.workflows.census import allocations, assert_stable, attachments, guests, living, ports, volumes
 from tests.workflows.cloud import PROJECT, QUOTAS
@@ -151,11 +152,11 @@ def test_a_volume_that_was_just_created_is_found_with_one_request(cloud, monkeyp
     for _ in range(3):
         volume(cloud)
     (uuid,) = booted(cloud, devices=from_volume())
-    (device,) = disks.volumes_of(block_devices.of(cloud.files["cell1"], uuid))
+    (device,) = device_volumes.volumes_of(block_devices.of(cloud.files["cell1"], uuid))
     monkeypatch.setattr(lists, "MAX_PAGE", 2)
     cloud.calls.clear()
     unrecorded = msgspec.structs.replace(device, volume_id=None)
-    found = disks.ensure_volume(cloud.api, cloud.context, server_of(cloud, uuid), unrecorded, may_exist=True)
+    found = device_volumes.created_for(cloud.api, cloud.context, unrecorded)
     assert (found["id"], len(cloud.calls)) == (device.volume_id, 1)
 
 

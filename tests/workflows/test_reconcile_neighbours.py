@@ -8,13 +8,13 @@ import msgspec
 import pytest
 import sqlalchemy as sa
 
+from kilonova.compute.servers.device_volumes import OUR_KEY
 from kilonova.compute.servers.ports import MADE_FOR
 from kilonova.conductor.reconciler_loop import RECONCILERS
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core import ids, states
 from kilonova.db import cell_schema
 from kilonova.db.queries import requests, servers
-from kilonova.workflows.disks import OUR_KEY
 from tests.workflows.census import allocations, assert_stable, attachments, guests, living, ports, volumes
 from tests.workflows.cloud import Cloud
 from tests.workflows.repairs import applied, by_hand, pending

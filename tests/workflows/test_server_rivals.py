@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from kilonova.compute.servers import device_volumes
 from kilonova.core.request_spec import RequestSpec
 from kilonova.db.queries import requests, servers
 from kilonova.workflows import boot as booting
@@ -171,12 +172,18 @@ def test_a_late_attachment_that_the_rival_could_not_see_is_deleted(
 ) -> None:
     def lost(volumes: Any, *_: Any, **fields: Any) -> None:
         lose(cloud, *living(cloud), deleted=deleted)
-        unseen(monkeypatch, type(volumes), "list_attachments", disks, "attach", "remove_created", "release")
+        unseen(monkeypatch, type(volumes), "list_attachments", disks, "attachments_of")
+        unseen(monkeypatch, type(volumes), "list_attachments", device_volumes, "detach", "detach")
+        unseen(monkeypatch, type(volumes), "list_attachments", disks, "detach")
+
+    def begin(cloud: Cloud) -> None:
+        boot(cloud, devices=from_volume(made=False, flagged=False, volume_id=own))
+        cloud.failing_spawns = 1  # the first attempt uses the reservation of the request
+        before_first(monkeypatch, type(cloud.volumes), "create_attachment", lost)
 
     own = volume(cloud)
     cloud.own_volumes = frozenset((own,))
-    before_first(monkeypatch, type(cloud.volumes), "create_attachment", lost)
-    alive = tell(cloud, lambda cloud: boot(cloud, devices=from_volume(made=False, flagged=False, volume_id=own)))
+    alive = tell(cloud, begin)
     assert [server.vm_state for server in alive.values()] == ([] if deleted else ["active"])
 
 

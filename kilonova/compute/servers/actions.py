@@ -67,6 +67,7 @@ class Action:
     states that are not allowed although `tasks` is ANY. launched: the
     server must have been ACTIVE once. task_state: set when the action is accepted. workflow: the one that does the
     work. notification: sent when that begins and ends, a key of `notifications.NOTIFICATIONS`; empty for none.
+    as_user: the workflow gets the user's token.
     """
 
     name: str
@@ -79,6 +80,7 @@ class Action:
     lock: bool = True
     host: bool = False
     host_up: bool = False
+    as_user: bool = False
     task_state: str | None = None
     workflow: str = ""
     event: str = ""
@@ -130,11 +132,11 @@ ACTIONS: Final[tuple[Action, ...]] = (
     Action("unrescue", "unrescue", (s.RESCUED,), host=True, task_state="unrescuing",
            workflow="unrescue", event="compute_unrescue_instance", notification="unrescue"),
     Action("createImage", "createImage", _STABLE, lock=False, task_state="image_snapshot_pending",
-           workflow="snapshot", event="compute_snapshot_instance", notification="snapshot"),
+           workflow="snapshot", event="compute_snapshot_instance", notification="snapshot", as_user=True),
     Action("createImage-volumes", "createImage", _STABLE, lock=False,
            workflow="volume_image", event="api_snapshot_instance"),
     Action("createBackup", "createBackup", _STABLE, lock=False, task_state="image_backup",
-           workflow="snapshot", event="compute_backup_instance", notification="snapshot"),
+           workflow="snapshot", event="compute_backup_instance", notification="snapshot", as_user=True),
     Action("changePassword", "changePassword", (s.ACTIVE,), task_state="updating_password",
            workflow="change_password", event="compute_set_admin_password"),
     Action("trigger_crash_dump", "trigger_crash_dump", (s.ACTIVE, s.PAUSED, s.RESCUED, s.RESIZED, s.ERROR), host=True,
@@ -142,9 +144,9 @@ ACTIONS: Final[tuple[Action, ...]] = (
     Action("rebuild", "rebuild", (s.ACTIVE, s.STOPPED, s.ERROR), refuses=(SHARES, VTPM), task_state="rebuilding",
            workflow="rebuild", event="rebuild_server", notification="rebuild"),
     Action("rebuild-volume", "rebuild", (s.ACTIVE, s.STOPPED, s.ERROR), refuses=(SHARES, VTPM), task_state="rebuilding",
-           workflow="rebuild_volume", event="rebuild_server", notification="rebuild"),
+           workflow="rebuild_volume", event="rebuild_server", notification="rebuild", as_user=True),
     Action("shelve", "shelve", _STABLE, refuses=(SHARES, ACCELERATOR_PORTS, VTPM), host=True, task_state="shelving",
-           workflow="shelve", event="compute_shelve_instance", notification="shelve"),
+           workflow="shelve", event="compute_shelve_instance", notification="shelve", as_user=True),
     Action("shelveOffload", "shelveOffload", (s.SHELVED,), refuses=(ACCELERATOR_PORTS,),
            task_state="shelving_offloading",
            workflow="offload", event="compute_shelve_offload_instance", notification="shelve_offload"),

@@ -75,7 +75,8 @@ def accept(
     overrides = tuple(override(connection, tables, server.uuid, actions.overridden_by(row)))
     if row.action:
         records.start(connection, server.uuid, row.action, ctx)
-    order = Order(row.name, row.action, row.event, server.host, overrides, answered=held_s is None)
+    token = api.passwords.seal_token(ctx.auth_token) if row.as_user else None
+    order = Order(row.name, row.action, row.event, server.host, overrides, answered=held_s is None, sealed_token=token)
     new = NewWorkflow(ids.new_uuid(), row.workflow, server.uuid, params, ctx.to_message(), order)
     if held_s is None:
         journal.insert(connection, tables, new)

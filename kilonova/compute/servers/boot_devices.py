@@ -1,7 +1,7 @@
 """Decides which disks new servers get: those of the request, of the image and of the flavor.
 
-They are checked against the rules of the API and against the volume service. The workflow `build` creates and attaches
-the volumes later.
+They are checked against the rules of the API and against the volume service. `boot_volumes` reserves the volumes, and
+the workflow `build` attaches them.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from kilonova.clients.volumes import SnapshotNotFound, VolumeNotFound, VolumeTypeNotFound
+from kilonova.clients.volumes import SnapshotNotFound, VolumeNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.images import check_fits, for_boot
 from kilonova.compute.servers import device_names, device_syntax
@@ -205,8 +205,10 @@ def _sized(api: ApiContext, ctx: Context, device: BlockDevice, volumes: dict[str
         return device
     size = device.volume_size
     try:
-        if device.volume_type:
-            api.volumes.show_type(ctx, device.volume_type)
+        if device.volume_type and not any(  # the service looks up a single type only by its id
+            device.volume_type in (kind["id"], kind["name"]) for kind in api.volumes.list_types(ctx)
+        ):
+            raise DeviceInvalid(why=f"volume type {device.volume_type} could not be found.")
         if device.volume_id:
             size = int(volumes[device.volume_id]["size"])
         elif device.snapshot_id:
@@ -215,8 +217,6 @@ def _sized(api: ApiContext, ctx: Context, device: BlockDevice, volumes: dict[str
             for_boot(api, ctx, device.image_id)
     except SnapshotNotFound:
         raise DeviceInvalid(why=f"snapshot {device.snapshot_id} could not be found.") from None
-    except VolumeTypeNotFound:
-        raise DeviceInvalid(why=f"volume type {device.volume_type} could not be found.") from None
     if not size:
         raise DeviceInvalid(why=f"a volume made from {device.source_type} needs a volume_size.")
     return msgspec.structs.replace(device, volume_size=size)

@@ -13,11 +13,19 @@ from typing import Any
 import msgspec
 
 from kilonova.cells.cells import API
-from kilonova.compute import accelerators, images, quotas
+from kilonova.compute import accelerators, images, journaled_call, quotas
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.flavors import for_boot as flavor_for_boot
 from kilonova.compute.keypairs import for_boot as key_for_boot
-from kilonova.compute.servers import boot_devices, boot_networks, destination, guest_rules, unique_names
+from kilonova.compute.servers import (
+    boot_devices,
+    boot_networks,
+    boot_volumes,
+    destination,
+    device_volumes,
+    guest_rules,
+    unique_names,
+)
 from kilonova.compute.servers.boot_devices import Devices
 from kilonova.compute.servers.group_membership import group_of_hint, join
 from kilonova.compute.servers.names import hostname_of, numbered
@@ -29,7 +37,7 @@ from kilonova.core.pci.requests import to_text
 from kilonova.core.request_spec import FlavorSpec, ImageSpec, RequestSpec
 from kilonova.core.server import BlockDevice, Server, ServerExtra
 from kilonova.db.queries import journal, requests
-from kilonova.db.queries.new_workflow import NewWorkflow
+from kilonova.db.queries.new_workflow import NewWorkflow, Order
 
 _MOST_AT_ONCE = 1000
 
@@ -315,6 +323,9 @@ def _store(
     database, tables = api.database(API)
     workflow, password = ids.new_uuid(), _password(api, new)
     sealed = None if password is None else api.passwords.seal(password)
+    token = api.passwords.seal_token(ctx.auth_token) if device_volumes.to_create(devices.devices) else None
+    calls = boot_volumes.has_work(devices.devices, creates=token is None)
+    order = Order(answered=not calls, sealed_token=token)
     fit = quotas.server_fitter(api, ctx, spec)
     read_limits = quotas.limits_reader(api, ctx.project_id) if spec.group is not None else None
     with database.write() as connection:
@@ -329,9 +340,15 @@ def _store(
         made = [requests.BuildRequest(one, extra, _own(devices.devices), list(new.tags)) for one in servers]
         requests.insert(connection, made, msgspec.structs.replace(spec, num_instances=count))
         params = Boot(tuple(one.uuid for one in servers), sealed_password=sealed)
-        row = NewWorkflow(id=workflow, name="boot", subject=servers[0].uuid, params=params, context=ctx.to_message())
-        journal.insert(connection, tables, row)
-    wake(api, API, workflow, ctx)
+        row = NewWorkflow(workflow, "boot", servers[0].uuid, params, ctx.to_message(), order)
+        if calls:
+            call = journaled_call.hold(connection, api, ctx, API, row)
+        else:
+            journal.insert(connection, tables, row)
+    if calls:
+        boot_volumes.prepare(call, made, creates=token is None)
+    else:
+        wake(api, API, workflow, ctx)
     return Created(servers, server.reservation_id, password)
 
 

@@ -11,30 +11,19 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-import msgspec
-
-from kilonova.cells.cells import API
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import actions
+from kilonova.compute.servers import actions, boot_volumes
 from kilonova.compute.servers.begin import begin
 from kilonova.compute.servers.lookup import FoundServer, ServerNotFound, find, in_cell
-from kilonova.compute.waking import wake
-from kilonova.core import ids, states
+from kilonova.core import states
 from kilonova.core.context import Context
 from kilonova.core.server import BlockDevice, Server
-from kilonova.db.queries import journal, requests, servers
-from kilonova.db.queries.new_workflow import NewWorkflow
+from kilonova.db.queries import requests, servers
 from kilonova.sql import deadlocks
 
 _DELETE: Final = actions.ROWS["delete"]
 _SOFT_DELETE: Final = actions.ROWS["soft-delete"]
 _TRIES = 5  # other requests may change the server between the read and the claim
-
-
-class DeleteVolumes(msgspec.Struct, frozen=True):
-    """Parameters of the workflow `delete_volumes`."""
-
-    volumes: tuple[str, ...]
 
 
 def delete(api: ApiContext, ctx: Context, found: FoundServer, *, forced: bool = False) -> None:
@@ -60,20 +49,13 @@ def delete(api: ApiContext, ctx: Context, found: FoundServer, *, forced: bool = 
 def _cancel(api: ApiContext, ctx: Context, server: Server, devices: Iterable[BlockDevice]) -> bool:
     """Delete the build request, which cancels the build. False if a conductor has already taken the request.
 
-    A workflow deletes the volumes that were to be deleted with the server.
+    A workflow gives back its volumes, and deletes those that were to be deleted with the server.
     """
-    volumes = [device.volume_id for device in devices if device.volume_id and device.delete_on_termination]
-    owner = Context(user_id=server.user_id, project_id=server.project_id, request_id=ctx.request_id, overwrite=False)
-    params = DeleteVolumes(tuple(volumes))
-    new = NewWorkflow(ids.new_uuid(), "delete_volumes", server.uuid, params, owner.to_message())
     with api.cells.api.write() as connection:
         if not requests.drop_request(connection, server.uuid):
             return False
         requests.forget(connection, server.uuid)
-        if volumes:
-            journal.insert(connection, api.database(API)[1], new)
-    if volumes:
-        wake(api, API, new.id, ctx)
+        boot_volumes.give_back_later(connection, api, ctx, server, devices, deleted=True)
     return True
 
 

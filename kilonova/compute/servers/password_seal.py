@@ -1,6 +1,6 @@
-"""Encrypts the administrators' passwords of new servers while the journal stores them.
+"""Encrypts the administrators' passwords of new servers, and users' tokens, while the journal stores them.
 
-The keys are never in a database, so that a copy of a database, or deleted pages in an SQLite file, reveal no password.
+The keys are never in a database, so that a copy of a database, or deleted pages in an SQLite file, reveal neither.
 """
 
 from __future__ import annotations
@@ -57,6 +57,10 @@ class PasswordSeal:
         if not self._ciphers:
             raise PasswordsUnsupported
         return self._ciphers[0].encrypt(password.encode()).decode()
+
+    def seal_token(self, token: str | None) -> str | None:
+        """Encrypt a user's token. None without a token or a key."""
+        return self.seal(token) if token and self._ciphers else None
 
     def open(self, sealed: str) -> str:
         """Decrypt a password. Raises PasswordUnreadable."""

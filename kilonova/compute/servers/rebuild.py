@@ -39,6 +39,13 @@ class VolumeKeepsImage(Invalid):
     )
 
 
+class RootVolumeShared(Invalid):
+    """The volume service does not replace the content of a volume that another server uses."""
+
+    code = "root_volume_shared"
+    message = "Instance {server} cannot be rebuilt while its root volume {volume} is attached to another server."
+
+
 class NumaChanged(Invalid):
     """The new image asks for other NUMA cells, which only another claim on the host could give."""
 
@@ -70,8 +77,8 @@ def rebuild(
 ) -> tuple[FoundServer, str | None]:
     """Start to rebuild a server. Returns it as it will be, and its administrator's password if it gets one.
 
-    asked: the members of the request. reimage_allowed: a volume may get another image. Raises the errors of images,
-    flavors, key pairs, quotas, names and `begin`.
+    asked: the members of the request. reimage_allowed: a root volume gets the content of the image, also of the one
+    that it was made from. Raises the errors of images, flavors, key pairs, quotas, names and `begin`.
     """
     server, _ = in_cell(found)
     actions.check(api, actions.ROWS["rebuild"], server, ctx)
@@ -100,7 +107,7 @@ def rebuild(
         servers.change_extra(connection, server.uuid, extra)
         return params
 
-    action = "rebuild-volume" if other and boots_from_volume(devices) else "rebuild"
+    action = "rebuild-volume" if reimage_allowed and boots_from_volume(devices) else "rebuild"
     with ExitStack() as naming:
         name = attributes.get("display_name")
         naming.enter_context(unique_names.renaming(api, server.project_id, server.uuid, name))
@@ -152,7 +159,7 @@ def _other_image(
     *,
     reimage_allowed: bool,
 ) -> bool:
-    """Whether the root disk was made from another image. Raises VolumeKeepsImage."""
+    """Whether the root disk was made from another image. Raises VolumeKeepsImage and RootVolumeShared."""
     if not boots_from_volume(devices):
         return image.id != server.image_ref
     root = _root(devices)
@@ -160,6 +167,8 @@ def _other_image(
     other = (volume.get("volume_image_metadata") or {}).get("image_id") != image.id
     if other and not reimage_allowed:
         raise VolumeKeepsImage(image=image.id, server=server.uuid)
+    if reimage_allowed and any(one["server_id"] != server.uuid for one in volume["attachments"]):
+        raise RootVolumeShared(volume=volume["id"], server=server.uuid)
     return other
 
 

@@ -17,6 +17,7 @@ from kilonova.cells.cells import Cell
 from kilonova.clients.rest import Doc, EndpointNotFound, RemoteForbidden
 from kilonova.clients.volumes import VolumeNotFound
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers.device_volumes import OUR_KEY
 from kilonova.conductor.reconcilers import evidence
 from kilonova.conductor.reconcilers import volume_repairs as repairs
 from kilonova.conductor.reconcilers.findings import Finding
@@ -24,7 +25,6 @@ from kilonova.conductor.reconcilers.idle_servers import has_ended, idle_servers,
 from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.db.queries import block_devices, hosts, leftovers, repair_evidence
 from kilonova.db.queries.leftovers import Attached, Standing
-from kilonova.workflows.disks import OUR_KEY
 
 _HALF_DONE = ("reserved", "attaching")
 _HINT = "Does the service user have the admin role, and is this the right endpoint?"
@@ -67,11 +67,19 @@ def _of_volume_service(api: ApiContext, memory: Memory, page: list[Doc]) -> Iter
             yield from _of_unknown_server(api, memory, row)
         elif (row["instance"], row["id"]) not in known:
             yield _removal(api, row, server)
-        elif row["status"] in _HALF_DONE and server is not None and server.host is not None:
+        elif row["status"] in _HALF_DONE and server is not None and server.host is not None and _is_usable(api, row):
             text = (
                 f"Server {row['instance']} has volume {row['volume_id']}, whose attachment was not completed; it is now"
             )
             yield Finding(f"half {row['id']}", text, partial(repairs.complete, api, row))
+
+
+def _is_usable(api: ApiContext, attachment: Doc) -> bool:
+    """Whether the volume service is not writing an image to the volume, and has not failed to."""
+    try:
+        return api.volumes.show(None, attachment["volume_id"])["status"] not in ("downloading", "error")
+    except VolumeNotFound:
+        return False
 
 
 def _removal(api: ApiContext, attachment: Doc, server: Standing | None) -> Finding:

@@ -398,7 +398,7 @@ def _workflow_statements(dialect: str, tables: JournalTables, now: Any) -> dict[
     claim = sa.select(*columns).where(w.c.id == _bind("b_id"), sa.or_(live, overdue), takeable)
     release = w.update().where(held).values(state="running", wake_at=None, updated_at=_bind("at"))
     deadline = {"wake_at": now + _bind("wake_ms", sa.BigInteger)}
-    # params may contain a password, so they are cleared when the workflow ends
+    # params may contain a password or a token, so they are cleared when the workflow ends
     kept = sa.case((_bind("state", sa.String).in_(ENDED), sa.literal("{}", sa.Text)), else_=w.c.params)
     state = {"state": _bind("state"), "step": _bind("step"), "log": _bind("log"), "updated_at": _bind("at")}
     of_subject = (

@@ -13,7 +13,7 @@ from kilonova.sql.engine import Database
 
 
 class Stored(NamedTuple):
-    """Columns of a workflow. Its parameters are left out: they may contain a password."""
+    """Columns of a workflow. Its parameters are left out: they may contain a password or a token."""
 
     name: str
     context: str

@@ -18,6 +18,7 @@ class Order(msgspec.Struct, frozen=True, omit_defaults=True):
     row: name in the table of actions. action, event: names of the instance action and its event. host: the server's at
     that moment. overrides: ids of the workflows that this one has cancelled; None in journals of release 0.1.0.
     answered: False until the request knows the answer of a service that it calls (`compute.journaled_call`).
+    sealed_token: the user's, encrypted (`workflows.user_token`).
     """
 
     row: str = ""
@@ -26,6 +27,7 @@ class Order(msgspec.Struct, frozen=True, omit_defaults=True):
     host: str | None = None
     overrides: tuple[str, ...] | None = None
     answered: bool = True
+    sealed_token: str | None = None
 
 
 NO_PARAMS = NoParams()

@@ -100,7 +100,7 @@ def new_row(body: Row, owner: str | None) -> Row:
 def _create(req: Request) -> Answer:
     check_allowed(req, req.body, {})
     row = new_row(req.body, req.ctx.project_id)
-    quota = quotas.quota_of(req, row["owner"])
+    quota = quotas.quota_of(req)
 
     def work(connection: Connection) -> None:
         quotas.check(connection, quota, {quotas.COUNT: 1})
@@ -206,7 +206,7 @@ OPS: tuple[Op, ...] = (
 REFUSED = refused_creates(NOT_SERVED, NotServed)
 
 
-def make_context(database: Database, data_dir: Path, limits: Limits = lambda ctx, project: {}) -> ImageContext:
+def make_context(database: Database, data_dir: Path, limits: Limits = lambda project: {}) -> ImageContext:
     """The context of the image service; creates its tables, and resets uploads that a crash interrupted.
 
     limits: the unified limits of a project, asked at every create and upload.

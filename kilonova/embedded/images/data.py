@@ -19,7 +19,7 @@ def _upload(req: Request) -> None:
     if (req.header("Content-Type") or "").partition(";")[0].strip().lower() != _BYTES:
         raise NotBytes
     length = req.header("Content-Length")
-    quota = quotas.quota_of(req, req.target["owner"])
+    quota = quotas.quota_of(req)
     upload = Upload(req.api, quota, req.target["id"], req.stream, int(length) if length else None)
     fill(req.api, upload.begin(), upload, upload.expected)
 

@@ -49,15 +49,19 @@ class OverLimit(KilonovaError):
 
 @dataclass(frozen=True, slots=True)
 class Quota:
-    """The limits of a project by name; images without an owner have none."""
+    """The limits of a project by name; a caller without a project has none."""
 
     project: str | None
     limits: Mapping[str, int]
 
 
-def quota_of(req: Request, project: str | None) -> Quota:
-    """Asks the identity service, so never in a transaction. Raises Unavailable when it does not answer."""
-    given = req.api.limits(req.ctx, project) if project is not None else dict.fromkeys(DEFAULTS, UNLIMITED)
+def quota_of(req: Request) -> Quota:
+    """The limits of the caller's project: as in Glance, they apply whoever owns the image.
+
+    Asks the identity service, so never in a transaction. Raises Unavailable when it does not answer.
+    """
+    project = req.ctx.project_id
+    given = req.api.limits(project) if project is not None else dict.fromkeys(DEFAULTS, UNLIMITED)
     return Quota(project, {name: given.get(name, default) for name, default in DEFAULTS.items()})
 
 
@@ -102,7 +106,7 @@ def exceeded(connection: Connection, quota: Quota, name: str) -> OverLimit:
 
 
 def _usage(req: Request) -> dict[str, Any]:
-    quota = quota_of(req, req.ctx.project_id)
+    quota = quota_of(req)
     with req.api.database.read() as connection:
         used = _used(connection, quota.project)
     return {

@@ -99,8 +99,8 @@ class TooMany(KilonovaError):
     status, code, message = 413, "too_many", "An image can have at most {limit} {what}; this would make {count}."
 
 
-Limits = Callable[[Context, str], Mapping[str, int]]
-"""Gets the unified limits of a project by name, with the caller's token."""
+Limits = Callable[[str], Mapping[str, int]]
+"""Gets the unified limits of a project by name."""
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ from kilonova.embedded.resource.changes import commit, fetch
 from kilonova.embedded.resource.definition import Caller, caller_of
 from kilonova.embedded.store import Row
 from kilonova.embedded.volumes import quotas
-from kilonova.embedded.volumes.attachments import attachment_of, check_room, drop, settle
+from kilonova.embedded.volumes.attachments import attachment_of, check_room, check_unused, drop, settle
 from kilonova.embedded.volumes.conventions import ENTRIES, NAME, TEXT, Op, Request, bounded
 from kilonova.embedded.volumes.errors import AttachmentNotFound, InvalidInput, InvalidStatus, KeyNotFound
 from kilonova.embedded.volumes.server_events import EXTENDING, events_of
@@ -116,7 +116,20 @@ def _attach(c: Connection, caller: Caller, volume: Row, body: Any) -> None:
     settle(c, volume)
 
 
-def _detach(c: Connection, caller: Caller, volume: Row, body: Any) -> None:
+def _detach(req: Request) -> None:
+    caller, key = caller_of(req), req.path["id"]
+    with req.api.database.read() as c:
+        row = _chosen(c, fetch(c, caller, VOLUME, key), req.body)
+    check_unused(req, row)
+
+    def work(c: Connection) -> None:
+        volume = fetch(c, caller, VOLUME, key, lock=True)
+        drop(c, volume, _chosen(c, volume, {"attachment_id": row["id"]}))
+
+    commit(caller, work)
+
+
+def _chosen(c: Connection, volume: Row, body: Any) -> Row:
     held = attachments.find(c, {"volume_id": volume["id"]})
     key = (body or {}).get("attachment_id")
     chosen = [row for row in held if key in (None, row["id"])]
@@ -124,13 +137,17 @@ def _detach(c: Connection, caller: Caller, volume: Row, body: Any) -> None:
         raise AttachmentNotFound(id=key or f"of volume {volume['id']}")
     if len(chosen) > 1:
         raise InvalidInput("The volume has several attachments: name one as attachment_id.")
-    drop(c, caller, volume, chosen[0])
+    return chosen[0]
 
 
 def _reset_status(c: Connection, caller: Caller, volume: Row, body: Any) -> None:
     status = body.get("status")
     if body.get("attach_status") == "detached":
         attachments.delete(c, {"volume_id": volume["id"]})
+    if "migration_status" in body:
+        change(
+            c, volume["id"], migration_status=None if body["migration_status"] == "none" else body["migration_status"]
+        )
     if status is not None:
         _move(c, volume, (volume["status"],), status=status)
 
@@ -167,7 +184,7 @@ _DETACH = Obj(Field("attachment_id", Str(format="uuid", null=True)), Field("conn
 _RESET = Obj(
     Field("status", Enum(*_STATUSES)),
     Field("attach_status", Enum("detached", "attached")),
-    Field("migration_status", Raw({"type": "null"})),
+    Field("migration_status", Enum("none", "error", "success", None)),
     min=1,
 )
 
@@ -180,8 +197,6 @@ _ROWS: dict[str, tuple[Act, Type, int]] = {
     "os-begin_detaching": (_begin_detaching, _NOTHING, 202),
     "os-roll_detaching": (_roll_detaching, _NOTHING, 202),
     "os-attach": (_attach, _ATTACH, 202),
-    "os-detach": (_detach, _DETACH, 202),
-    "os-force_detach": (_detach, _DETACH, 202),
     "os-reset_status": (_reset_status, _RESET, 202),
     "os-set_image_metadata": (_set_image_metadata, Obj(Field("metadata", ENTRIES, required=True)), 200),
     "os-unset_image_metadata": (_unset_image_metadata, Obj(Field("key", Str(1, 255), required=True)), 200),
@@ -193,6 +208,8 @@ OPS: tuple[Op, ...] = (
         Op("POST", _PATH, _on_volume(act), policy=f"{_RULE}:{name}", action=name, body=body, ok=ok, errors=(409,))
         for name, (act, body, ok) in _ROWS.items()
     ),
+    *(Op("POST", _PATH, _detach, policy=f"{_RULE}:{name}", action=name, body=_DETACH, ok=202, errors=(409,))
+      for name in ("os-detach", "os-force_detach")),
     Op("POST", _PATH, _extend, policy=_RULE + ":os-extend", action="os-extend", errors=(409,), ok=202,
        body=Obj(Field("new_size", Int(1, 2**31 - 1), required=True)), flags={"in_use": "3.42"}),
     Op("POST", _PATH, _force_delete, policy="volume_extension:volume_admin_actions:force_delete",

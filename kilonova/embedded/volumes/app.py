@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from copy import copy
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -12,7 +11,6 @@ from kilonova.core import clock
 from kilonova.embedded import error_formats
 from kilonova.embedded.events import AppWithEvents, Outbox
 from kilonova.embedded.resource.absent import Absent, empty_lists, refusal
-from kilonova.embedded.resource.definition import caller_of
 from kilonova.embedded.store import Row, open_tables
 from kilonova.embedded.volumes import (
     actions,
@@ -182,14 +180,9 @@ _DOCUMENTS: tuple[Op, ...] = (
 
 
 def _in_project(req: Request) -> None:
-    """Lets the caller act in the project of the path: its own; services act in any."""
-    project = req.path["_project"]
-    if project != (req.ctx.project_id or ""):
-        caller = caller_of(req)
-        if not (caller.service and caller.privileged):
-            raise InvalidInput("Malformed request url: the project in the URL is not the token's.")
-        req.ctx = copy(req.ctx)
-        req.ctx.project_id = project
+    """The project in the path must be that of the token, whatever its roles."""
+    if req.path["_project"] != (req.ctx.project_id or ""):
+        raise InvalidInput("Malformed request url: the project in the URL is not the token's.")
 
 
 def _everywhere(ops: Iterable[Op]) -> tuple[Op, ...]:
@@ -250,6 +243,7 @@ def make_app(
                 images,
                 emit=emit,
                 swap=_no_compute if compute is None else compute.swap_volume,
+                attachment_of=(lambda _server, _volume: None) if compute is None else compute.attachment_of,
                 backend=backend,
                 image_service=files.images if files else None,
             ),

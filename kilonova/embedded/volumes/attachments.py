@@ -1,6 +1,6 @@
 """Attachments of volumes to servers: reserved, connected to a host, completed.
 
-The volume's status follows from them.
+As in Cinder, each of the three steps sets the volume's status; after a deletion it follows from those that are left.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from kilonova.embedded.store import Row
 from kilonova.embedded.volumes.backend import CREATING, REIMAGING, UPLOADING, has_job
 from kilonova.embedded.volumes.conventions import CONVENTIONS, HIDDEN, LIST, TEXT, Op, Request
 from kilonova.embedded.volumes.errors import (
+    AttachmentConflict,
     AttachmentNotFound,
     InUseByCompute,
     InvalidInput,
@@ -30,6 +31,7 @@ from kilonova.sql.connection import Connection
 
 MOST_ATTACHMENTS = 256
 """Cinder has no such bound; a volume is shown with all of them."""
+MIGRATING = "migrating"
 _PENDING = ("attaching", "reserved")
 
 
@@ -39,11 +41,16 @@ def settle(c: Connection, volume: Row) -> None:
     status = next(
         (
             after
-            for name, after in (("attaching", "attaching"), ("attached", "in-use"), ("reserved", "reserved"))
+            for name, after in (("attached", "in-use"), ("attaching", "attaching"), ("reserved", "reserved"))
             if name in held
         ),
         "available",
     )
+    if held or volume["migration_status"] != MIGRATING:
+        _set_status(c, volume, status)
+
+
+def _set_status(c: Connection, volume: Row, status: str) -> None:
     if volume["status"] != "error" and not has_job(c, volume, CREATING, REIMAGING, UPLOADING):
         change(c, volume["id"], status=status)
 
@@ -62,7 +69,8 @@ def _create(req: Request) -> Row:
         attachments.insert(c, row)
         if given.get("connector"):
             row |= _connect(c, volume, row, given["connector"])
-        settle(c, volume)
+        elif volume["multiattach"] or volume["status"] != "in-use":
+            _set_status(c, volume, "reserved")
     return handlers.shown(req, ATTACHMENT, row)
 
 
@@ -74,8 +82,8 @@ def attachment_of(volume: Row, **values: Any) -> Row:
 def _check_free(volume: Row, held: list[Row], server: str | None) -> None:
     """One server may hold several attachments, as it does while it moves; several servers need multiattach."""
     wanted = ("available", "downloading", "in-use") if volume["multiattach"] else ("available", "downloading")
-    same = bool(held) and server is not None and all(row["instance_uuid"] == server for row in held)
-    if volume["status"] not in wanted and not same:
+    same = server is not None and any(row["instance_uuid"] == server for row in held)
+    if volume["status"] not in wanted and not (same and volume["status"] in ("in-use", "reserved")):
         raise InvalidStatus(
             what="volume", id=volume["id"], wanted=f"{' or '.join(wanted)} to be reserved", now=volume["status"]
         )
@@ -96,9 +104,10 @@ def _connect(c: Connection, volume: Row, row: Row, connector: dict[str, Any]) ->
         "mountpoint": connector.get("mountpoint"),
         "attach_mode": connector.get("mode") or row["attach_mode"],
         "updated_at": clock.utcnow(),
-        "status": "attaching" if row["status"] == "reserved" else row["status"],
+        "status": "attaching",
     }
     attachments.update(c, row["id"], changes)
+    _set_status(c, volume, "attaching")
     return changes
 
 
@@ -111,8 +120,12 @@ def _held(c: Connection, caller: Caller, key: str) -> tuple[Row, Row]:
 def _update(req: Request) -> Row:
     with req.api.database.write() as c:
         volume, row = _held(c, caller_of(req), req.path["id"])
+        held = attachments.find(c, {"volume_id": volume["id"]})
+        if "error" in volume["status"]:
+            raise AttachmentConflict(id=row["id"], why=f"its volume is {volume['status']}")
+        if len(held) > 1 and not volume["multiattach"] and any(one["connector"] for one in held):
+            raise AttachmentConflict(id=row["id"], why="its volume has another attachment, and one is connected")
         row |= _connect(c, volume, row, req.body["attachment"]["connector"])
-        settle(c, volume)
     return handlers.shown(req, ATTACHMENT, row)
 
 
@@ -125,21 +138,29 @@ def _complete(req: Request) -> None:
         attachments.update(
             c, row["id"], {"status": "attached", "attached_at": row["attached_at"] or now, "updated_at": now}
         )
-        settle(c, volume)
+        _set_status(c, volume, "in-use")
 
 
 def _delete(req: Request) -> Row:
     caller = caller_of(req)
+    with req.api.database.read() as c:
+        row = fetch(c, caller, ATTACHMENT, req.path["id"])
+    check_unused(req, row)
     with req.api.database.write() as c:
-        volume, row = _held(c, caller, req.path["id"])
-        left = drop(c, caller, volume, row)
+        left = drop(c, *_held(c, caller, req.path["id"]))
     return {"attachments": _BRIEF.many(left, req)}
 
 
-def drop(c: Connection, caller: Caller, volume: Row, row: Row) -> list[Row]:
-    """Remove an attachment; answers those that are left. Raises InUseByCompute unless a service asks."""
-    if row["status"] == "attached" and row["instance_uuid"] is not None and not caller.service:
+def check_unused(req: Request, row: Row) -> None:
+    """Raise InUseByCompute if a server uses an attachment, unless there is a service token. It asks compute."""
+    if "service" in (req.ctx.service_roles or ()) or row["instance_uuid"] is None or row["connector"] is None:
+        return
+    if req.api.attachment_of(row["instance_uuid"], row["volume_id"]) == row["id"]:
         raise InUseByCompute(id=row["id"])
+
+
+def drop(c: Connection, volume: Row, row: Row) -> list[Row]:
+    """Remove an attachment, and return those that are left."""
     attachments.delete(c, row["id"])
     settle(c, volume)
     return attachments.find(c, {"volume_id": volume["id"]})
@@ -195,7 +216,7 @@ OPS: tuple[Op, ...] = (
     Op("GET", "/attachments", handlers.listing(ATTACHMENT, _BRIEF), since=_SINCE, **LIST),
     Op("GET", "/attachments/detail", handlers.listing(ATTACHMENT), since=_SINCE, **LIST),
     Op("GET", _ONE, handlers.showing(ATTACHMENT), since=_SINCE),
-    Op("PUT", _ONE, _update, policy=f"{_RULE}_update", body=wrap("attachment", _CHANGE), since=_SINCE),
+    Op("PUT", _ONE, _update, policy=f"{_RULE}_update", body=wrap("attachment", _CHANGE), since=_SINCE, errors=(409,)),
     Op("DELETE", _ONE, _delete, policy=f"{_RULE}_delete", since=_SINCE, errors=(409,)),
     Op("POST", _ONE + "/action", _complete, policy=f"{_RULE}_complete", action="os-complete", ok=204, since="3.44"),
 )

@@ -42,6 +42,10 @@ class Compute(Notifier, Protocol):
         """Have compute copy the data of a volume that a server uses to a new one. Raises when compute refuses."""
         ...
 
+    def attachment_of(self, server: str, volume: str) -> str | None:
+        """The id of the attachment by which a server has a volume; None if it does not have it."""
+        ...
+
 
 Images = Callable[[Context, str], Mapping[str, Any]]
 """Gets an image of the Image API with the caller's token. Raises NotFound."""
@@ -52,13 +56,14 @@ class VolumeContext:
     """The context of the volume service.
 
     emit: takes events for compute and returns at once. swap(server, old, new): has compute copy the data of a volume
-    that a server uses to a new one. image_service: takes uploads, if volumes have data.
+    that a server uses to a new one. attachment_of: as in `Compute`. image_service: takes uploads, if volumes have data.
     """
 
     database: Database
     images: Images
     emit: Callable[[Sequence[Event]], None]
     swap: Callable[[str, str, str], None]
+    attachment_of: Callable[[str, str], str | None]
     backend: Backend
     image_service: ImageService | None
 

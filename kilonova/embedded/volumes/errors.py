@@ -33,6 +33,14 @@ class InUseByCompute(Conflict):
     code, message = "in_use_by_compute", "Attachment {id} belongs to a server: detach the volume from the server."
 
 
+class AttachmentConflict(Conflict):
+    code, message = "attachment_conflict", "Attachment {id} cannot be connected: {why}."
+
+
+class SeveralAttachments(Conflict):
+    code, message = "several_attachments", "Volume {id} has several attachments, so it cannot get another image."
+
+
 class TooManyEntries(Invalid):
     code, message = "too_many_entries", "{what} may have {limit} entries at most."
 

@@ -13,7 +13,7 @@ from kilonova.core.errors import KilonovaError
 from kilonova.embedded.resource.changes import commit, fetch, new_row
 from kilonova.embedded.resource.definition import caller_of
 from kilonova.embedded.store import Row
-from kilonova.embedded.volumes.attachments import settle
+from kilonova.embedded.volumes.attachments import MIGRATING, settle
 from kilonova.embedded.volumes.backend import Backend, volume_file
 from kilonova.embedded.volumes.conventions import Op, Request
 from kilonova.embedded.volumes.errors import InvalidInput
@@ -23,7 +23,7 @@ from kilonova.http.fields import UUID, Bool, Field, Obj, Str
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
-MIGRATING, SUCCESS, ERROR = "migrating", "success", "error"
+SUCCESS, ERROR = "success", "error"
 
 
 def _target_of(volume: str) -> str:
@@ -89,6 +89,7 @@ def _complete(req: Request) -> Row:
 
     def work(c: Connection) -> None:
         fetch(c, caller, VOLUME, key, lock=True)
+        fetch(c, caller, VOLUME, target)
         finish(c, req.api.backend, key, target, failed=req.body.get("error", False))
 
     commit(caller, work)
@@ -104,10 +105,11 @@ def finish(c: Connection, backend: Backend, key: str, target: str, *, failed: bo
         attachments.delete(c, {"volume_id": target})
         change(c, key, migration_status=ERROR)
     else:
+        attachments.delete(c, {"volume_id": key})
         attachments.update(c, {"volume_id": target}, {"volume_id": key})
         change(c, key, host=other["host"], name_id=target, migration_status=SUCCESS)
         backend.allocate(volume | {"name_id": target})  # it may have been extended meanwhile
-        settle(c, volume)
+        settle(c, volume | {"migration_status": SUCCESS})
     volumes.delete(c, target)
     backend.queue(c, "delete", other, None, volume_file(other if failed else volume))
 

@@ -12,8 +12,9 @@ from kilonova.embedded.volumes.attachments import settle
 from kilonova.embedded.volumes.backend import REIMAGING, volume_file
 from kilonova.embedded.volumes.conventions import Op, Request
 from kilonova.embedded.volumes.create import check_size, image_of, metadata_of
-from kilonova.embedded.volumes.errors import InvalidStatus
+from kilonova.embedded.volumes.errors import InvalidStatus, SeveralAttachments
 from kilonova.embedded.volumes.server_events import events_of
+from kilonova.embedded.volumes.tables import attachments
 from kilonova.embedded.volumes.volumes import VOLUME, change
 from kilonova.http.fields import BOOL, UUID, Field, Obj
 from kilonova.sql.connection import Connection
@@ -26,6 +27,8 @@ def _reimage(req: Request) -> None:
 
     def work(c: Connection) -> None:
         volume = fetch(c, caller, VOLUME, req.path["id"], lock=True)
+        if len(attachments.find(c, {"volume_id": volume["id"]})) > 1:
+            raise SeveralAttachments(id=volume["id"])
         if volume["status"] not in statuses:
             raise InvalidStatus(what="volume", id=volume["id"], wanted=" or ".join(statuses), now=volume["status"])
         check_size(volume["size"], image)

@@ -49,16 +49,18 @@ def named(c: Connection, caller: Caller, key: str | None) -> Row:
     return found
 
 
-def _by_name(handler: Handler) -> Handler:
-    """The same for a type whose id or name is in the path; to show, `default` is the default one."""
+def _or_default(handler: Handler) -> Handler:
+    """The same for a type that the caller sees, by the id in the path. To show, `default` is the default one."""
 
-    def named_in_path(req: Request) -> Any:
+    def with_id(req: Request) -> Any:
         key = None if req.path["id"] == "default" and req.op.method == "GET" else req.path["id"]
+        if key is not None and not ids.is_uuid_like(key):
+            raise TypeNotFound(id=key)
         with req.api.database.read() as c:
             req.path["id"] = named(c, caller_of(req), key)["id"]
         return handler(req)
 
-    return named_in_path
+    return with_id
 
 
 def _create(c: Connection, caller: Caller, row: Row) -> None:
@@ -166,11 +168,11 @@ _TYPE, _EXTRA = "volume_extension:type", "volume_extension:types_extra_specs"
 OPS: tuple[Op, ...] = (
     Op("GET", "/types", handlers.listing(TYPE), policy=f"{_TYPE}_get_all", **LIST),
     Op("POST", "/types", handlers.creating(TYPE), policy=f"{_TYPE}_create", body=TYPE.body("create"), errors=(409,)),
-    Op("GET", _ONE, _by_name(handlers.showing(TYPE)), policy=f"{_TYPE}_get"),
-    Op("PUT", _ONE, _by_name(handlers.updating(TYPE)), policy=f"{_TYPE}_update", body=TYPE.body("update", min=1),
+    Op("GET", _ONE, _or_default(handlers.showing(TYPE)), policy=f"{_TYPE}_get"),
+    Op("PUT", _ONE, _or_default(handlers.updating(TYPE)), policy=f"{_TYPE}_update", body=TYPE.body("update", min=1),
        errors=(409,)),
-    Op("DELETE", _ONE, _by_name(handlers.deleting(TYPE)), policy=f"{_TYPE}_delete", ok=202),
-    Op("GET", f"{_ONE}/encryption", _by_name(_encryption), policy="volume_extension:volume_type_encryption:get"),
+    Op("DELETE", _ONE, _or_default(handlers.deleting(TYPE)), policy=f"{_TYPE}_delete", ok=202),
+    Op("GET", f"{_ONE}/encryption", _or_default(_encryption), policy="volume_extension:volume_type_encryption:get"),
     Op("GET", _SPECS, _specs, policy=f"{_EXTRA}:index"),
     Op("POST", _SPECS, _add_specs, policy=_EXTRA, body=wrap("extra_specs", ENTRIES)),
     Op("GET", f"{_SPECS}/{{key}}", _spec, policy=f"{_EXTRA}:index"),

@@ -11,7 +11,7 @@ from kilonova.embedded.resource import handlers, lists
 from kilonova.embedded.resource.changes import fetch
 from kilonova.embedded.resource.definition import Attribute, Caller, Resource, caller_of
 from kilonova.embedded.store import Row
-from kilonova.embedded.volumes.backend import CREATING, UPLOADING, has_job, snapshot_file, volume_file
+from kilonova.embedded.volumes.backend import CREATING, UPLOADING, snapshot_file, volume_file
 from kilonova.embedded.volumes.conventions import (
     COMMON,
     CONVENTIONS,
@@ -72,7 +72,7 @@ def remove(caller: Caller, key: str, *, forced: bool = False, cascade: bool = Fa
     """Delete a volume. Raises VolumeNotFound, InvalidStatus, InvalidInput (attached, has snapshots)."""
     with caller.api.database.write() as c:
         row = fetch(c, caller, VOLUME, key, lock=True)
-        if row["status"] not in DELETABLE and not forced and not has_job(c, row, CREATING):
+        if row["status"] not in DELETABLE and not forced:
             raise InvalidStatus(what="volume", id=key, wanted=" or ".join(DELETABLE), now=row["status"])
         if attachments.find(c, {"volume_id": key}) and not forced:
             raise InvalidInput(f"Invalid volume: volume {key} is still attached, so it cannot be deleted.")

@@ -14,13 +14,12 @@ from kilonova.bus.guest import Disk
 from kilonova.cells import group_hosts
 from kilonova.clients.network import PortNotFound
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import port_binding
+from kilonova.compute.servers import device_volumes, port_binding
 from kilonova.compute.servers.port_binding import Vif
 from kilonova.core.errors import TryAgain
 from kilonova.core.location import Location
 from kilonova.core.server import Server
 from kilonova.db.queries import block_devices, leftovers, migrations, servers
-from kilonova.workflows import disks
 from kilonova.workflows.moves import allocations
 from kilonova.workflows.moves.state import MoveRun, MoveState
 from kilonova.workflows.step import Outcome, StepFunction
@@ -52,7 +51,7 @@ def align_volumes(
     if not any(disk.volume_id for disk in run.state.source_disks) and check is None:
         return
     found = api.volumes.list_attachments(None, all_tenants=True, instance_id=run.subject)
-    devices = disks.volumes_of(block_devices.of(api.cells.database(run.database), run.subject))
+    devices = device_volumes.volumes_of(block_devices.of(api.cells.database(run.database), run.subject))
     used = {device.attachment_id for device in devices}
     moved = {one.volume_id for one in devices} | {one.volume_id for one in before or run.state.source_disks}
     unused = [row["id"] for row in found if row["id"] not in used and row["volume_id"] in moved]

@@ -15,6 +15,7 @@ from kilonova.bus.guest import Disk, GuestSpec, Image
 from kilonova.bus.guest_commands import Destroy, Power, Spawn, Ticket, guest_destroy, guest_power, guest_spawn
 from kilonova.compute.accelerators import profile_of
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers import device_volumes
 from kilonova.core import json, states
 from kilonova.core.errors import KilonovaError
 from kilonova.core.pci.placement import providers_of
@@ -152,7 +153,7 @@ def _write_devices(connection: Connection, run: MoveRun) -> None:
     for uuid in before - {device.uuid for device in run.state.devices}:
         block_devices.delete(connection, uuid)
     block_devices.insert(connection, run.subject, [device for device in run.state.devices if device.uuid not in before])
-    for device in disks.volumes_of(list(run.state.devices)):
+    for device in device_volumes.volumes_of(list(run.state.devices)):
         block_devices.change(
             connection, device.uuid, attachment_id=device.attachment_id, connection_info=device.connection_info
         )

@@ -80,11 +80,7 @@ def attach_volumes(api: ApiContext, run: MoveRun, server: Server) -> tuple[Block
 
 
 def _attach(api: ApiContext, run: MoveRun, server: Server, device: BlockDevice) -> BlockDevice:
-    volume = device.volume_id or ""
-    if server.host is None:
-        attachment = api.volumes.create_attachment(None, volume, server.uuid)
-    else:
-        attachment = disks.attach(api, run.ctx, server, volume, device.device_name, may_exist=False)
+    attachment = disks.attach(api, run.ctx, server, device.volume_id or "", device.device_name, may_exist=False)
     return replace(device, attachment_id=attachment["id"], connection_info=disks.connection_text(attachment))
 
 

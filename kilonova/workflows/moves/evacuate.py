@@ -17,7 +17,7 @@ from kilonova.core.errors import Conflict
 from kilonova.db.queries import migrations
 from kilonova.workflows.commands import command
 from kilonova.workflows.moves import arrival
-from kilonova.workflows.moves.alignment import compensated, hold_hosts
+from kilonova.workflows.moves.alignment import align_volumes, compensated, hold_hosts
 from kilonova.workflows.moves.arrival import ACCELERATORS, PLUG, RUN, SPAWN, SWITCH
 from kilonova.workflows.moves.connections import CONNECT
 from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, on_each_host
@@ -36,6 +36,7 @@ from kilonova.workflows.step import (
     declare,
 )
 
+_DETACHED = "source_detached"  # note
 _CHECK_EACH_S = 5.0  # a host that has just died looks alive until its last heartbeat is old enough
 
 
@@ -62,12 +63,17 @@ def evacuate() -> Workflow[Move, MoveState]:
             PLUG,
         ),
         SWITCH,
-        RUN,
+        replace(
+            RUN,
+            do=run_alone,
+            why="The old host may only be cut off and still write, so it loses the volumes before the new guest runs.",
+            tries=10,
+        ),
         Step(
             "release",
             compensated(release),
             NOTHING,
-            why="The old host loses the volumes, and the server no longer counts there.",
+            why="The old host loses the shares, and the server no longer counts there.",
             tries=10,
         ),
     )
@@ -103,6 +109,14 @@ def fence(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
         return Parked(outcome.waits, _CHECK_EACH_S)
     arrival.release_source_accelerators(api, run)
     return Done(write=record(run, status="pre-migrating"))
+
+
+def run_alone(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
+    """Delete the attachments of the old host, then let the new guest run."""
+    if _DETACHED not in run.notes and any(disk.volume_id for disk in run.state.source_disks):
+        align_volumes(api, run)
+        run.note(_DETACHED, True)
+    return RUN.do(api, run)
 
 
 def release(api: ApiContext, run: MoveRun) -> None:

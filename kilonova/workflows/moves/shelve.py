@@ -62,7 +62,7 @@ def shelve() -> Workflow[Shelve, ShelveState]:
         ),
         Step(
             "upload",
-            root_image.upload(lambda run: run.params.image),
+            root_image.upload(lambda run: run.params.image, lambda api, run: server_of(api, run).project_id),
             NOTHING,
             why="A root disk that is a volume needs no image.",
             task_state="shelving_image_uploading",

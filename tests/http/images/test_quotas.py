@@ -25,9 +25,7 @@ def limits() -> dict[str, int]:
 
 @pytest.fixture(params=KINDS)
 def app(request: pytest.FixtureRequest, shared: Shared, directory: Path, limits: dict[str, int]) -> Any:
-    return make_app(
-        make_context(shared.empty(request.param, "images", metadata), directory, lambda ctx, project: limits)
-    )
+    return make_app(make_context(shared.empty(request.param, "images", metadata), directory, lambda project: limits))
 
 
 def together(*calls: Callable[[], Answer]) -> list[int]:
@@ -136,13 +134,16 @@ def test_a_limit_of_minus_one_is_none(demo: Client, limits: dict[str, int]) -> N
     assert demo.upload(demo.create()["id"], b"x", length=10**30).status == 413
 
 
-def test_an_image_counts_for_the_project_that_owns_it(demo: Client, admin: Client, limits: dict[str, int]) -> None:
+def test_an_image_counts_for_its_owner_but_the_callers_limits_apply(
+    demo: Client, admin: Client, limits: dict[str, int]
+) -> None:
     limits["image_count_total"] = 1
     assert admin.ask("POST", "/v2/images", {"owner": "pdemo"}).status == 201
-    assert admin.ask("POST", "/v2/images", {"owner": "pdemo"}).status == 413
+    assert admin.ask("POST", "/v2/images", {"owner": "pdemo"}).status == 201
     assert demo.ask("POST", "/v2/images", {}).status == 413
     assert admin.ask("POST", "/v2/images", {"owner": None}).status == 201
     assert admin.ask("POST", "/v2/images", {}).status == 201
+    assert admin.ask("POST", "/v2/images", {"owner": "pdemo"}).status == 413
 
 
 def test_a_deleted_image_stops_its_upload_soon(demo: Client, directory: Path) -> None:

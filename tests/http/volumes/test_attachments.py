@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from kilonova.embedded.volumes import attachments
+from kilonova.embedded.volumes.app import make_app
 from tests.http.volumes.conftest import IMAGE, SECOND, SERVER
 
 
@@ -65,9 +67,12 @@ def test_a_second_server_needs_multiattach_and_the_same_server_does_not(service:
     assert {one["server_id"] for one in demo.show(shared)["attachments"]} == {SERVER, SECOND}
 
 
-def test_a_users_own_delete_of_a_servers_attachment_is_a_conflict(service: Any, demo: Any, admin: Any) -> None:
+def test_a_users_own_delete_of_a_servers_attachment_is_a_conflict(database: Any, service: Any, demo: Any) -> None:
     key = demo.make()["id"]
     made = _reserve(service, key)
+    compute = SimpleNamespace(swap_volume=None, attachment_of=lambda _server, _volume: made["id"])
+    demo = replace(demo, app=make_app(database, images=None, compute=compute))
+    admin = replace(service, app=demo.app)  # the role service is not a service token
     _complete(service, made["id"])
     for client in (demo, admin):
         assert client.ask("DELETE", f"/attachments/{made['id']}")[0] == 409

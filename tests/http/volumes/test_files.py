@@ -88,14 +88,15 @@ def test_copies_have_the_data_of_their_moment_and_outlive_their_source(demo: Cli
     until(lambda: {path.name for path in folder.iterdir()} == {f"volume-{restored}", f"volume-{clone}"})
 
 
-def test_a_slow_download_delays_no_other_volume_and_can_be_deleted(
-    demo: Client, folder: Path, images: OneImage
+def test_a_slow_download_delays_no_other_volume_and_is_deleted_only_by_force(
+    demo: Client, admin: Client, folder: Path, images: OneImage
 ) -> None:
     images.flowing.clear()
     slow = demo.make(imageRef=IMAGE["id"])["id"]
     assert content(demo, folder, demo.make(source_volid=demo.make()["id"])["id"]) == b""
     assert demo.show(slow)["status"] == "creating"
-    demo.ok("DELETE", f"/volumes/{slow}")
+    assert demo.ask("DELETE", f"/volumes/{slow}")[0] == 400
+    admin.ok("DELETE", f"/volumes/{slow}?force=true")
     images.flowing.set()
     until(lambda: not list(folder.glob(f"*{slow}*")))
 

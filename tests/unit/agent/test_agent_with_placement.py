@@ -47,7 +47,7 @@ def app(tmp_path: Path) -> Iterator[Counting]:
 
 
 def client(app: Counting) -> HttpPlacement:
-    return HttpPlacement(RestClient("placement", "http://local", WsgiTransport(app), FixedToken("token", None)))
+    return HttpPlacement(RestClient("placement", "http://local", WsgiTransport(app), FixedToken("token")))
 
 
 def bring(app: Counting, directory: Path, count: int = 3, disabled: tuple[str, ...] = ()) -> SimulatedDriver:

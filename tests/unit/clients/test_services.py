@@ -157,15 +157,13 @@ def test_volumes_are_addressed_in_the_project_of_the_users_token() -> None:
     assert transport.asked[0][2]["OpenStack-API-Version"] == "volume 3.44"
 
 
-def test_a_service_lists_and_makes_volumes_for_the_project_it_works_for() -> None:
-    transport = Scripted((200, {"volumes": []}), (202, {"volume": {}}), (202, {"volume": {}}))
+def test_a_service_lists_volumes_of_the_project_it_works_for_and_creates_them_as_the_user() -> None:
+    transport = Scripted((200, {"volumes": []}), (202, {"volume": {}}))
     client = volumes.HttpVolumes(rest(transport))
     client.list_volumes(Context(project_id="p"), name="n")
-    client.create(Context(project_id="p"), size=1)
     client.create(Context(project_id="p", auth_token="own"), size=1)
     assert transport.lines == [
         "GET /volumes/detail?all_tenants=true&project_id=p&name=n",
-        "POST /p/volumes",
         "POST /p/volumes",
     ]
 

@@ -1,0 +1,92 @@
+"""Creates, finds and gives back the volumes of a server's block devices, for requests and for workflows.
+
+All but `create` can be repeated: a volume that was created for a block device has the device's uuid in its metadata,
+and an attachment is found by its server and volume.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from kilonova.clients.rest import Doc
+from kilonova.clients.volumes import VolumeNotFound
+from kilonova.compute.api_context import ApiContext
+from kilonova.core.context import Context
+from kilonova.core.server import BlockDevice, Server
+
+OUR_KEY: Final = "kilonova_device"
+"""Metadata key that marks a volume as created for a block device. Its value is the device's uuid."""
+BEING_CREATED: Final = ("creating", "downloading")
+
+
+def volumes_of(devices: Iterable[BlockDevice]) -> list[BlockDevice]:
+    """The devices that are volumes."""
+    return [device for device in devices if device.destination_type == "volume" and not device.no_device]
+
+
+def to_create(devices: Iterable[BlockDevice]) -> list[BlockDevice]:
+    """The devices whose volumes Compute creates."""
+    return [device for device in volumes_of(devices) if device.source_type != "volume"]
+
+
+def create(api: ApiContext, user: Context, server: Server, device: BlockDevice) -> Doc:
+    """Begin to create the volume of a device. user: with a token, whose project will own the volume."""
+    fields: Doc = {"name": "", "metadata": {OUR_KEY: device.uuid}, "volume_type": device.volume_type}
+    if device.source_type == "image":
+        fields["imageRef"] = device.image_id
+    elif device.source_type == "snapshot":
+        fields["snapshot_id"] = device.snapshot_id
+    if not api.settings.cross_az_attach:
+        fields["availability_zone"] = server.availability_zone
+    return api.volumes.create(user, size=device.volume_size or 1, **fields)
+
+
+def created_for(api: ApiContext, owner: Context, device: BlockDevice) -> Doc | None:
+    """The volume that was created for a device, unless it is being deleted. owner: of the server's project."""
+    # Of two, every conductor chooses the same. Cinder reads the filter as a Python literal.
+    found = api.volumes.list_volumes(owner, metadata=repr({OUR_KEY: device.uuid}), sort="created_at:asc")
+    ours = (volume for volume in found if (volume.get("metadata") or {}).get(OUR_KEY) == device.uuid)
+    return next((volume for volume in ours if volume["status"] != "deleting"), None)
+
+
+def attachments_of(api: ApiContext, volume: str, server: str) -> list[Doc]:
+    """The attachments of a volume to a server."""
+    # without a user's context: that of an administrator may belong to another project than the volume
+    return api.volumes.list_attachments(None, all_tenants=True, volume_id=volume, instance_id=server)
+
+
+def detach(api: ApiContext, owner: Context, server: str, device: BlockDevice) -> str | None:
+    """Delete the server's attachments to the volume of a device. Returns the volume's id, None when there is none."""
+    volume = device.volume_id
+    if volume is None:
+        found = created_for(api, owner, device)
+        volume = found["id"] if found else None
+    if volume is not None:
+        for attachment in attachments_of(api, volume, server):
+            api.volumes.delete_attachment(owner, attachment["id"])
+    return volume
+
+
+def give_back(api: ApiContext, owner: Context, server: str, devices: Iterable[BlockDevice]) -> bool:
+    """Detach the volumes of a server that is not built, and delete those that were created for it.
+
+    Returns False if one is still being created: the volume service deletes it only afterwards.
+    """
+    finished = True
+    for device in volumes_of(devices):
+        volume = detach(api, owner, server, device)
+        if volume is not None and device.source_type != "volume":
+            finished &= delete_created(api, volume)
+    return finished
+
+
+def delete_created(api: ApiContext, volume: str) -> bool:
+    """Begin to delete a volume, unless that has begun. Returns False while it is being created."""
+    try:
+        status = api.volumes.show(None, volume)["status"]
+    except VolumeNotFound:
+        return True
+    if status not in (*BEING_CREATED, "deleting"):
+        api.volumes.delete(None, volume)
+    return status not in BEING_CREATED
