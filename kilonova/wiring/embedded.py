@@ -245,9 +245,7 @@ class Embedded:
         context = images.make_context(
             self.databases["images"],
             self.settings.image_dir,
-            lambda project: identity.limits(
-                project, region
-            ),  # as the service user: the caller's token may have expired
+            lambda project: identity.limits(project, region),  # not with a token that may have expired
         )
         if self.settings.starter_images:
             bootstrap_images(context, owner=owner)
