@@ -21,7 +21,7 @@ from kilonova.core.request_spec import Selection
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import compute_nodes, servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows import accelerators, group_hosts, guests, plugging, ports
+from kilonova.workflows import accelerators, group_hosts, guests, plugging, ports, user_token
 from kilonova.workflows.build_devices import devices, give_back_volumes, local_disks, undo_devices
 from kilonova.workflows.build_parameters import Build, BuildRun, BuildState, is_repeated, server_of
 from kilonova.workflows.commands import command
@@ -181,7 +181,8 @@ def networking(api: ApiContext, run: BuildRun) -> Done[BuildState]:
         interfaces = [with_allocation(entry, mappings) for entry in interfaces]
     made: list[str] = []
     run.on_fenced(lambda: ports.delete_unused(api, made, run.state.vifs), at_end=True)
-    vifs = ports.ensure(api, server, interfaces, run.params.groups, may_exist=is_repeated(run), made=made, ctx=run.ctx)
+    user = run.ctx.with_token(user_token.of(api, run))
+    vifs = ports.ensure(api, server, interfaces, run.params.groups, may_exist=is_repeated(run), made=made, ctx=user)
     if not vifs:
         return Done()
     return Done(BuildState(vifs=tuple(vifs)), lambda connection: _set(connection, run.subject, {"network_info": vifs}))

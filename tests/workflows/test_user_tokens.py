@@ -12,6 +12,7 @@ from tests.workflows.cloud import PROJECT, TOKEN
 from tests.workflows.image_requests import create_image
 from tests.workflows.stories import boot, booted, from_volume, rebuild, remove, tell_through_kills
 from tests.workflows.test_passwords import finish, stored
+from tests.workflows.test_ports_of_servers import change_network
 from tests.workflows.test_server_failures import fault
 from tests.workflows.workflow_stories import server_on_a_volume
 
@@ -111,3 +112,12 @@ def test_a_volume_that_cannot_be_reimaged_for_its_user_is_attached_again(cloud):
     cloud.run()
     assert "no longer accepts the token" in fault(cloud, server)
     assert [status for status, _ in volumes(cloud).values()] == ["in-use"]
+
+
+def test_a_name_for_designate_is_set_with_the_users_token(cloud, monkeypatch):
+    change_network(cloud, dns_domain="example.org.")
+    boot(cloud)
+    tokens, as_user = [], cloud.network.as_user
+    monkeypatch.setattr(cloud.network, "as_user", lambda ctx: tokens.append(ctx.auth_token) or as_user(ctx))
+    assert finish(cloud).vm_state == "active"
+    assert tokens == [TOKEN]

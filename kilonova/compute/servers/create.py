@@ -323,7 +323,8 @@ def _store(
     database, tables = api.database(API)
     workflow, password = ids.new_uuid(), _password(api, new)
     sealed = None if password is None else api.passwords.seal(password)
-    token = api.passwords.seal_token(ctx.auth_token) if device_volumes.to_create(devices.devices) else None
+    as_user = device_volumes.to_create(devices.devices) or any(one.get("dns_domain") for one in spec.requested_networks)
+    token = api.passwords.seal_token(ctx.auth_token) if as_user else None
     calls = boot_volumes.has_work(devices.devices, creates=token is None)
     order = Order(answered=not calls, sealed_token=token)
     fit = quotas.server_fitter(api, ctx, spec)
