@@ -22,7 +22,7 @@ def release_names() -> list[str]:
 def export(release: str, directory: Path) -> Path:
     """Write the code of a release into a directory, and return that. Raises Failure if git does not have it."""
     revision = f"v{release}" if "." in release else release
-    command = ["git", "archive", revision, "kilonova", "tools", "pyproject.toml"]
+    command = ["git", "archive", revision, "kilonova", "tools", "pyproject.toml", "docs/operate/examples"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True)
     if done.returncode:
         raise Failure(

@@ -18,7 +18,7 @@ from tests.upgrade.keep import people, up
 from tools.released import environment_of, release_names
 
 PATIENCE = 90
-ORDER = ("embedded", "placement", "agent", "scheduler", "conductor", "api")
+ORDER = ("placement", "agent", "scheduler", "conductor", "api", "embedded")
 KINDS = ("postgresql", "mariadb")
 PLACEMENT = {"service": "/placement", "OpenStack_API_Version": "placement 1.38"}
 

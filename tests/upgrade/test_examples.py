@@ -1,0 +1,22 @@
+"""The example files of each release work unchanged."""
+
+import pytest
+
+from kilonova.clients.auth import SERVICES
+from kilonova.conf.load import load
+from kilonova.wiring.service_users import ServiceUsers
+from tools.released import release_names
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("release", release_names())
+def test_all_options_are_read_and_one_user_calls_all_services(release, code_of, caplog):
+    files = {path.stem: path for path in (code_of(release) / "docs/operate/examples").glob("*.conf")}
+    assert {"kilonova", "agent", "placement"} <= files.keys()
+    for name, path in files.items():
+        conf = load([path], application="placement" if name == "placement" else "compute")
+        if name in ("kilonova", "agent", "libvirt-agent"):
+            users = ServiceUsers(conf)
+            assert {users.credentials_of(group) for group in SERVICES} == {"keystone_authtoken"}
+            assert len({users.tokens(group) for group in SERVICES}) == 1
+    assert caplog.messages == []
