@@ -124,6 +124,7 @@ up_ceph() {
     once ceph-monitor make_ceph_monitor
     start ceph-mon controller ceph-mon -f -i a
     once ceph-mgr-key ceph auth get-or-create mgr.a mon 'profile mgr' osd 'allow *' -o /var/lib/ceph/mgr/ceph-a/keyring
+    once ceph-clients ceph osd set-require-min-compat-client mimic # so that a snapshot with clones can be deleted
     once ceph-osd-id ceph osd new $FSID
     once ceph-osd-key ceph auth get-or-create osd.0 mon 'profile osd' mgr 'profile osd' osd 'allow *' \
         -o /var/lib/ceph/osd/ceph-0/keyring
