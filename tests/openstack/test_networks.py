@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.openstack.access import User, control, eventually, other_host
-from tests.openstack.leftovers import assert_no_leftovers
+from tests.openstack.access import User, control, eventually, other_host, output
+from tests.openstack.leftovers import assert_no_leftovers, differences
 
 MIGRATE = {"host": None, "block_migration": "auto"}
 
@@ -96,3 +96,34 @@ def test_a_guest_takes_a_new_mtu_at_a_hard_reboot_and_keeps_it_and_its_port_in_l
     assert control("on", other_host(source), "cat", f"/sys/class/net/tap{port['id'][:11]}/mtu") == "1300"
     assert server.run("cat /sys/class/net/eth0/mtu") == "1300"
     eventually(lambda: port_of(project, port["id"])["status"] == "ACTIVE")
+
+
+def test_a_port_that_neutron_cannot_bind_is_named_and_released(project):
+    port = own_port(project, **{"binding:vnic_type": "smart-nic"})
+    server = project.create(networks=[{"port": port}, {"uuid": project.network}])
+    eventually(lambda: server.show()["status"] == "ERROR", server.show)
+    assert f"Binding failed for port {port}" in project.member.compute.get(server.path)["server"]["fault"]["message"]
+    assert project.member.network.get(f"/ports?device_id={server.id}")["ports"] == []
+
+
+def test_the_reconciler_repairs_what_failed_workflows_leave_in_neutron(project):
+    neutron, given = User("nova", "service").network, own_port(project)
+    deleted, server = project.create(networks="none").becomes("ACTIVE"), project.create().becomes("ACTIVE")
+    deleted.delete()
+    host, other = server.host, other_host(server.host)
+    (port,) = neutron.get(f"/ports?device_id={server.id}")["ports"]
+    neutron.post(f"/ports/{port['id']}/bindings", {"binding": {"host": other}})
+    neutron.put(
+        f"/ports/{port['id']}", {"port": {"binding:profile": port["binding:profile"] | {"migrating_to": other}}}
+    )
+    bound = {"device_id": deleted.id, "device_owner": "compute:nova", "binding:host_id": host}
+    neutron.put(f"/ports/{given}", {"port": bound})
+    ours = {"project_id": project.id, "network_id": project.network, "binding:profile": {"kilonova_server": deleted.id}}
+    neutron.create("port", **bound, **ours)
+
+    def repaired():
+        output("kilonova", "reconcile", "ports")
+        return not differences(project)
+
+    eventually(repaired, lambda: differences(project))
+    assert port_of(project, port["id"])["binding:profile"] == port["binding:profile"]

@@ -155,7 +155,7 @@ def test_data_must_have_the_format_of_their_record(cloud, member, new):
         key = new(disk_format=disk_format, container_format="bare")
         assert refusal(cloud, member.upload, key, data) == (415, RemoteInvalid)
         assert member.show(key)["status"] == "queued"
-    member.update(key, {"disk_format": "qcow2"})
+    key = new(disk_format="qcow2", container_format="bare")
     member.upload(key, QCOW2)
     fields(member.show(key), {"status": "active", "size": len(QCOW2), "virtual_size": 2**30})
 
