@@ -9,7 +9,14 @@ from itertools import zip_longest
 from typing import Any, Final
 
 from kilonova.core import json
-from kilonova.lab.calls.volatile import GENERATED, VOLATILE_FIELDS, VOLATILE_REQUEST_FIELDS, blanked, in_transition
+from kilonova.lab.calls.volatile import (
+    ADDED_FIELDS,
+    GENERATED,
+    VOLATILE_FIELDS,
+    VOLATILE_REQUEST_FIELDS,
+    blanked,
+    in_transition,
+)
 
 _MISSING: Final = object()
 _SHOWN: Final = 120  # characters of a value
@@ -90,6 +97,8 @@ class Matcher:
             if key == "id" and isinstance(before, int) and isinstance(after, int):
                 collection = where.rpartition(".")[2].partition("[")[0].removesuffix("s")
                 self.partners[f"{collection}s/{before}"] = f"{collection}s/{after}"  # as paths have it
+            elif before is _MISSING and key in ADDED_FIELDS and not self.request:
+                continue
             elif key not in (VOLATILE_REQUEST_FIELDS if self.request else VOLATILE_FIELDS):
                 yield from self._values(before, after, f"{where}.{key}")
 

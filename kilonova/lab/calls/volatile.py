@@ -26,10 +26,14 @@ VOLATILE_FIELDS: Final = frozenset({
     "total_hours", "total_vcpus_usage", "total_memory_mb_usage", "total_local_gb_usage",
     # generated keys, console logs, and image data, which is not recorded
     "public_key", "fingerprint", "output", "checksum", "os_hash_value", "virtual_size",
+    # names that are made from addresses
+    "dns_assignment",
 })  # fmt: skip
 """Fields of responses whose values are not compared."""
 VOLATILE_REQUEST_FIELDS: Final = frozenset({"public_key"})
 """The same for requests: clients generate key pairs."""
+ADDED_FIELDS: Final = frozenset({"dns_domain", "dns_name", "ip_allocation", "kilonova_dns_name"})
+"""Fields of responses that recordings of earlier releases lack. They are compared only if a recording has them."""
 
 _PASSING_STATUSES: Final = frozenset({
     "BUILD", "saving", "creating", "downloading", "reserved", "attaching", "detaching", "extending", "deleting",
