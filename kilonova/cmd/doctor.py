@@ -41,7 +41,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the checks and print their findings."""
-    from kilonova.operate.doctor.report import Finding, Report
+    from kilonova.operate.doctor.report import Finding, Report, describe
     from kilonova.operate.placement.status import Result
 
     if not arguments.boot and (given := [name for name in _OF_BOOT if getattr(arguments, name) is not None]):
@@ -53,6 +53,8 @@ def run(arguments: argparse.Namespace) -> int:
         _examine(report, arguments)
     except KeyboardInterrupt:
         report.add(Finding("doctor", Result.FAILURE, "It was interrupted.", "Run it again"))
+    except Exception as error:  # monitoring must get a failure, and its JSON
+        report.add(Finding("doctor", Result.FAILURE, f"It could not go on: {describe(error)}", "Run it again"))
     finally:
         signal.signal(signal.SIGTERM, before)
         logging.disable(logging.NOTSET)

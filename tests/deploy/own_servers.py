@@ -7,8 +7,10 @@ import os
 import shutil
 import socket
 import subprocess
+import tempfile
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +22,7 @@ from tests.rabbitmq import free_ports
 from tests.support.waiting import until
 
 _GALERA = Path("/usr/lib/galera/libgalera_smm.so")
+_MARIADB_USER = "mysql" if os.geteuid() == 0 else getpass.getuser()  # rsync would not write as root
 _RABBITMQ_4 = ROOT / "build/rabbitmq-4"
 
 
@@ -56,14 +59,19 @@ def run_sql(url: str, statement: str) -> list[Any]:
         return list(result) if result.returns_rows else []
 
 
-def _install_mariadb(data: Path) -> None:
-    options = (f"--datadir={data}", "--auth-root-authentication-method=normal", "--innodb-log-file-size=8M")
-    subprocess.run([_program("mariadb-install-db"), "--no-defaults", *options], check=True, capture_output=True)
+@contextmanager
+def _mariadb_data() -> Iterator[Path]:
+    """A new data directory, outside pytest's, which only its owner can enter."""
+    with tempfile.TemporaryDirectory(prefix="kilonova-mariadb-") as data:
+        install = (_program("mariadb-install-db"), "--no-defaults", f"--user={_MARIADB_USER}", f"--datadir={data}")
+        options = ("--auth-root-authentication-method=normal", "--innodb-log-file-size=8M")
+        subprocess.run([*install, *options], check=True, capture_output=True)
+        yield Path(data)
 
 
 def _mariadbd(data: Path, port: int) -> list[str]:
     return [
-        _program("mariadbd"), "--no-defaults", f"--user={getpass.getuser()}", f"--datadir={data}", f"--port={port}",
+        _program("mariadbd"), "--no-defaults", f"--user={_MARIADB_USER}", f"--datadir={data}", f"--port={port}",
         "--bind-address=127.0.0.1", "--socket=socket", "--innodb-log-file-size=8M", "--max-connections=500",
         "--innodb-flush-log-at-trx-commit=2", "--debug-no-sync",
     ]  # fmt: skip
@@ -73,31 +81,36 @@ def _mariadbd(data: Path, port: int) -> list[str]:
 def mariadb(directory: Path, **environment: str) -> Iterator[int]:
     """The port of a MariaDB that has these environment variables."""
     (port,) = free_ports(1)
-    _install_mariadb(directory / "data")
-    with _running(directory, port, _mariadbd(directory / "data", port), **environment):
+    with _mariadb_data() as data, _running(directory, port, _mariadbd(data, port), **environment):
         yield port
+
+
+def _is_ready(port: int) -> bool:
+    with suppress(sa.exc.OperationalError):
+        return bool(run_sql(mariadb_url(port), "SHOW STATUS LIKE 'wsrep_ready'")[0][1] == "ON")
+    return False
 
 
 @contextmanager
 def galera(directory: Path) -> Iterator[list[int]]:
-    """The ports of the two nodes of a cluster. They start from the same files, so they need no state transfer."""
+    """The ports of the two nodes of a cluster."""
     if not _GALERA.exists():
         pytest.skip("Galera is not installed")
-    ports = free_ports(6)
-    _install_mariadb(directory / "0")
-    shutil.copytree(directory / "0", directory / "1")
+    ports = free_ports(8)
     with ExitStack() as stack:
         for node in (0, 1):
-            port, group, transfer = ports[node::2]
+            port, group, transfer, copy = ports[node::2]
+            data = stack.enter_context(_mariadb_data())
             options = [
                 "--wsrep-on", f"--wsrep-provider={_GALERA}", "--binlog-format=ROW", "--innodb-autoinc-lock-mode=2",
-                "--wsrep-sst-method=skip", f"--wsrep-node-address=127.0.0.1:{group}", f"--wsrep-node-name={node}",
+                f"--wsrep-sst-receive-address=127.0.0.1:{copy}", f"--wsrep-node-address=127.0.0.1:{group}",
+                f"--wsrep-node-name={node}",
                 f"--wsrep-cluster-address=gcomm://{f'127.0.0.1:{ports[2]}' if node else ''}",
                 f"--wsrep-provider-options=gmcast.listen_addr=tcp://127.0.0.1:{group};gcache.size=8M;"
                 f"ist.recv_addr=127.0.0.1:{transfer}",
             ]  # fmt: skip
-            stack.enter_context(_running(directory, port, [*_mariadbd(directory / str(node), port), *options]))
-            until(lambda port=port: run_sql(mariadb_url(port), "SHOW STATUS LIKE 'wsrep_ready'")[0][1] == "ON")
+            stack.enter_context(_running(directory, port, [*_mariadbd(data, port), *options]))
+            until(partial(_is_ready, port), START_WITHIN)
         yield ports[:2]
 
 

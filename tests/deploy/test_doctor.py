@@ -43,3 +43,15 @@ def test_a_host_that_is_in_no_cell_is_named(people: People, tmp_path: Path) -> N
     finally:
         hosts.map_hosts(api, cell, [host])
         api.dispose()
+
+
+def test_a_cell_whose_hosts_are_all_disabled_is_named(people: People, tmp_path: Path) -> None:
+    def set_status(status: str) -> None:
+        for service in people.admin.get("/os-services?binary=nova-compute")["services"]:
+            people.admin.ok("PUT", f"/os-services/{service['id']}", {"status": status})
+
+    set_status("disabled")
+    try:
+        assert_named(doctor(tmp_path, [people.made.config]), "agents of cell1", "failure", "--enable")
+    finally:
+        set_status("enabled")

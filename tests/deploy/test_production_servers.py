@@ -158,6 +158,8 @@ def test_options_that_rabbitmq_4_refuses_are_named(rabbitmq_4: str, tmp_path: Pa
         for start in (bus.connect, lambda: bus.serve("conductor", {})):
             with pytest.raises(ConfigError, match=f"set {option}"):
                 start()
+    checks = doctor(tmp_path, [file], f"[DEFAULT]\ntransport_url = {rabbitmq_4}\nstate_path = {tmp_path}")
+    assert_named(checks, "broker", "failure", "[oslo_messaging_rabbit]")
     if option == "rabbit_quorum_queue":
         with pytest.raises(ConfigError, match=f"set {option}"):
             notifications.from_conf(conf).open()

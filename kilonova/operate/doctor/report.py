@@ -75,10 +75,11 @@ def finding_of(name: str, fix: str, look: Callable[[], str]) -> Finding:
         result = Result.WARNING if isinstance(problem, Caution) else Result.FAILURE
         return Finding(name, result, problem.details, problem.fix or fix)
     except Exception as error:
-        return Finding(name, Result.FAILURE, _describe(error), fix)
+        return Finding(name, Result.FAILURE, describe(error), fix)
 
 
-def _describe(error: Exception) -> str:
+def describe(error: Exception) -> str:
+    """An error as the details of a finding."""
     if isinstance(error, KilonovaError):
         return error.text
     if connectivity.is_database_error(error):

@@ -1,7 +1,11 @@
 """`kilonova doctor` on SQLite files, without other services. tests/deploy and tests/openstack have those."""
 
+import shutil
+import sqlite3
 import threading
+from contextlib import closing
 from datetime import timedelta
+from email.utils import format_datetime
 from types import SimpleNamespace
 
 import pytest
@@ -13,7 +17,7 @@ from kilonova.conf.load import load
 from kilonova.core import clock, ids, json
 from kilonova.db import prepare
 from kilonova.db.queries import cell_mappings
-from kilonova.operate.doctor import databases, endpoints, network
+from kilonova.operate.doctor import databases, endpoints, examination, network, users
 from kilonova.operate.doctor.report import Report, finding_of
 from kilonova.sql.engine import Database
 from tests.support.doctor import assert_named, doctor
@@ -61,6 +65,24 @@ def test_a_wrong_setting_is_named(state, tmp_path, changes, check, result, setti
     assert not (state / "none.db").exists()
 
 
+@pytest.mark.parametrize(
+    ("statement", "setting"),
+    [
+        ("UPDATE cell_mappings SET disabled = 1", "--enable"),
+        ("DELETE FROM cell_mappings WHERE name = 'cell1'", "create"),
+    ],
+)
+def test_a_registry_without_a_usable_cell_is_named(state, tmp_path, statement, setting):
+    with closing(sqlite3.connect(shutil.copy(state / "api.db", tmp_path), isolation_level=None)) as api:
+        api.execute(statement)
+    assert_named(doctor(tmp_path, [], f"[DEFAULT]\nstate_path = {tmp_path}"), "cells", "failure", setting)
+
+
+def test_an_error_outside_the_checks_is_a_failure_too(tmp_path, monkeypatch):
+    monkeypatch.setattr(examination.options, "check_files", None)
+    assert "TypeError" in doctor(tmp_path, [])["doctor"]["details"]
+
+
 def test_no_server_is_created_after_a_failure(state, tmp_path):
     assert_named(doctor(tmp_path, [state / "kilonova.conf"], "", "--boot"), "boot", "failure", "other failures")
 
@@ -91,7 +113,12 @@ def test_a_check_that_hangs_fails():
 
 @pytest.mark.parametrize(("seconds", "result"), [(0, "SUCCESS"), (600, "WARNING"), (-600, "WARNING")])
 def test_a_clock_that_differs_is_a_warning(monkeypatch, seconds, result):
-    monkeypatch.setattr(databases, "database_time", lambda _: clock.utcnow() + timedelta(seconds=seconds))
+    def there(*_):
+        return clock.utcnow() + timedelta(seconds=seconds)
+
+    monkeypatch.setattr(databases, "database_time", there)
+    identity = SimpleNamespace(request=lambda *_: SimpleNamespace(headers={"date": format_datetime(there())}))
+    assert finding_of("clock", "NTP", lambda: users._clock(identity)).result.name == result
     assert finding_of("clock", "NTP", lambda: databases._clock(None)).result.name == result
 
 
@@ -109,8 +136,8 @@ def service(documents):
 def test_an_old_version_is_named(version, result):
     transport, rest = service({"": {"versions": [{"id": "v3.0", "version": version}]}})
     cinder = next(one for one in endpoints.SERVICES if one.name == "cinder")
-    access, users = endpoints._Access(cinder, rest, "cinder", "", ""), SimpleNamespace(transport=lambda _: transport)
-    found = finding_of("", "", lambda: endpoints._look(load(), users, access, []))
+    access, accounts = endpoints._Access(cinder, rest, "cinder", "", ""), SimpleNamespace(transport=lambda _: transport)
+    found = finding_of("", "", lambda: endpoints._look(load(), accounts, access, []))
     assert (found.result.name, found.fix) == (result, None if result == "SUCCESS" else "Upgrade cinder")
 
 
