@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import kombu
+import pymysql
 import pytest
 import sqlalchemy as sa
 
@@ -19,7 +20,7 @@ from kilonova.bus import notifications
 from kilonova.bus.amqp import AmqpBus
 from kilonova.conf.load import ConfigError, load
 from kilonova.db import api_schema
-from kilonova.sql import migrate
+from kilonova.sql import deadlocks, migrate
 from kilonova.sql.engine import Database
 from tests.deploy import own_servers
 from tests.deploy.balancer import Balancer
@@ -42,17 +43,22 @@ def cloud(kind: str, directory: Path, **options: Any) -> Iterator[People]:
         yield people
 
 
-def servers_come_and_go(people: People, count: int = 40) -> None:
-    """Four clients create servers at the same time, and delete them."""
+def servers_come_and_go(people: People, count: int = 40, *, patient: bool = False) -> None:
+    """Four clients create servers at the same time, and delete them. patient: they obey Retry-After."""
+
+    def send(method: str, path: str, body: Any = None) -> int:
+        answer = people.demo.ask(method, path, body)
+        return send(method, path, body) if patient and "retry-after" in answer.headers else answer.status
+
     image = people.demo.get("/images", service="/image/v2")["images"][0]["id"]
     network = people.demo.get("/v2.0/networks?name=private", service="/networking")["networks"][0]["id"]
     body = {"server": {"name": "s", "flavorRef": FLAVOR["id"], "imageRef": image, "networks": [{"uuid": network}]}}
     with ThreadPoolExecutor(4) as pool:
-        assert set(pool.map(lambda _: people.demo.status("POST", "/servers", body), range(count))) == {202}
+        assert set(pool.map(lambda _: send("POST", "/servers", body), range(count))) == {202}
         quiet(people)
         servers = people.servers()
         assert [server["status"] for server in servers] == ["ACTIVE"] * count
-        assert set(pool.map(lambda server: people.demo.status("DELETE", f"/servers/{server['id']}"), servers)) == {204}
+        assert set(pool.map(lambda server: send("DELETE", f"/servers/{server['id']}"), servers)) == {204}
     clear(people)
 
 
@@ -63,16 +69,18 @@ def test_galera_with_one_writer_serves_and_recovers_from_a_node_that_is_not_read
         monkeypatch.setenv(SERVERS["mariadb"], mariadb_url(writer))
         with cloud("mariadb", tmp_path) as people:
             assert doctor(tmp_path, [people.made.config])["database api"]["result"] == "success"
-            run_sql(mariadb_url(writer), "SET GLOBAL wsrep_reject_queries = ALL")
-            try:
-                answer = people.demo.ask("GET", "/servers")
-            finally:
-                run_sql(mariadb_url(writer), "SET GLOBAL wsrep_reject_queries = NONE")
+            assert people.demo.status("GET", "/servers") == 200
+            with pymysql.connect(host="127.0.0.1", port=writer, user="root") as administrator:
+                administrator.query("SET GLOBAL wsrep_reject_queries = ALL")
+                try:
+                    answer = people.demo.ask("GET", "/servers")
+                finally:
+                    administrator.query("SET GLOBAL wsrep_reject_queries = NONE")
             assert (answer.status, "retry-after" in answer.headers) == (503, True)
             servers_come_and_go(people)
 
 
-def test_requests_succeed_while_two_nodes_of_galera_take_writes_as_during_a_failover(
+def test_no_server_is_lost_or_doubled_while_two_nodes_of_galera_take_writes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with own_servers.galera(tmp_path) as nodes:
@@ -84,11 +92,33 @@ def test_requests_succeed_while_two_nodes_of_galera_take_writes_as_during_a_fail
         try:
             with cloud("mariadb", tmp_path) as people:
                 assert_named(doctor(tmp_path, [people.made.config]), "database api", "warning", "[api_database]")
-                servers_come_and_go(people)
+                servers_come_and_go(people, patient=True)
         finally:
             balancer.stop()
         counters = "SHOW STATUS WHERE variable_name IN ('wsrep_local_cert_failures', 'wsrep_local_bf_aborts')"
         assert sum(int(value) for node in nodes for _, value in run_sql(mariadb_url(node), counters)) > 0
+
+
+def test_a_transaction_that_loses_to_another_node_of_galera_at_commit_is_repeated(tmp_path: Path) -> None:
+    add, attempts = "UPDATE counters SET value = value + 1", []
+    with own_servers.galera(tmp_path) as nodes:
+        here, there = (mariadb_url(node, "test") for node in nodes)
+        for node in nodes:
+            run_sql(mariadb_url(node), "SET GLOBAL wsrep_sync_wait = 7")
+        run_sql(here, "CREATE TABLE counters (id INT PRIMARY KEY, value INT)")
+        run_sql(here, "INSERT INTO counters VALUES (1, 0)")
+        database = Database(here)
+
+        def work() -> None:
+            with database.write() as connection:
+                connection.execute(sa.text(add))
+                attempts.append(1)
+                if len(attempts) == 1:
+                    run_sql(there, add)
+
+        deadlocks.repeated(work)
+        database.dispose()
+        assert (len(attempts), run_sql(there, "SELECT value FROM counters")) == (2, [(2,)])
 
 
 @pytest.fixture
