@@ -31,7 +31,8 @@ def _sealing_key(conf: Any) -> str:
     if not PasswordSeal(conf.password_keys):
         raise Caution(
             "There is no key. Servers get no administrator password, and workflows cannot act as the user: new volumes"
-            " are created during the request, and the service user uploads snapshots, past the project's image quota."
+            " are created during the request, the project's image quota does not apply to snapshots, and Designate does"
+            " not publish the names of new servers."
         )
     return "set"
 
