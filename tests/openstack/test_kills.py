@@ -43,7 +43,7 @@ def test_no_kill_loses_data_or_leaves_anything_behind(project):
 
 
 class Lives:
-    """Takes one server after the other through all operations, each of which must succeed, until `done` is set."""
+    """Takes one server after the other through all operations until `done` is set. None may end in ERROR."""
 
     def __init__(self, project, root, done):
         self.project, self.root, self.done, self.doing = project, root, done, "nothing"
