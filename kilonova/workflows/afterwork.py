@@ -15,11 +15,12 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.hosts import ForgetHost, MirrorAggregates
 from kilonova.compute.servers import device_volumes
 from kilonova.compute.servers.boot_volumes import DeleteVolumes
+from kilonova.core.errors import KilonovaError
 from kilonova.workflows.step import NOTHING, NoState, Parked, Run, Step, Workflow, declare
 
 LOG = logging.getLogger(__name__)
 
-_LONGEST_CREATION_S = 6 * 3600
+_GIVE_UP_AFTER_S = 6 * 3600
 
 
 @declare
@@ -56,10 +57,16 @@ def forget_host() -> Workflow[ForgetHost, NoState]:
 
 
 def _delete_volumes(api: ApiContext, run: Run[DeleteVolumes, NoState]) -> Parked | None:
-    if not device_volumes.give_back(api, run.ctx, run.subject, run.params.devices):
-        if run.elapsed < _LONGEST_CREATION_S:
-            return Parked((), min(30.0, 0.05 + run.elapsed / 2))
-        LOG.warning("A volume for server %s is still being created, and stays", run.subject)
+    """It keeps trying for hours, because no reconciler knows a server that has never reached a cell."""
+    try:
+        finished = device_volumes.give_back(api, run.ctx, run.subject, run.params.devices)
+    except KilonovaError as error:
+        LOG.warning("The volumes of server %s cannot be given back yet: %s", run.subject, error.text)
+        finished = False
+    if not finished:
+        if run.elapsed < _GIVE_UP_AFTER_S:
+            return Parked((), min(120.0, 0.05 + run.elapsed / 2))
+        LOG.error("Volumes stay reserved or created for server %s, which was never built", run.subject)
     for volume in run.params.volumes:
         try:
             api.volumes.delete(run.ctx, volume)
