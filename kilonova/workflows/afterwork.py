@@ -16,7 +16,7 @@ from kilonova.compute.hosts import ForgetHost, MirrorAggregates
 from kilonova.compute.servers import device_volumes
 from kilonova.compute.servers.boot_volumes import DeleteVolumes
 from kilonova.core.errors import KilonovaError
-from kilonova.workflows.step import NOTHING, NoState, Parked, Run, Step, Workflow, declare
+from kilonova.workflows.step import NOTHING, Failure, NoState, Parked, Run, Step, Workflow, declare
 
 LOG = logging.getLogger(__name__)
 
@@ -31,6 +31,7 @@ def delete_volumes() -> Workflow[DeleteVolumes, NoState]:
         DeleteVolumes,
         NoState,
         (Step("delete", _delete_volumes, NOTHING, why="Volumes that are already deleted are skipped.", tries=10),),
+        on_failed=_give_back_at_least,
     )
 
 
@@ -57,7 +58,7 @@ def forget_host() -> Workflow[ForgetHost, NoState]:
 
 
 def _delete_volumes(api: ApiContext, run: Run[DeleteVolumes, NoState]) -> Parked | None:
-    """It keeps trying for hours, because no reconciler knows a server that has never reached a cell."""
+    """It keeps trying for hours, because this workflow is the only record of a server that has reached no cell."""
     try:
         finished = device_volumes.give_back(api, run.ctx, run.subject, run.params.devices)
     except KilonovaError as error:
@@ -73,6 +74,10 @@ def _delete_volumes(api: ApiContext, run: Run[DeleteVolumes, NoState]) -> Parked
         except VolumeUnusable as error:
             LOG.warning("Volume %s of server %s was to be deleted with it, but stays: %s", volume, run.subject, error)
     return None
+
+
+def _give_back_at_least(api: ApiContext, run: Run[DeleteVolumes, NoState], _failure: Failure) -> None:
+    device_volumes.give_back(api, run.ctx, run.subject, run.params.devices)
 
 
 def _mirror(api: ApiContext, run: Run[MirrorAggregates, NoState]) -> None:

@@ -11,6 +11,7 @@ from kilonova.embedded.volumes.tables import volumes as volume_rows
 from kilonova.embedded.volumes.volumes import POOLS
 from tests.workflows import moving
 from tests.workflows.census import assert_stable, attachments, volumes
+from tests.workflows.repairs import run_twice
 from tests.workflows.stories import attach, boot, booted, from_volume, remove, tell_through_kills, volume
 
 
@@ -92,6 +93,16 @@ def test_a_server_that_is_not_built_gives_its_volume_back(cloud, disk, end):
         remove(cloud, server)
     assert [one.vm_state for one in stable(cloud).values()] == ([] if end == "deleted" else ["error"])
     assert (attachments(cloud), status(cloud, disk)) == ({}, "available")
+
+
+def test_a_reservation_that_arrives_after_the_deletion_of_its_server_is_repaired(cloud, disk):
+    (server,) = boot(cloud, devices=using(disk))
+    remove(cloud, server)
+    cloud.run()
+    cloud.volumes.create_attachment(None, disk, server)
+    foreign = cloud.volumes.create_attachment(None, volume(cloud), ids.new_uuid())["id"]
+    assert run_twice(cloud, "volumes") == 1
+    assert set(attachments(cloud)) == {foreign}
 
 
 @pytest.mark.full

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from kilonova.cells.cells import API
 from kilonova.compute.api_context import ApiContext
-from kilonova.db.queries import repair_evidence, requests, servers
+from kilonova.db.queries import journal_history, repair_evidence, requests, servers
 from kilonova.db.queries.repair_evidence import JournalEntry
 from kilonova.workflows import unreleased
 
@@ -26,6 +27,11 @@ def workflows_of(api: ApiContext, server: str) -> list[JournalEntry]:
 def is_in_journal(api: ApiContext, server: str, value: str) -> bool:
     """Whether a step of one of the server's workflows has recorded this id or host name."""
     return any(f'"{value}"' in one.log for one in workflows_of(api, server))
+
+
+def was_never_built(api: ApiContext, server: str) -> bool:
+    """Whether a workflow of the API database was to give back the volumes of this server."""
+    return any(one.name == "delete_volumes" for one in journal_history.latest(*api.database(API), server, 10))
 
 
 def is_unreleased(api: ApiContext, server: str, resource: str) -> bool:

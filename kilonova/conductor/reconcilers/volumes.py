@@ -23,6 +23,7 @@ from kilonova.conductor.reconcilers import volume_repairs as repairs
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import has_ended, idle_servers, is_gone
 from kilonova.conductor.reconcilers.memory import Memory
+from kilonova.core import states
 from kilonova.db.queries import block_devices, hosts, leftovers, repair_evidence
 from kilonova.db.queries.leftovers import Attached, Standing
 
@@ -63,6 +64,8 @@ def _of_volume_service(api: ApiContext, memory: Memory, page: list[Doc]) -> Iter
         if row["instance"] not in standing:
             continue
         server = standing[row["instance"]]
+        if server is None and row["status"] == "reserved" and evidence.was_never_built(api, row["instance"]):
+            server = Standing(row["instance"], None, True, states.DELETED, False)
         if server is None and row["instance"] not in mapped and not api.settings.only_compute_service:
             yield from _of_unknown_server(api, memory, row)
         elif (row["instance"], row["id"]) not in known:
