@@ -18,9 +18,9 @@ OWN_TARGETS := --ignore=tests/suites --ignore=tests/browser --ignore=tests/guest
 CLOUD := tests/openstack/cloud
 MATRIX := tests/workflows/test_every_workflow.py
 OPENSTACK_PARTS := openstack-contract openstack-guest openstack-servers openstack-kills openstack-tempest
-INTEGRATION_PARTS := servers first-minute browser guests guests-system tempest-short chaos-fixed
+INTEGRATION_PARTS := servers first-minute browser guests chaos-fixed
 FULL_PARTS := lint test $(INTEGRATION_PARTS) slow proofs random-seeds coverage simulate chaos chaos-services attacks growth \
-	guests-long guests-system-long suites tempest tempest-guests interop examples installs container schemas openapi \
+	guests-long guests-system guests-system-long suites tempest-short tempest tempest-guests interop examples installs container schemas openapi \
 	$(OPENSTACK_PARTS)
 UV_COMPILE = uv pip compile -q --universal --python-version 3.11 --generate-hashes $(if $(UPGRADE),--upgrade)
 # oslo.service imports yappi only together with eventlet, and yappi has no wheel for Python 3.15.
@@ -73,12 +73,6 @@ browser: $(VENV)/.dev $(PEERS)/.done  ## Test the web page in Chromium
 
 guests: $(VENV)/.dev  ## Test with real guests, as an ordinary user
 	tests/guests/run $(PYTEST) --tier integration -m "not root" tests/guests $(ARGS)
-
-guests-system: $(VENV)/.volumes  ## Test the libvirt driver as on an operator's hosts (needs root)
-	$(PYTEST) --tier integration -m root tests/guests $(ARGS)
-
-tempest-short: $(VENV)/.dev $(SUITES)/.done  ## Run some of OpenStack's tests of each part of the Compute API
-	$(VENV)/bin/python -m tests.suites.tempest --short
 
 chaos-fixed: $(VENV)/.dev  ## Kill processes while users work, with fixed seeds
 	$(VENV)/bin/python -m tests.chaos --kills 15 --seed 1
@@ -135,11 +129,17 @@ growth: $(VENV)/.dev  ## Compare what each request costs in a small and a larger
 guests-long: $(VENV)/.dev $(CLIENT)/.done $(SUITES)/.done  ## Run the tests with real guests that take too long for every change
 	tests/guests/run $(PYTEST) --tier full -m "not root" tests/guests $(ARGS)
 
-guests-system-long: $(VENV)/.volumes  ## The same for the tests that need root
+guests-system: $(VENV)/.volumes  ## Test the libvirt driver as on an operator's hosts (needs root)
+	$(PYTEST) --tier integration -m root tests/guests $(ARGS)
+
+guests-system-long: $(VENV)/.volumes  ## Run the longer tests that need root
 	$(PYTEST) --tier full -m root tests/guests $(ARGS)
 
 suites: $(VENV)/.dev $(PEERS)/.done $(SUITES)/.done  ## Run OpenStack's tests of Placement, tests with the openstack command and a browser, and schemathesis
 	$(PYTEST) -n 2 tests/suites --ignore=tests/suites/interop --ignore=tests/suites/installs --ignore=tests/suites/test_examples.py $(ARGS)
+
+tempest-short: $(VENV)/.dev $(SUITES)/.done  ## Run some of OpenStack's tests of each part of the Compute API
+	$(VENV)/bin/python -m tests.suites.tempest --short
 
 tempest: $(VENV)/.dev $(SUITES)/.done  ## Run OpenStack's tests of the Compute API (some with a part of their names in ARGS)
 	$(VENV)/bin/python -m tests.suites.tempest $(ARGS)
