@@ -9,7 +9,7 @@ from kilonova.clients import pagination
 from kilonova.clients.rest import Doc, Errors, RestClient, query, segment
 from kilonova.core.errors import NotFound
 
-_VERSION: Final = "1.38"
+VERSION: Final = "1.38"
 _FIELDS: Final = "uuid,instance_uuid,provision_state,properties"
 
 
@@ -35,17 +35,17 @@ class HttpBareMetal:
 
     def list_nodes(self) -> list[Doc]:
         """All nodes with uuid, instance_uuid, provision_state and properties. Raises EndpointNotFound."""
-        return pagination.read_all(partial(self._rest.get, version=_VERSION), "/v1/nodes", "nodes", {"fields": _FIELDS})
+        return pagination.read_all(partial(self._rest.get, version=VERSION), "/v1/nodes", "nodes", {"fields": _FIELDS})
 
     def show_node(self, node: str) -> Doc:
         """One node with the keys of `list_nodes`. Raises NodeNotFound and EndpointNotFound."""
         path = f"/v1/nodes/{segment(node)}" + query({"fields": _FIELDS})
-        return dict(self._rest.call("GET", path, errors=_NODE, version=_VERSION, node=node))
+        return dict(self._rest.call("GET", path, errors=_NODE, version=VERSION, node=node))
 
     def list_ports(self, node: str) -> list[Doc]:
         """The ports of a node, with their MAC address as `address`. Raises NodeNotFound."""
         path = f"/v1/nodes/{segment(node)}/ports"
-        return pagination.read_all(partial(self._rest.get, errors=_NODE, version=_VERSION, node=node), path, "ports")
+        return pagination.read_all(partial(self._rest.get, errors=_NODE, version=VERSION, node=node), path, "ports")
 
 
 _NODE: Final[Errors] = {404: NodeNotFound, 400: NodeNotFound}

@@ -15,8 +15,8 @@ from kilonova.clients.rest import Doc, Errors, RestClient, segment
 from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
 
-_VERSION: Final = "2.82"
-_HEADERS: Final[Mapping[str, str]] = {"X-OpenStack-Manila-API-Version": _VERSION}
+VERSION: Final = "2.82"
+_HEADERS: Final[Mapping[str, str]] = {"X-OpenStack-Manila-API-Version": VERSION}
 _LOCKED: Final = {
     "lock_visibility": True,
     "lock_deletion": True,

@@ -10,7 +10,7 @@ from kilonova.compute.servers.port_binding import Vif, is_ready
 from kilonova.core.errors import KilonovaError
 from kilonova.workflows.step import AnyRun, Done, Outcome, Parked, StepFunction
 
-_POLL_S: Final = 30.0  # interval for asking the network service, in case an event was lost
+POLL_S: Final = 30.0  # interval for asking the network service, in case an event was lost
 
 
 class VifsNotPlugged(KilonovaError):
@@ -53,7 +53,7 @@ def until_plugged(
             if active != known:
                 run.note("plugged", active)
         if missing and left > 0 and not failed:
-            return Parked([("network-vif-plugged", port) for port in missing], min(left, _POLL_S))
+            return Parked([("network-vif-plugged", port) for port in missing], min(left, POLL_S))
         if (missing or failed) and api.settings.vif_plugging_is_fatal:
             ports_text = ", ".join(failed or missing)
             raise VifsNotPlugged(ports=ports_text, seconds=api.settings.vif_plugging_timeout)

@@ -44,8 +44,8 @@ SERVICES: Final = (
     Service("neutron", "2.0", "/v2.0/networks?name=none"),
     Service("cinder", volumes.VERSION, "/volumes?limit=1", Result.WARNING, ("3.68", "rebuilding a root volume")),
     Service("cyborg", "2.0", "/v2/device_profiles", None),
-    Service("ironic", baremetal._VERSION, "/v1/nodes?limit=1", None),
-    Service("manila", shares._VERSION, "/v2/shares?limit=1", None),
+    Service("ironic", baremetal.VERSION, "/v1/nodes?limit=1", None),
+    Service("manila", shares.VERSION, "/v2/shares?limit=1", None),
     COMPUTE,
 )
 

@@ -108,7 +108,7 @@ class _Trial:
             raise Problem("Kilonova has not learnt of a port's new address: Neutron's events do not arrive.")
         if not self._conf.vif_plugging_timeout:
             return f"network-changed has arrived; {_PLUGGED} is not awaited"
-        if (waited := max(self._waits_for_plugging(), default=0.0)) >= plugging._POLL_S:
+        if (waited := max(self._waits_for_plugging(), default=0.0)) >= plugging.POLL_S:
             details = f"The server has waited {waited:.0f} seconds for {_PLUGGED}. It is late, or is not sent."
             raise Caution(details, _EVENTS.format("status"))
         return f"{_PLUGGED} and network-changed have arrived"
