@@ -6,6 +6,7 @@ process are recorded, in all threads. `pytest --provoked TEST` prints the lines 
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager
@@ -72,6 +73,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
     """Fail a test that does not provoke an error for which the list names it."""
     wanted = {error for error, test in TESTS.items() if test == item.nodeid}
+    if os.environ.get("KILONOVA_TEST_OPENSTACK"):  # the contract cases run against the real services
+        wanted = {error for error in wanted if not error.startswith("embedded.")}
     show = item.config.getoption("--provoked")
     if not wanted and not show:
         return (yield)
