@@ -15,12 +15,11 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.hosts import ForgetHost, MirrorAggregates
 from kilonova.compute.servers import device_volumes
 from kilonova.compute.servers.boot_volumes import DeleteVolumes
-from kilonova.core.errors import KilonovaError
 from kilonova.workflows.step import NOTHING, Failure, NoState, Parked, Run, Step, Workflow, declare
 
 LOG = logging.getLogger(__name__)
 
-_GIVE_UP_AFTER_S = 6 * 3600
+_LONGEST_CREATION_S = 6 * 3600
 
 
 @declare
@@ -58,16 +57,10 @@ def forget_host() -> Workflow[ForgetHost, NoState]:
 
 
 def _delete_volumes(api: ApiContext, run: Run[DeleteVolumes, NoState]) -> Parked | None:
-    """It keeps trying for hours, because this workflow is the only record of a server that has reached no cell."""
-    try:
-        finished = device_volumes.give_back(api, run.ctx, run.subject, run.params.devices)
-    except KilonovaError as error:
-        LOG.warning("The volumes of server %s cannot be given back yet: %s", run.subject, error.text)
-        finished = False
-    if not finished:
-        if run.elapsed < _GIVE_UP_AFTER_S:
+    if not device_volumes.give_back(api, run.ctx, run.subject, run.params.devices):
+        if run.elapsed < _LONGEST_CREATION_S:
             return Parked((), min(120.0, 0.05 + run.elapsed / 2))
-        LOG.error("Volumes stay reserved or created for server %s, which was never built", run.subject)
+        LOG.warning("A volume for server %s is still being created, and stays", run.subject)
     for volume in run.params.volumes:
         try:
             api.volumes.delete(run.ctx, volume)
