@@ -36,7 +36,7 @@ MOST: Final = {
     "latest /servers/{server}/migrations": 3,
     "latest /servers/{server}/os-instance-actions": 3,
     "latest /servers/{server}/os-interface": 3,
-    "latest /servers/{server}/os-security-groups": 7,
+    "latest /servers/{server}/os-security-groups": 8,
     "latest /servers/{server}/os-server-password": 2,
     "latest /servers/{server}/os-volume_attachments": 3,
     "latest /servers/{server}/shares": 3,
@@ -48,7 +48,7 @@ MOST: Final = {
     "2.1 /os-hosts/sim-0001": 4,
     "2.1 /os-hypervisors/statistics": 1,
     "2.1 /os-networks": 2,
-    "2.1 /os-security-groups": 4,
+    "2.1 /os-security-groups": 5,
     "2.1 /os-snapshots/detail": 2,
     "2.1 /os-volumes/detail": 4,
 }

@@ -19,7 +19,8 @@ def test_tokens_that_expire_in_a_workflow_do_their_work_and_are_in_no_file_or_lo
     opened, open_token, assemble = set(), user_token.of, tokens.find
 
     def noted(api, run):
-        opened.add(token := open_token(api, run))
+        if token := open_token(api, run):
+            opened.add(token)
         return token
 
     def expired_once_opened(identity, secret, *, allow_expired=False):

@@ -159,6 +159,7 @@ def test_an_interface_whose_port_is_gone_leaves_the_server(cloud: Cloud) -> None
     (uuid,) = booted(cloud)
     (vif,) = living(cloud)[uuid][1].network_info
     cloud.network.delete_port(vif["id"])
+    cloud.net.outbox._waiting.clear()  # the event is lost
     assert applied(cloud, "ports") == 1
     assert assert_stable(cloud)[uuid].network_info == []
 

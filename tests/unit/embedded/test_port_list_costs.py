@@ -18,7 +18,7 @@ from kilonova.sql.engine import Database
 from tests.databases import Shared
 from tests.reads import Meter, analyse
 
-MANY: Final = 3_000
+MANY: Final = 3600
 PAGE: Final = 5
 START: Final = datetime(2026, 1, 1)
 RARE: Final = {

@@ -29,6 +29,14 @@ def row(table: sa.Table, **values: Any) -> dict[str, Any]:
     return found | {"id": ids.new_uuid()} | values
 
 
+def without(table: sa.Table, later: str) -> sa.Table:
+    """The table before a revision added a column."""
+    kept = (
+        sa.Column(one.name, one.type, default=getattr(one.default, "arg", None)) for one in table.c if one.name != later
+    )
+    return sa.Table(table.name, sa.MetaData(), *kept)
+
+
 @pytest.mark.parametrize(
     ("service", "usage", "expected"),
     [
@@ -51,7 +59,9 @@ def test_an_upgrade_counts_what_is_there(
             )
         else:
             for table in (network.NETWORKS, network.ROUTERS):
-                c.execute(sa.insert(table), [row(table, project_id=of) for of in ("p", "p", "q", "")])
+                c.execute(
+                    sa.insert(without(table, "dns_domain")), [row(table, project_id=of) for of in ("p", "p", "q", "")]
+                )
     migrate.upgrade(old, DATABASES[service])
     with old.read() as c:
         assert {name: number for name, number in usage.of(c, "p").items() if number} == expected
