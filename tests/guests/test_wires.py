@@ -47,7 +47,8 @@ def test_a_port_is_active_while_it_has_a_tap_on_its_host(site: Site, peer: Stand
     site.change("port", port, binding__host_id="two")
     assert site.status(port) == "DOWN"
     moved = site.plug(port, "t002")
-    until(lambda: events() == ["network-vif-plugged"] * 2)
+    until(lambda: events().count("network-vif-plugged") == 2)
+    assert events() == ["network-vif-plugged", "network-changed", "network-vif-plugged"]
     moved.dhcp()
     assert peer.pings(moved.ip)
     moved.sh("ip link del eth0")
