@@ -90,6 +90,11 @@ class ServiceTokens:
         """The project that the token is scoped to. Raises RemoteUnavailable."""
         return str(self._access().project_id)
 
+    def assignment(self) -> tuple[str, str | None, list[str]]:
+        """The names of the token's user, project and roles. Raises RemoteUnavailable."""
+        access = self._access()
+        return access.username, access.project_name, access.role_names
+
     def _fetch(self) -> None:
         access = self._access()
         left = (access.expires.replace(tzinfo=None) - clock.utcnow()).total_seconds()
@@ -255,11 +260,12 @@ def rest_client(
 def _volume_endpoint(options: Any, types: Sequence[str], tokens: ServiceAccount) -> Callable[[], str]:
     """The endpoint from `catalog_info`, which is `<type>:<name>:<interface>`."""
     kind, _, rest = options.catalog_info.partition(":")
-    _name, _, interface = rest.partition(":")
+    name, _, interface = rest.partition(":")
     return catalog_endpoint(
         tokens,
         (kind, *types) if kind else types,
         interfaces=(interface.removesuffix("URL") or "public", "public"),
         region=options.os_region_name,
+        name=name or None,
         trim=_TRIM["cinder"],
     )

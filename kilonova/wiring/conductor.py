@@ -25,6 +25,7 @@ from kilonova.sql import derived
 from kilonova.wiring.metrics import meters
 from kilonova.wiring.parts import Cloud, Part, mounted, process
 from kilonova.wiring.region import Region, own_cell, region
+from kilonova.wiring.service_roles import RoleCheck
 from kilonova.workflows.action_notifications import ActionNotifications
 from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.recorder import ServerRecorder
@@ -63,7 +64,7 @@ def conductor(conf: Any, instance: int = 1) -> Cloud:
         on_events=NetworkCache(api).handle_events,
     )
     more: dict[str, Any] = {}
-    parts: list[Any] = [notifier]
+    parts: list[Any] = [notifier, RoleCheck(shared.users)]
     if cell is not None:
         database = shared.cells.database(cell)
         new_hosts = NewHosts.from_conf(conf, all_in_one=False)

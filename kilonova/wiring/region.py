@@ -62,6 +62,7 @@ class Region:
     directory: AgentDirectory
     clock: SharedClock
     of_region: bool
+    users: ServiceUsers
 
     @cached_property
     def notifier(self) -> notifications.Notifications:
@@ -147,8 +148,10 @@ def region(conf: Any, *, for_clients: bool = False, of_cell: bool = False) -> Re
         urls.of,
         urls.cell_of_agent(cells),
     )
-    clients = clients_over(ServiceUsers(conf).rest)
-    made = Region(conf, opened, cells, bus, clients, directory, SharedClock(api), region_url is None)
+    users = ServiceUsers(conf)
+    made = Region(
+        conf, opened, cells, bus, clients_over(users.rest), directory, SharedClock(api), region_url is None, users
+    )
     try:
         made.clock.start()
     except BaseException:

@@ -12,6 +12,7 @@ from kilonova.api.compute.versions import VERSIONS
 from kilonova.http.versions import show
 
 CLOUD = Path(__file__).with_name("cloud")
+ETC = Path(os.environ.get("KILONOVA_TEST_OPENSTACK", "")) / "etc"
 HOSTS = ("host1", "host2")
 PATIENCE = float(os.environ.get("KILONOVA_TEST_PATIENCE", "300"))
 
@@ -36,6 +37,15 @@ def output(*command):
 def control(*words):
     """Run a verb of tests/openstack/cloud, and return what it prints."""
     return output(CLOUD, *words)
+
+
+def account(group, user, project="service"):
+    """An option group with the credentials of a user."""
+    return (
+        f"[{group}]\nauth_type = password\nauth_url = {os.environ['OS_AUTH_URL']}\ncafile = {ETC}/ca.pem\n"
+        f"username = {user}\npassword = {os.environ['OS_PASSWORD']}\nproject_name = {project}\n"
+        "user_domain_id = default\nproject_domain_id = default\n"
+    )
 
 
 def other_host(host):

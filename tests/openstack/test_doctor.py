@@ -3,14 +3,12 @@
 import os
 import uuid
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 
-from tests.openstack.access import User, control, eventually
+from tests.openstack.access import ETC, User, account, control, eventually
 from tests.support.doctor import assert_named, doctor, faults
 
-ETC = Path(os.environ.get("KILONOVA_TEST_OPENSTACK", "")) / "etc"
 CONTROLLER = [ETC / "kilonova.conf"]
 LOGIN = "login [keystone_authtoken]"
 BROKER = "[DEFAULT]\ntransport_url = rabbit://kilonova:{}@controller:{}/{}"
@@ -21,14 +19,6 @@ def admin():
     if not os.environ.get("KILONOVA_TEST_OPENSTACK"):
         pytest.skip("This needs the real services: make test-openstack")
     return User("admin", "admin")
-
-
-def account(group, user, project="service"):
-    return (
-        f"[{group}]\nauth_type = password\nauth_url = {os.environ['OS_AUTH_URL']}\ncafile = {ETC}/ca.pem\n"
-        f"username = {user}\npassword = {os.environ['OS_PASSWORD']}\nproject_name = {project}\n"
-        "user_domain_id = default\nproject_domain_id = default\n"
-    )
 
 
 def leftovers(admin):

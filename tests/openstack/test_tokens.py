@@ -1,14 +1,13 @@
-"""Workflows that continue after the token of their request has expired or was revoked, or without a key to seal it."""
+"""Workflows whose token has expired, was revoked, or cannot be sealed, and a service user without its roles."""
 
 import os
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 
 from keystoneauth1 import session, token_endpoint
 from keystoneauth1.identity import v3
 
-from tests.openstack.access import Service, User, control, eventually
+from tests.openstack.access import ETC, Service, User, account, control, eventually
 from tests.openstack.project import NANO, NEW_VOLUME, Server
 
 
@@ -29,8 +28,8 @@ def forget_tokens():
 
 @contextmanager
 def configured(text):
-    extra = Path(os.environ["KILONOVA_TEST_OPENSTACK"], "etc/extra.conf")
-    checkout = extra.parents[1] / "checkout"
+    extra = ETC / "extra.conf"
+    checkout = ETC.parent / "checkout"
     extra.write_text(text)
     try:
         control("restart-kilonova", checkout.resolve())
@@ -88,3 +87,10 @@ def test_without_a_key_the_request_creates_the_volumes(project):
             assert len(project.member.volume.get("/volumes")["volumes"]) == 2
         server.booted().write("/dev/vdb", "written")
         assert (server.read("/dev/vdb"), len(server.volumes)) == ("written", 2)
+
+
+def test_a_conductor_names_the_roles_that_its_service_user_lacks(project):
+    log = ETC.parent / "log/kn-conductor.log"
+    start = log.stat().st_size
+    with configured(account("glance", "alt", "alt")):
+        eventually(lambda: b"openstack role add --user alt --project alt admin" in log.read_bytes()[start:])

@@ -8,11 +8,11 @@ from functools import partial
 from typing import Any, Final
 
 from kilonova.clients.auth import SERVICES, has_credentials, refused
-from kilonova.clients.identity import HttpIdentity
 from kilonova.clients.rest import RemoteUnavailable, RestClient
 from kilonova.core import clock, clock_skew
 from kilonova.operate.doctor import tls
 from kilonova.operate.doctor.report import Caution, Problem, Report
+from kilonova.wiring import service_roles
 from kilonova.wiring.service_users import CREDENTIALS, ServiceUsers
 
 AUTHTOKEN: Final = "keystone_authtoken"
@@ -27,7 +27,7 @@ def check(report: Report, conf: Any, users: ServiceUsers, used: Collection[str])
         groups.insert(0, AUTHTOKEN)
     working = set()
     for group in groups:
-        if check_one(report, conf, users, group, ("admin", "service") if group in callers else ("service",)):
+        if check_one(report, conf, users, group, service_roles.OF_CALLERS if group in callers else ("service",)):
             working.add(group)
     if working:
         identity = _identity(conf, users, min(working))
@@ -41,8 +41,7 @@ def check_one(
     """Check the user of one group, who needs these roles. Returns whether the user can log in."""
     if not report.check(f"login [{group}]{suffix}", f"[{group}] auth_type", partial(_login, conf, users, group)):
         return False
-    fix = f"[{group}] username"
-    report.check(f"roles [{group}]{suffix}", fix, partial(_roles, _identity(conf, users, group), users, group, roles))
+    report.check(f"roles [{group}]{suffix}", f"[{group}] username", partial(_roles, users, group, roles))
     return True
 
 
@@ -70,16 +69,12 @@ def _login(conf: Any, users: ServiceUsers, group: str) -> str:
     return f"{url} {tls.describe(conf, group, url)}"
 
 
-def _roles(identity: RestClient, users: ServiceUsers, group: str, needed: Collection[str]) -> str:
-    token = HttpIdentity(identity).validate(users.tokens(group).headers()["X-Auth-Token"]) or {}
-    if "project" not in token:
+def _roles(users: ServiceUsers, group: str, needed: Collection[str]) -> str:
+    user, project, _ = users.tokens(group).assignment()
+    if project is None:
         raise Problem("The token is not scoped to a project.", f"[{group}] project_name")
-    user, project = token["user"]["name"], token["project"]["name"]
-    held = {role["name"] for role in token["roles"]}
-    if missing := [role for role in needed if role not in held]:
-        commands = "; ".join(f"openstack role add --user {user} --project {project} {role}" for role in missing)
-        details = f"{user} lacks the role {' and '.join(missing)} in the project {project}."
-        raise Problem(details, f"[{group}] username, or: {commands}")
+    if lack := service_roles.lack(users.tokens(group), needed):
+        raise Problem(lack.details, f"[{group}] username, or: {lack.commands}")
     return f"{user} has {' and '.join(needed)} in the project {project}"
 
 

@@ -119,6 +119,12 @@ def test_the_address_is_the_configured_one_or_the_catalogs(
     assert client.url("/x") == f"{expected}/x"
 
 
+def test_the_name_in_catalog_info_must_match(tokens, keystone, tmp_path):
+    conf = configured("[cinder]\ncatalog_info = volumev3:another:publicURL\n", tmp_path)
+    with pytest.raises(EndpointNotFound):
+        rest_client(conf, "cinder", WsgiTransport(keystone), tokens).url("/x")
+
+
 def test_a_service_that_is_not_in_the_catalog_is_unavailable(tokens: ServiceTokens, keystone: Keystone) -> None:
     with pytest.raises(EndpointNotFound, match="network"):
         rest_client(load(warn=False), "neutron", WsgiTransport(keystone), tokens).request("GET", "/x")

@@ -1,0 +1,71 @@
+"""The roles that service users need, and their check at the start of a conductor."""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Collection
+from typing import Final, NamedTuple
+
+from kilonova.clients.auth import SERVICES, ServiceTokens
+from kilonova.clients.rest import RemoteUnavailable
+from kilonova.core import threads
+from kilonova.wiring.service_users import ServiceUsers
+
+LOG = logging.getLogger(__name__)
+
+OF_CALLERS: Final = ("admin", "service")
+"""The roles of a user that calls other services."""
+RETRY_SECONDS: Final = 10.0
+
+
+class Lack(NamedTuple):
+    """What a user lacks, and the commands that grant it."""
+
+    details: str
+    commands: str
+
+
+def lack(tokens: ServiceTokens, needed: Collection[str]) -> Lack | None:
+    """The needed roles that a user does not have in the project of its token. Raises RemoteUnavailable."""
+    user, project, held = tokens.assignment()
+    missing = [role for role in needed if role not in held]
+    if not missing:
+        return None
+    project = project or "PROJECT"
+    commands = "; ".join(f"openstack role add --user {user} --project {project} {role}" for role in missing)
+    return Lack(f"{user} lacks the role {' and '.join(missing)} in the project {project}.", commands)
+
+
+class RoleCheck:
+    """Logs an error for each service user that lacks a role. Cinder shows such a user no attachments of other projects.
+
+    It runs in a thread, because the identity service may start later than this process.
+    """
+
+    def __init__(self, users: ServiceUsers) -> None:
+        self._users = users
+        self._groups = sorted({owner for group in SERVICES if (owner := users.credentials_of(group))})
+        self._stopping = threading.Event()
+
+    def start(self) -> None:
+        threads.start("role-check", self.run)
+
+    def stop(self) -> None:
+        self._stopping.set()
+
+    def run(self) -> None:
+        """Check each user once. Returns when all have logged in, or after `stop`."""
+        while True:
+            self._groups = [group for group in self._groups if not self._check(group)]
+            if not self._groups or self._stopping.wait(RETRY_SECONDS):
+                return
+
+    def _check(self, group: str) -> bool:
+        try:
+            found = lack(self._users.tokens(group), OF_CALLERS)
+        except RemoteUnavailable:
+            return False
+        if found:
+            LOG.error("The service user of [%s] cannot work for other projects: %s Run: %s", group, *found)
+        return True

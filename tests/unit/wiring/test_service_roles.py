@@ -1,0 +1,48 @@
+"""The check of the service user's roles at the start of a conductor."""
+
+import pytest
+
+from kilonova.conf.load import load
+from kilonova.http.transport import WsgiTransport
+from kilonova.wiring import service_roles
+from kilonova.wiring.service_users import ServiceUsers
+from tests.support.waiting import until
+from tests.unit.http.keystone import CREDENTIALS, Keystone, token
+
+
+@pytest.fixture
+def keystone():
+    return Keystone()
+
+
+@pytest.fixture
+def check(keystone, tmp_path, monkeypatch):
+    monkeypatch.setattr(service_roles, "RETRY_SECONDS", 0.01)
+    path = tmp_path / "kilonova.conf"
+    path.write_text("[service_user]\n" + "".join(f"{name} = {value}\n" for name, value in CREDENTIALS.items()))
+    made = service_roles.RoleCheck(ServiceUsers(load([path], warn=False), lambda _: WsgiTransport(keystone)))
+    yield made
+    made.stop()
+
+
+@pytest.mark.parametrize(
+    ("held", "missing"), [(("admin", "service"), []), (("member", "service"), ["admin"]), (("admin",), ["service"])]
+)
+def test_each_missing_role_is_logged_once_with_its_command(keystone, check, caplog, held, missing):
+    keystone.tokens["service"] = token("nova", roles=held)
+    check.run()
+    assert [(record.levelname, record.message.split()[-1]) for record in caplog.records] == [
+        ("ERROR", role) for role in missing
+    ]
+    assert all("[service_user]" in text and "openstack role add --user nova" in text for text in caplog.messages)
+
+
+def test_the_check_waits_for_the_identity_service(keystone, check, caplog, monkeypatch):
+    outcomes, real = [], check._check
+    monkeypatch.setattr(check, "_check", lambda group: outcomes.append(real(group)) or outcomes[-1])
+    keystone.broken = True
+    check.start()
+    until(lambda: outcomes)
+    keystone.broken = False
+    until(lambda: "lacks the role admin" in caplog.text)
+    assert outcomes[0] is False
