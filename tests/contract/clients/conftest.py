@@ -19,6 +19,17 @@ def cloud(tmp_path_factory):
 
 
 @pytest.fixture
+def member(cloud, service):
+    """The module's client `service`, calling as a member."""
+    return service.as_user(cloud.member)
+
+
+@pytest.fixture
+def other(cloud, service):
+    return service.as_user(cloud.other)
+
+
+@pytest.fixture
 def undo():
     """`undo(function, *arguments)` calls it at the end of the case, the last one first."""
     with ExitStack() as stack:

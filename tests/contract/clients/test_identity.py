@@ -16,11 +16,6 @@ def service(cloud):
 
 
 @pytest.fixture
-def member(cloud, service):
-    return service.as_user(cloud.member)
-
-
-@pytest.fixture
 def call(cloud, service):
     """Sends a request as an administrator. The path begins after /v3."""
     rest = cloud.rest("keystone", cloud.admin)

@@ -28,16 +28,6 @@ def service(cloud):
 
 
 @pytest.fixture
-def member(cloud, service):
-    return service.as_user(cloud.member)
-
-
-@pytest.fixture
-def other(cloud, service):
-    return service.as_user(cloud.other)
-
-
-@pytest.fixture
 def new(service, member, undo):
     """Creates a record, by default as the member. Returns its id."""
 

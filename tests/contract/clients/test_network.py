@@ -25,16 +25,6 @@ def service(cloud):
 
 
 @pytest.fixture
-def member(cloud, service):
-    return service.as_user(cloud.member)
-
-
-@pytest.fixture
-def other(cloud, service):
-    return service.as_user(cloud.other)
-
-
-@pytest.fixture
 def new_port(cloud, nets, service, undo):
     """Creates a port of the member's project, by default on its network."""
 
