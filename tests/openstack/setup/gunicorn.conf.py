@@ -1,5 +1,6 @@
 """Settings of gunicorn for the APIs of Keystone, Glance, Neutron, Cinder and Barbican."""
 
+import gc
 import os
 import sys
 
@@ -11,6 +12,9 @@ keepalive = 0
 control_socket_disable = True
 accesslog = "-"
 access_log_format = "HTTP %(t)s %(s)s %(m)s %(U)s?%(q)s %(a)s"
+
+# SQLAlchemy creates many short-lived objects, and the default threshold would run the collector all the time.
+gc.set_threshold(200_000)
 
 
 def post_fork(server, worker):
