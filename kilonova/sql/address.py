@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any, Final
 
 import sqlalchemy as sa
@@ -46,7 +47,7 @@ def make_engine(url: URL, **options: Any) -> sa.Engine:
     if _PREPARE in url.query and url.get_driver_name() == "psycopg":
         options["connect_args"] = {**options.get("connect_args", {}), _PREPARE: _prepare_threshold(url)}
     try:
-        return sa.create_engine(url, **options)
+        engine = sa.create_engine(url, **options)
     except ModuleNotFoundError as error:
         kind = url.get_backend_name()
         remedy = f"; `pip install '{_PACKAGES[kind]}'` installs the default one" if kind in _PACKAGES else ""
@@ -54,6 +55,17 @@ def make_engine(url: URL, **options: Any) -> sa.Engine:
         raise AddressUnusable(address=masked(url), reason=reason) from error
     except sa.exc.ArgumentError as error:
         raise AddressUnusable(address=masked(url), reason=" ".join(str(error).split()).rstrip(".")) from error
+    if url.get_driver_name() == "psycopg":
+        sa.event.listen(engine, "connect", partial(_require_encoding, url), insert=True)
+    return engine
+
+
+def _require_encoding(url: URL, connection: Any, _record: Any) -> None:
+    """psycopg would return bytes for all text. A cluster that is created without a UTF-8 locale has this default."""
+    if connection.info.parameter_status("client_encoding") == "SQL_ASCII":
+        connection.close()
+        reason = "its encoding is SQL_ASCII; create the database with `createdb -E UTF8 -T template0`"
+        raise AddressUnusable(address=masked(url), reason=reason)
 
 
 def _prepare_threshold(url: URL) -> int | None:

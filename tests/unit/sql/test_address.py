@@ -6,6 +6,7 @@ import pytest
 
 from kilonova.sql.address import AddressUnusable, parse, sibling
 from kilonova.sql.engine import Database
+from tests.deploy.servers import databases
 
 
 @pytest.mark.parametrize(
@@ -61,3 +62,12 @@ def test_a_database_beside_another_has_an_ending_after_its_name(text: str, expec
 def test_a_prepare_threshold_that_is_neither_a_number_nor_none_is_refused() -> None:
     with pytest.raises(AddressUnusable, match="prepare_threshold"):
         Database("postgresql://127.0.0.1/db?prepare_threshold=never")
+
+
+@pytest.mark.parametrize("kind", ["postgresql"])
+def test_a_database_without_an_encoding_is_refused_with_the_remedy(kind):
+    with databases(kind, ("ascii",)) as url:
+        database = Database(url("ascii") + "?client_encoding=SQL_ASCII")  # the default of such a database
+        with pytest.raises(AddressUnusable, match="createdb -E UTF8"), database.read():
+            pass
+        database.dispose()
