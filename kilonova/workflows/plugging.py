@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
@@ -9,6 +10,8 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.port_binding import Vif, is_ready
 from kilonova.core.errors import KilonovaError
 from kilonova.workflows.step import AnyRun, Done, Outcome, Parked, StepFunction
+
+LOG = logging.getLogger(__name__)
 
 POLL_S: Final = 30.0  # interval for asking the network service, in case an event was lost
 
@@ -49,14 +52,18 @@ def until_plugged(
         left = api.settings.vif_plugging_timeout - run.elapsed
         if missing and (run.expired or run.epoch > 1):
             active = [port["id"] for port in api.network.list_ports(device_id=run.subject) if is_ready(port)]
+            if run.epoch == 1 and (silent := [port for port in missing if port in active]):
+                LOG.warning("Port %s is active without network-vif-plugged. Check [nova] in neutron.conf.", silent[0])
             missing = [port for port in missing if port not in active]
             if active != known:
                 run.note("plugged", active)
         if missing and left > 0 and not failed:
             return Parked([("network-vif-plugged", port) for port in missing], min(left, POLL_S))
-        if (missing or failed) and api.settings.vif_plugging_is_fatal:
-            ports_text = ", ".join(failed or missing)
-            raise VifsNotPlugged(ports=ports_text, seconds=api.settings.vif_plugging_timeout)
+        if missing or failed:
+            error = VifsNotPlugged(ports=", ".join(failed or missing), seconds=api.settings.vif_plugging_timeout)
+            if api.settings.vif_plugging_is_fatal:
+                raise error
+            LOG.warning("%s Server %s starts all the same.", error, run.subject)
         return resume(api, run)
 
     return do

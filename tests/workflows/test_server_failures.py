@@ -221,12 +221,13 @@ def test_interfaces_that_are_never_plugged_end_the_build_after_the_time_set(clou
     assert len(cloud.spawns) == 1
 
 
-def test_interfaces_that_are_never_plugged_do_not_matter_when_that_is_not_fatal(clouds: Callable[..., Cloud]) -> None:
+def test_interfaces_that_are_never_plugged_do_not_matter_when_that_is_not_fatal(clouds, caplog):
     settings = ComputeSettings(quotas=QUOTAS, vif_plugging_timeout=700, vif_plugging_is_fatal=False)
     cloud = clouds(slow_plug=True, settings=settings)
     cloud.hold_events = True
     assert only(tell(cloud, boot)).vm_state == "active"
     assert cloud.clock.seconds > 699  # a deadline is kept in milliseconds
+    assert "no network-vif-plugged for" in caplog.text
 
 
 def test_with_no_time_to_wait_for_interfaces_a_guest_runs_at_once(clouds: Callable[..., Cloud]) -> None:
@@ -251,7 +252,7 @@ def test_an_interface_that_failed_ends_the_build_at_once(clouds: Callable[..., C
     assert cloud.clock.seconds < 30
 
 
-def test_an_event_that_is_lost_is_made_up_for_by_asking(clouds: Callable[..., Cloud]) -> None:
+def test_an_event_that_is_lost_is_made_up_for_by_asking(clouds, caplog):
     cloud = clouds(slow_plug=True)
     cloud.hold_events = True
     boot(cloud)
@@ -261,6 +262,7 @@ def test_an_event_that_is_lost_is_made_up_for_by_asking(clouds: Callable[..., Cl
     cloud.run()
     assert only(assert_stable(cloud)).vm_state == "active"
     assert cloud.clock.seconds < 60
+    assert "Check [nova] in neutron.conf" in caplog.text
 
 
 class _never(set[str]):
