@@ -37,7 +37,7 @@ def answer(topic: str, handlers: Mapping[str, Handler], data: bytes) -> bytes:
             name = row.name
             handler = handlers.get(name)
             if handler is None:
-                raise NobodyServes(topic=topic, address=f"the server that got {name}")
+                raise NobodyServes.by_receiver(topic, name)
             ctx = service_context() if context is None else from_message(context)
             return codec.encode_reply(row, handler(ctx, request))
         except KilonovaError as error:

@@ -16,6 +16,17 @@ class NobodyServes(Unavailable):
     """The message could not be delivered: nobody serves the topic or has the address."""
 
     code, message = "nobody_serves", "No {topic} answers at {address}."
+    _RECEIVER = "the server that got "
+
+    @classmethod
+    def by_receiver(cls, topic: str, call: str) -> NobodyServes:
+        """The response of a server that has no handler for a call."""
+        return cls(topic=topic, address=cls._RECEIVER + call)
+
+    @property
+    def is_response(self) -> bool:
+        """Whether a server of the topic has received the call."""
+        return str(self.details["address"]).startswith(self._RECEIVER)
 
 
 class NoAnswer(Unavailable):

@@ -13,6 +13,7 @@ from tests.deploy.people import People, amiss, clear, quiet
 from tests.http.compute.cloud import Client
 from tests.scenario.moving import equipped
 from tests.scenario.stage import becomes, create
+from tests.support.doctor import doctor, faults
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.full
@@ -37,6 +38,15 @@ def rows(people: People, cell: str) -> dict[str, str]:
         found = connection.execute(sa.text("SELECT uuid, host FROM instances WHERE NOT deleted")).all()
     database.dispose()
     return dict(found)
+
+
+def test_doctor_finds_the_conductor_of_each_cell_also_from_a_host(people, tmp_path):
+    checks = doctor(tmp_path, [people.made.config], "")
+    assert faults(checks) == {"embedded services": "warning"}, checks
+    assert checks["conductor of cell2"]["result"] == "success"
+    files = [people.made.config, people.made.directory / "cell2.conf"]
+    checks = doctor(tmp_path, files, "[api_database]\nconnection =\n[simulated]\nhosts = 1")
+    assert (checks["conductor"]["result"], "database api" in checks) == ("success", False)
 
 
 def test_servers_go_to_both_cells_and_each_is_in_the_database_of_its_own(people: People) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from functools import partial
 from typing import Any
 
@@ -36,7 +36,7 @@ def check(report: Report, closing: ExitStack, conf: Any, region: Region | None) 
         if region and where == place(region.transport_url or own):
             asked.append(calls.list_filters)
         for call in asked:
-            start = f"Start `kilonova {call.topic}` with the same broker and virtual host as in {fix}"
+            start = f"Start `kilonova {call.topic}` with this broker and virtual host, or correct them: {fix}"
             report.check(f"{call.topic}{suffix}", start, partial(_ask, opened[0], call))
 
 
@@ -55,7 +55,10 @@ def _connect(closing: ExitStack, conf: Any, url: str, opened: list[Bus]) -> str:
 
 
 def _ask(bus: Bus, call: Call[Any, Any]) -> str:
-    with suppress(NoAnswer, NobodyServes):
+    try:
         bus.call(call, call.request(), ctx=service_context(overwrite=False))
-        return "answers"
-    raise Problem(f"No {call.topic} answers.")
+    except (NoAnswer, NobodyServes) as error:
+        # The conductors of a cell with its own broker run no reconcilers, and say so.
+        if not (isinstance(error, NobodyServes) and error.is_response):
+            raise Problem(f"No {call.topic} answers.") from error
+    return "answers"

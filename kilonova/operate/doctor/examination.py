@@ -16,11 +16,8 @@ _USED_BY_AGENTS = ("placement", "glance")
 
 
 def examine(report: Report, conf: Any, placement: Any, boot: trial_server.Wishes | None) -> None:
-    """Check a controller or a compute host. placement: Placement's configuration, or None. boot: None creates nothing.
-
-    A configuration with `compute_driver` and without an API database is that of a compute host.
-    """
-    controller = bool(conf.api_database.connection or not conf.compute_driver)
+    """Check a controller or a compute host. placement: Placement's configuration, if any. boot: None adds nothing."""
+    controller = not _is_of_agent(conf)
     with ExitStack() as closing:
         options.check_files(report, conf)
         if controller:
@@ -44,6 +41,12 @@ def examine(report: Report, conf: Any, placement: Any, boot: trial_server.Wishes
             report.add(Finding("boot", Result.FAILURE, "It was not tried.", "Correct the other failures first"))
         else:
             trial_server.check(report, conf, _as_one_user(service_users, clients), region.databases, boot)
+
+
+def _is_of_agent(conf: Any) -> bool:
+    """Whether the configuration describes hypervisors, and names no API database."""
+    simulates = any(conf.get_location(name, "simulated").location.is_user_controlled for name in conf.simulated)
+    return bool(conf.compute_driver or simulates) and not conf.api_database.connection
 
 
 def _as_one_user(service_users: ServiceUsers, clients: dict[str, RestClient]) -> dict[str, RestClient]:
