@@ -74,7 +74,7 @@ class PortQuotaExceeded(QuotaExceeded):
     code, message = "port_over_quota", "The port quota of the network service is exceeded: {reason}"
 
 
-class AutoAllocationFailed(Conflict):
+class AutoAllocationFailed(Invalid):
     code, message = "auto_allocation_failed", "A network could not be allocated automatically: {reason}"
 
 

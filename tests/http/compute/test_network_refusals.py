@@ -102,7 +102,7 @@ def test_of_several_networks_one_must_be_chosen(member: Client) -> None:
 def test_a_network_is_not_made_automatically_without_a_default_external_one(member: Client, admin: Client) -> None:
     public = admin.get("/networks?name=public", service=NETWORK)["networks"][0]["id"]
     admin.ok("PUT", f"/networks/{public}", {"network": {"is_default": False}}, service=NETWORK)
-    said = member.at("2.37").refused(409, "POST", "/servers", wanted(member, networks="auto"))
+    said = member.at("2.37").refused(400, "POST", "/servers", wanted(member, networks="auto"))
     admin.ok("PUT", f"/networks/{public}", {"network": {"is_default": True}}, service=NETWORK)
     assert "no external network is the default one" in said
 

@@ -19,6 +19,8 @@ TEMPLATES = [ROOT / f"tests/{folder}/tempest/tempest.conf" for folder in ("suite
 def configure(folder):
     admin, state = User("admin", "admin"), Path(os.environ["KILONOVA_TEST_OPENSTACK"])
     _add_multiattach_type(admin)
+    public = admin.network.get("/networks?name=public")["networks"][0]["id"]
+    _allow_automatic_networks(admin, public)
     kilonova = RawConfigParser(strict=False)
     kilonova.read(state / "etc/kilonova.conf")
     (volume_api,) = admin.volume.get("http://controller:8776/")["versions"]
@@ -31,7 +33,7 @@ def configure(folder):
         "image": _image(admin, "tiny", state),
         "other_image": _image(admin, "other", state),
         "image_file": state / "tiny.qcow2",
-        "public": admin.network.get("/networks?name=public")["networks"][0]["id"],
+        "public": public,
         "fixed": FIXED,
         "newest": show(VERSIONS.maximum),
         "oldest_volume": volume_api["min_version"],
@@ -51,6 +53,13 @@ def _add_multiattach_type(admin):
     if all(found["name"] != "multiattach" for found in admin.volume.get("/types")["volume_types"]):
         specs = {"multiattach": "<is> True", "volume_backend_name": "one"}
         admin.volume.post("/types", {"volume_type": {"name": "multiattach", "extra_specs": specs}})
+
+
+def _allow_automatic_networks(admin, public):
+    admin.network.put(f"/networks/{public}", {"network": {"is_default": True}})
+    if not admin.network.get("/subnetpools?is_default=true")["subnetpools"]:
+        pool = {"prefixes": ["10.100.128.0/17"], "default_prefixlen": 26}
+        admin.network.create("subnetpool", name="default", is_default=True, shared=True, **pool)
 
 
 def _image(admin, name, state):
