@@ -72,6 +72,7 @@ def setting(people: People, name: str) -> str:
     ],
     ids=lambda words: words[0],
 )
+@pytest.mark.full
 def test_a_service_waits_for_its_database_and_its_broker(people: People, extra: Extra, words: tuple[str, ...]) -> None:
     url, transport = people.made.url("api"), setting(people, "transport_url")
     databases, brokers = free_port(), free_port()
@@ -113,6 +114,7 @@ def test_a_broker_that_refuses_the_password_ends_a_service_with_one_sentence(
     assert "refuse" in line
 
 
+@pytest.mark.full
 def test_a_second_agent_of_the_same_hosts_takes_nothing_from_the_first(
     people: People, extra: Extra, tmp_path: Path
 ) -> None:

@@ -81,6 +81,7 @@ class Sender:
             self.sent.append(name)
 
 
+@pytest.mark.full
 def test_a_kill_under_load_loses_no_cast_and_a_clients_calls_fail_soon_and_then_work_again(
     broker: OwnBroker, connect: Callable[..., AmqpBus]
 ) -> None:

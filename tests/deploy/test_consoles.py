@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from websockets.sync.client import connect
 
 from tests.deploy.people import People
@@ -10,6 +11,7 @@ from tests.ports import free_port
 from tests.scenario.stage import boot, delete
 
 
+@pytest.mark.full
 def test_a_console_is_reached_through_the_proxy(people: People) -> None:
     port = free_port()
     proxy = people.made.add("consoleproxy", "consoleproxy", "--port", str(port))

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
+import pytest
 import sqlalchemy as sa
 
 from kilonova.sql.engine import Database
@@ -52,6 +53,7 @@ def recorded(people: People) -> set[tuple[str, str]]:
     return found
 
 
+@pytest.mark.full
 def test_members_are_apart_whoever_places_them_and_whatever_fails(people: People) -> None:
     demo = people.demo
     made = demo.ok("POST", "/os-server-groups", {"server_group": {"name": "apart", "policy": "anti-affinity"}})

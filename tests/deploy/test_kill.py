@@ -36,6 +36,7 @@ def test_a_killed_process_leaves_no_server_in_between(people: People, kind: str)
     clear(people)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("people", ["mariadb"], indirect=True)
 def test_processes_killed_one_after_the_other_leave_no_server_in_between(people: People) -> None:
     load = Load(people, BUILDS)

@@ -91,6 +91,7 @@ def test_qemu_starts_with_each_choice(hosts: Hosts, driver: LibvirtDriver, name:
     assert driver.start(HOST, spec, paused=True).power_state == states.POWER_PAUSED
 
 
+@pytest.mark.full
 def test_a_guest_with_many_wishes_boots(hosts: Hosts, driver: LibvirtDriver) -> None:
     wishes = {
         "hw_machine_type": "q35", "hw_disk_bus": "scsi", "hw_vif_multiqueue_enabled": "true", "hw:cpu_cores": "2",

@@ -70,6 +70,7 @@ def test_a_revert_forgets_what_happened_after_the_resize(guest: Guest) -> None:
     assert memory(guest) < large - 50
 
 
+@pytest.mark.full
 def test_a_confirmation_keeps_the_larger_guest_running(guest: Guest) -> None:
     boots, small = guest.boots(), memory(guest)
     guest.act("resize", LARGER, then="VERIFY_RESIZE").booted("VERIFY_RESIZE")

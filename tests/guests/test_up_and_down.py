@@ -58,6 +58,7 @@ def test_more_memory_than_the_machine_has_is_no_valid_host(own: GuestCloud) -> N
     assert "memory" in fault
 
 
+@pytest.mark.full
 def test_a_snapshot_brings_back_guest_and_volume_after_a_reset(own: GuestCloud, guest: Guest) -> None:
     volume = own.demo.ok("POST", "/volumes", {"volume": {"size": 1}}, service=stage.VOLUME)["volume"]["id"]
     eventually(lambda: own.demo.get(f"/volumes/{volume}", service=stage.VOLUME)["volume"]["status"] == "available")

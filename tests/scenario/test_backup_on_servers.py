@@ -153,6 +153,7 @@ def apply_pending(here, reconciler):
             print("applying", finding["text"], reconcile(apply=[finding["id"]]))
 
 
+@pytest.mark.full
 @pytest.mark.usefixtures("impatient")
 def test_a_cloud_on_a_database_server_is_restored_without_contradictions(
     kind: str, url: Callable[[str], str], follow: Callable[[str], None], tmp_path: Path

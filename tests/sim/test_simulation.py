@@ -28,12 +28,12 @@ def test_whatever_happens_at_once_and_breaks_all_is_as_the_surviving_servers_nee
     assert f"0 of {count} seeds failed" in run("--first", first, "--seeds", count)
 
 
-@pytest.mark.integration
+@pytest.mark.full
 def test_no_image_of_a_server_is_left_half_made() -> None:
     assert "0 of 15 seeds failed" in run("--first", IMAGING.start, "--seeds", 15)
 
 
-@pytest.mark.integration
+@pytest.mark.full
 def test_servers_that_can_be_restored_are_as_the_last_order_says() -> None:
     assert "0 of 15 seeds failed" in run("--first", KEEPING, "--seeds", 15)
 
@@ -43,7 +43,7 @@ def test_a_live_migration_leaves_everything_on_one_host() -> None:
     assert "0 of 15 seeds failed" in run("--first", LIVE.start, "--seeds", 15)
 
 
-@pytest.mark.integration
+@pytest.mark.full
 def test_servers_that_move_are_as_the_last_order_says() -> None:
     assert "0 of 15 seeds failed" in run("--first", MOVING.start, "--seeds", 15)
 

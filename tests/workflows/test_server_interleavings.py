@@ -21,7 +21,7 @@ from tests.workflows.folders import quick_folder
 from tests.workflows.harness import Crash, Faults, When
 from tests.workflows.stories import attach, boot, detach, from_volume, order, remove, server_group, volume
 
-pytestmark = pytest.mark.integration
+pytestmark = pytest.mark.full
 
 POLICIES: tuple[tuple[str, dict[str, int]], ...] = (
     ("anti-affinity", {}), ("anti-affinity", {"max_server_per_host": 2}), ("affinity", {}), ("soft-anti-affinity", {}),
