@@ -1,6 +1,7 @@
 """Workflows whose token has expired, was revoked, or cannot be sealed, and a service user without its roles."""
 
 import os
+import socket
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 
@@ -22,8 +23,9 @@ def conductor_stopped():
 
 def forget_tokens():
     """The services cache the result of checking a token."""
-    control("stop", "memcached")
-    control("start", "memcached")
+    with socket.create_connection(("127.0.0.1", 11211)) as memcached:
+        memcached.sendall(b"flush_all\r\n")
+        assert memcached.recv(100) == b"OK\r\n"
 
 
 @contextmanager
