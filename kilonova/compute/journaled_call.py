@@ -19,7 +19,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final, TypeVar
 
@@ -107,12 +107,18 @@ class JournaledCall:
         finally:
             answered.set()
 
-    def go_on(self, params: msgspec.Struct, write: Write | None = None) -> None:
+    def go_on(
+        self, params: msgspec.Struct, write: Write | None = None, *, remove: Callable[[], object] | None = None
+    ) -> None:
         """Let the workflow run with these parameters; `write` is SQL for the same transaction.
 
-        Raises RequestOverdue when a conductor runs the workflow already, without the answer.
+        Raises RequestOverdue when a conductor runs the workflow already, without the answer. Its undo may have come
+        before the call, so `remove` then deletes what the call has created. If that fails, a reconciler does it.
         """
         if not self._release(params, write, answered=True):
+            if remove is not None:
+                with suppress(KilonovaError):
+                    remove()
             raise RequestOverdue
 
     def finish(self, write: Write | None = None) -> None:

@@ -88,9 +88,6 @@ def test_a_request_keeps_its_workflow_as_long_as_it(
         attach(cloud, server, disk)
     assert taken == [stalls]
     cloud.run()
-    for _ in range(2):  # the volume service was asked after the workflow had been undone
-        cloud.rounds.run("volumes")
-        cloud.clock.seconds += GRACE_S + 1
     assert bool(assert_stable(cloud, kept_volumes=cloud.own_volumes)[server].attachments) is not stalls
 
 

@@ -120,6 +120,7 @@ def attach(
     call.go_on(
         OfVolume(attached),
         lambda connection: block_devices.change(connection, attached.uuid, attachment_id=reserved),
+        remove=lambda: api.volumes.delete_attachment(None, reserved),
     )
     return attached
 

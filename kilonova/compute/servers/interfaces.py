@@ -156,6 +156,7 @@ def attach(
     call.go_on(
         AttachInterface(key, vif),
         lambda connection: change_vifs(connection, server.uuid, lambda vifs: _with_bound(vifs, vif)),
+        remove=None if given else lambda: api.network.delete_port(port["id"]),
     )
     port_names.publish(api, ctx, server, port, entry)
     return Interface(port, wanted.tag)

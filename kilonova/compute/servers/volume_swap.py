@@ -73,7 +73,7 @@ def swap(api: ApiContext, ctx: Context, found: FoundServer, old: str, new: str) 
             reserved: str = api.volumes.create_attachment(None, new, server.uuid)["id"]
     except VolumeUnusable as error:
         raise SwapInvalid(new=new, volume=old, why=error.text) from None
-    call.go_on(SwapVolume(device, new, reserved))
+    call.go_on(SwapVolume(device, new, reserved), remove=lambda: api.volumes.delete_attachment(None, reserved))
 
 
 def _new(api: ApiContext, old: str, new: str) -> dict[str, Any]:
