@@ -20,7 +20,7 @@ from sqlalchemy.engine import URL
 from sqlalchemy.pool import QueuePool
 
 from kilonova.core import clock, json, regex
-from kilonova.sql import deadlocks
+from kilonova.sql import deadlocks, wal
 from kilonova.sql.address import make_engine, parse
 from kilonova.sql.connection import NODE_UNUSABLE, POSITIONAL, Connection, Observer, connect
 from kilonova.sql.server_watch import ServerWatch, connect_timeouts
@@ -259,8 +259,6 @@ def _small_engine(url: URL, most_connections: int, synchronous: str) -> sa.Engin
     return engine
 
 
-_CREATION_TIMEOUT = 30.0
-"""Seconds to wait while another process switches a new SQLite file to WAL mode."""
 _IDLE = 1.0
 """Seconds without use after which a pooled connection is pinged before it is used again. A restart of the server takes
 longer, and a ping before every use would cost as much as a statement."""
@@ -292,10 +290,9 @@ def _use_utc(connection: Any, _record: object) -> None:
 
 
 def _prepare_sqlite(connection: Any, _record: object) -> None:
-    # The first process switches a new file to WAL under an exclusive lock; the others wait longer for that than usual.
-    creation, normal = (int(seconds * 1000) for seconds in (_CREATION_TIMEOUT, LOCK_TIMEOUT))
-    for pragma in (f"busy_timeout={creation}", "journal_mode=WAL", f"busy_timeout={normal}", "foreign_keys=ON"):
+    for pragma in (f"busy_timeout={int(LOCK_TIMEOUT * 1000)}", "foreign_keys=ON"):
         connection.execute(f"PRAGMA {pragma}")
+    wal.switch(connection)
     connection.create_function("regexp", 2, regex.holds, deterministic=True)
 
 

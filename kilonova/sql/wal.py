@@ -1,0 +1,27 @@
+"""Switches a SQLite file to write-ahead logging, also while other processes open it."""
+
+from __future__ import annotations
+
+import sqlite3
+from typing import Final
+
+from kilonova.core import clock
+
+TIMEOUT: Final = 30.0
+_PAUSE: Final = 0.01
+
+
+def switch(connection: sqlite3.Connection) -> None:
+    """Raises sqlite3.OperationalError if the file stays locked for TIMEOUT seconds.
+
+    SQLite ignores its busy timeout here if another connection writes, since the switch begins with a read lock.
+    """
+    deadline = clock.monotonic() + TIMEOUT
+    while True:
+        try:
+            connection.execute("PRAGMA journal_mode=WAL")
+            return
+        except sqlite3.OperationalError as error:
+            if error.sqlite_errorcode != sqlite3.SQLITE_BUSY or clock.monotonic() >= deadline:
+                raise
+        clock.sleep(_PAUSE)
