@@ -16,7 +16,10 @@ _USED_BY_AGENTS = ("placement", "glance")
 
 
 def examine(report: Report, conf: Any, placement: Any, boot: trial_server.Wishes | None) -> None:
-    """Check a controller or a compute host. placement: Placement's configuration, if any. boot: None adds nothing."""
+    """Check a controller or a compute host.
+
+    placement: Placement's configuration, if any. boot: the options of `--boot`; None creates no server.
+    """
     controller = not _is_of_agent(conf)
     with ExitStack() as closing:
         options.check_files(report, conf)
