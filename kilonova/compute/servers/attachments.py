@@ -178,7 +178,7 @@ def detach(api: ApiContext, ctx: Context, found: FoundServer, volume_id: str, *,
                 api.volumes.begin_detaching(ctx, volume_id)
     except VolumeUnusable as error:
         raise DetachInvalid(volume=volume_id, why=error.text) from None
-    call.go_on(params)
+    call.go_on(params, remove=lambda: api.volumes.roll_detaching(ctx, volume_id))
 
 
 def change(api: ApiContext, found: FoundServer, volume_id: str, asked: dict[str, Any]) -> None:

@@ -25,6 +25,7 @@ from kilonova.compute.servers.port_binding import (
     create_ports,
     is_detaching,
     new_port,
+    unbind,
     vif_of,
     without,
 )
@@ -156,10 +157,18 @@ def attach(
     call.go_on(
         AttachInterface(key, vif),
         lambda connection: change_vifs(connection, server.uuid, lambda vifs: _with_bound(vifs, vif)),
-        remove=None if given else lambda: api.network.delete_port(port["id"]),
+        remove=lambda: _unbind_unused(api, found, port) if given else api.network.delete_port(port["id"]),
     )
     port_names.publish(api, ctx, server, port, entry)
     return Interface(port, wanted.tag)
+
+
+def _unbind_unused(api: ApiContext, found: FoundServer, port: Port) -> None:
+    """Unbind a user's port, unless a later request has attached it to the server."""
+    server = servers.get(api.cells.database(in_cell(found)[1]), found.uuid)
+    if server is None or server.deleted or all(vif["id"] != port["id"] for vif in server.network_info):
+        for bound in api.network.list_ports(id=port["id"], device_id=found.uuid):
+            unbind(api, bound)
 
 
 def _check(wanted: Wanted) -> None:

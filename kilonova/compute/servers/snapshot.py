@@ -12,7 +12,7 @@ from collections.abc import Mapping
 import msgspec
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.journaled_call import RequestOverdue, begin_call
+from kilonova.compute.journaled_call import begin_call
 from kilonova.compute.servers import actions, lookup
 from kilonova.compute.servers.image_record import record_of
 from kilonova.compute.servers.lookup import FoundServer
@@ -81,11 +81,7 @@ def _begin(
         api.images.as_user(ctx).create(record | {"owner": params.owner, "visibility": "shared"} if foreign else record)
         if foreign:
             _share(api, ctx, params.image, found.server.project_id)
-    try:
-        call.go_on(params)
-    except RequestOverdue:
-        api.images.delete(params.image)  # the workflow may have looked for it before it was there
-        raise
+    call.go_on(params, remove=lambda: api.images.delete(params.image))
     return params.image
 
 

@@ -15,7 +15,7 @@ import msgspec
 
 from kilonova.bus.calls import Quiesce, guest_quiesce
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.journaled_call import RequestOverdue, begin_call
+from kilonova.compute.journaled_call import begin_call
 from kilonova.compute.servers import device_names, host_agent, lookup
 from kilonova.compute.servers.image_record import minimums, record_of
 from kilonova.compute.servers.lookup import FoundServer
@@ -68,11 +68,8 @@ def take(api: ApiContext, ctx: Context, found: FoundServer, name: str, metadata:
             _store(api, ctx, record_of(api, server, params.image, name, properties))
         except KilonovaError as error:  # also after a refusal there may be snapshots to remove
             failure = error
-    try:
-        call.go_on(msgspec.structs.replace(params, error=failure.text if failure else ""))
-    except RequestOverdue:
-        discard(api, params)  # the workflow may have looked before all of it was there
-        raise
+    result = msgspec.structs.replace(params, error=failure.text if failure else "")
+    call.go_on(result, remove=lambda: discard(api, params))
     if failure is not None:
         raise failure
     return params.image
