@@ -101,6 +101,7 @@ def _started(name: str, conf: Any, build: Callable[[Any], Cloud], stopped: Signa
     """
     from kilonova.conf.load import ConfigError
     from kilonova.sql.connectivity import reason
+    from kilonova.sql.deadlocks import is_deadlock
     from kilonova.sql.engine import unreachable
 
     while not stopped.is_set():
@@ -111,9 +112,12 @@ def _started(name: str, conf: Any, build: Callable[[Any], Cloud], stopped: Signa
         except ConfigError as error:
             raise BadConfiguration(str(error)) from error
         except Exception as error:
-            if not unreachable(error):
+            if is_deadlock(error):
+                why = "Another process was changing the same data."
+            elif unreachable(error):
+                why = f"The database does not answer: {reason(error)}."
+            else:
                 raise
-            why = f"The database does not answer: {reason(error)}."
         threads.check()  # the error of a thread is final, whatever its kind
         print(f"kilonova {name} waits: {why}", flush=True)
         LOG.warning("Waiting: %s", why)

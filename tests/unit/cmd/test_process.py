@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import sqlalchemy as sa
 
 from kilonova.cmd import process
 from kilonova.conf.load import ConfigError
@@ -71,6 +72,12 @@ def test_what_does_not_answer_yet_is_waited_for_and_named(tmp_path: Path, capsys
         "kilonova api waits: The broker is away.",
         "kilonova api waits: The database does not answer: unable to open database file.",
     ]
+
+
+def test_a_start_that_loses_a_deadlock_is_repeated(capsys):
+    last = Service()
+    assert start(Row(sa.exc.OperationalError("COMMIT", None, Exception(1213, "Deadlock found")), last)) is last
+    assert capsys.readouterr().out == "kilonova api waits: Another process was changing the same data.\n"
 
 
 def test_who_is_told_to_stop_waits_no_longer() -> None:
