@@ -18,8 +18,9 @@ OWN_TARGETS := --ignore=tests/suites --ignore=tests/browser --ignore=tests/guest
 CLOUD := tests/openstack/cloud
 MATRIX := tests/workflows/test_every_workflow.py
 OPENSTACK_PARTS := openstack-contract openstack-guest openstack-servers openstack-kills openstack-tempest
-INTEGRATION_PARTS := servers first-minute browser guests chaos-fixed
-FULL_PARTS := lint test $(INTEGRATION_PARTS) slow proofs random-seeds coverage simulate chaos chaos-services attacks growth \
+# Each of these keeps about one core busy. The longest is first.
+ONE_CORE_PARTS := guests chaos-fixed browser first-minute
+FULL_PARTS := lint test servers $(ONE_CORE_PARTS) slow proofs random-seeds coverage simulate chaos chaos-services attacks growth \
 	guests-long guests-system guests-system-long suites tempest-short tempest tempest-guests interop examples installs container schemas openapi \
 	$(OPENSTACK_PARTS)
 UV_COMPILE = uv pip compile -q --universal --python-version 3.11 --generate-hashes $(if $(UPGRADE),--upgrade)
@@ -30,7 +31,7 @@ export UV_CUSTOM_COMPILE_COMMAND := make lock
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help up venv client peers test-integration test-openstack test-full list-parts $(FULL_PARTS) screenshots find docs dist release lock clean
+.PHONY: help up venv client peers test-integration test-openstack test-full list-parts one-core-parts $(FULL_PARTS) screenshots find docs dist release lock clean
 
 help:  ## Say what each target does
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-18s %s\n", $$1, $$2}' Makefile
@@ -49,7 +50,7 @@ test: $(VENV)/.test  ## Run the first tier of tests, which needs no server and n
 	$(PYTEST) -n $(WORKERS) --tier fast $(OWN_TARGETS) $(ARGS)
 
 test-integration: $(VENV)/.dev  ## Run the second tier; as root: .ci/with-services make test-integration
-	@$(VENV)/bin/python -m tools.run_parts $(or $(PARTS),$(INTEGRATION_PARTS))
+	@$(VENV)/bin/python -m tools.run_parts $(or $(PARTS),servers one-core-parts)
 
 test-openstack: $(VENV)/.dev  ## Test beside real Keystone, Glance, Neutron and Cinder; as root on Debian 12 (some with PARTS=openstack-guest)
 	@$(CLOUD) share $(VENV)/bin/python -m tools.run_parts $(or $(PARTS),$(OPENSTACK_PARTS))
@@ -64,6 +65,9 @@ list-parts:  ## Print the parts of test-full, each of which is a target
 
 servers: $(VENV)/.dev $(PEERS)/.done  ## Run the tests on PostgreSQL, MariaDB and RabbitMQ, and slower ones that need no server
 	$(PYTEST) -n 2 --tier integration $(OWN_TARGETS) $(ARGS)
+
+one-core-parts:  ## Run guests, chaos-fixed, browser and first-minute, two at a time
+	@$(MAKE) --no-print-directory --jobs 2 --keep-going --output-sync=target $(ONE_CORE_PARTS)
 
 first-minute: $(VENV)/.dev  ## Follow the README with the newest and with the oldest Python and dependencies, outside the checkout
 	$(PYTEST) --tier integration tests/suites/installs/test_first_minute.py $(ARGS)

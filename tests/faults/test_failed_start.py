@@ -156,6 +156,7 @@ WITHOUT_ROOTS_RIGHTS = ("setpriv", "--bounding-set", "-dac_override,-dac_read_se
 """Root reads and writes what it likes unless it gives this up."""
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("name", [CELL, "databases", "images", "guests.db", "state.json"])
 def test_files_that_this_user_may_not_use_are_said(tmp_path: Path, clouds: Path, name: str) -> None:
     if WITHOUT_ROOTS_RIGHTS and not shutil.which("setpriv"):

@@ -38,7 +38,7 @@ def test_servers_that_can_be_restored_are_as_the_last_order_says() -> None:
     assert "0 of 15 seeds failed" in run("--first", KEEPING, "--seeds", 15)
 
 
-@pytest.mark.integration
+@pytest.mark.full
 def test_a_live_migration_leaves_everything_on_one_host() -> None:
     assert "0 of 15 seeds failed" in run("--first", LIVE.start, "--seeds", 15)
 

@@ -14,7 +14,7 @@ from tests.workflows.faults import DELETE, TAKE_OVER, disturb, failures_of, over
 from tests.workflows.harness import _flat
 from tests.workflows.workflow_stories import STORIES, without_story
 
-SAMPLE = 3
+SAMPLE = 2
 """How many faults of each kind the integration tier makes in a story."""
 ONE_PER_WORKFLOW = list({story.runs: story for story in reversed(STORIES)}.values())
 
@@ -59,7 +59,7 @@ def test_killed_anywhere(walk, story, most):
     assert faults.kill(walk, story, most=most) > 0
 
 
-@cases(ONE_PER_WORKFLOW)
+@cases(ONE_PER_WORKFLOW, sampled=())
 def test_killed_anywhere_while_its_last_step_fails(walk, story, most):
     own = [one for one in failures_of(walk, story) if one.workflow.name == story.runs[-1]]
     assert faults.kill(walk, story, [one for one in own if one.late and not one.retriable][-1], most) > 0

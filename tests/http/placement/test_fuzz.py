@@ -22,7 +22,7 @@ from kilonova.sql.engine import Database
 from tests.http.bad_input.bodies import places, with_value
 from tests.http.placement.conftest import Client, Reply
 
-pytestmark = pytest.mark.integration
+pytestmark = pytest.mark.full
 
 VERSIONS = ("1.0", "1.10", "1.20", "1.28", "1.38", "1.39")
 HOST, CONSUMER, AGGREGATE = (f"0000000{n}-0000-4000-8000-000000000000" for n in (1, 2, 3))

@@ -160,7 +160,7 @@ def bounded_memory() -> Iterator[None]:
         tracemalloc.stop()
 
 
-@pytest.mark.integration
+@pytest.mark.full
 @pytest.mark.parametrize("name", EXPLOSIVE)
 def test_an_explosive_request_is_cut_and_what_it_answers_is_right(name: str, steps: list[int]) -> None:
     api, query = EXPLOSIVE[name]
