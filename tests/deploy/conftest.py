@@ -3,17 +3,31 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
 from tests.deploy.deployment import HOSTS, deployment
 from tests.deploy.people import People
 
+_running = ExitStack()
+
 
 @pytest.fixture(scope="session", params=["postgresql", pytest.param("mariadb", marks=pytest.mark.full)])
 def people(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[People]:
     """The users of a deployment of two processes each, on each kind of database there is; the same for all tests."""
-    with deployment(request.param, tmp_path_factory.mktemp("deploy")) as made:
-        found = People(made)
+    with _running:
+        found = People(_running.enter_context(deployment(request.param, tmp_path_factory.mktemp("deploy"))))
         found.settle_in(2 * HOSTS)
         yield found
+
+
+@pytest.fixture(autouse=True)
+def _stop_after_last_use(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Stop the deployment before the session ends, because it holds most connections that a database server allows."""
+    yield
+    here = Path(__file__).parent
+    users = [item for item in request.session.items if item.path.parent == here and "people" in item.fixturenames]
+    if [request.node] == users[-1:]:
+        _running.close()
