@@ -113,7 +113,7 @@ class JournaledCall:
         """Let the workflow run with these parameters; `write` is SQL for the same transaction.
 
         Raises RequestOverdue when a conductor runs the workflow already, without the answer. Its undo may have come
-        before the call, so `remove` then takes back what the call has done. If that fails, a reconciler does it.
+        before the call, so `remove` then takes back what the call has done. If that fails, a reconciler finds it.
         """
         if not self._release(params, write, answered=True):
             if remove is not None:
