@@ -82,7 +82,7 @@ def together(clients: int, work: Callable[[int], list[T]]) -> list[T]:
 
 
 def percentile(values: list[float], percent: int, digits: int = 1) -> float:
-    """The value in milliseconds that so many percent do not exceed."""
+    """Return the value in milliseconds that so many percent do not exceed."""
     ordered = sorted(values)
     return round(ordered[min(len(ordered) - 1, len(ordered) * percent // 100)] * 1000, digits)
 
@@ -99,7 +99,7 @@ def boot(api: Api, target: Target, name: str, count: int = 1, networks: Any = "n
 
 
 def listed(api: Api, query: str) -> list[str]:
-    """The ids of the servers that match, 1,000 at most."""
+    """Return the ids of the servers that match, 1,000 at most."""
     return [server["id"] for server in api.call("GET", f"/servers?limit=1000&{query}")["servers"]]
 
 
@@ -183,7 +183,7 @@ def idle(target: Target, seconds: float) -> Figures:
 
 
 def single(target: Target, count: int, networks: Any) -> Figures:
-    """One server at a time, from one client: POST, until ACTIVE, DELETE, until it is gone."""
+    """Return one server at a time, from one client: POST, until ACTIVE, DELETE, until it is gone."""
     api = target.compute()
     post: list[float] = []
     active: list[float] = []
@@ -235,7 +235,7 @@ def burst(target: Target, count: int, clients: int, networks: Any) -> Figures:
 
 
 def multi(target: Target, count: int, networks: Any) -> Figures:
-    """One POST for so many servers, until all are ACTIVE."""
+    """Return one POST for so many servers, until all are ACTIVE."""
     api = target.compute()
     with metered(target) as meter:
         boot(api, target, "multi", count, networks)

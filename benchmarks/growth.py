@@ -142,7 +142,7 @@ def _create_and_delete(target: Target) -> list[float]:
 
 
 def measure(subjects: Sequence[Subject], requests: Sequence[str], rounds: int) -> Costs:
-    """The least cost of each request in each cloud. Clouds take turns, since a machine's speed changes.
+    """Return the least cost of each request in each cloud. Clouds take turns, since a machine's speed changes.
 
     Other work on the machine, and the periodic work of a cloud, only add to a cost: the least is nearest to the truth.
     """
@@ -160,7 +160,7 @@ def measure(subjects: Sequence[Subject], requests: Sequence[str], rounds: int) -
 
 
 def too_expensive(costs: Costs, ceiling: float) -> list[str]:
-    """The requests that cost more than so many times as much as in the first cloud."""
+    """Return the requests that cost more than so many times as much as in the first cloud."""
     return [name for name, values in costs.items() if max(values) > ceiling * values[0]]
 
 
@@ -200,7 +200,7 @@ def costs_by_size(
 
 
 def table(sizes: Sequence[Size], costs: Costs) -> str:
-    """A Markdown table: milliseconds of CPU, and how many times those of the first cloud."""
+    """Return a Markdown table: milliseconds of CPU, and how many times those of the first cloud."""
     heads = [_title(sizes[0], sizes[0]), *(_title(size, sizes[0]) for size in sizes[1:])]
     lines = ["| request | " + " | ".join(heads) + " |", "| --- " * (len(sizes) + 1) + "|"]
     for name, values in costs.items():

@@ -65,7 +65,7 @@ READS: dict[str, tuple[str, str]] = {
 
 
 def path_of(name: str, subject: Subject) -> tuple[Api, str]:
-    """A connection to the service of a row of READS, and the path with what it names in this cloud."""
+    """Return a connection to the service of a row of READS, and the path with what it names in this cloud."""
     service, path = READS[name]
     target = subject.target
     names = {"flavor": target.flavor, "image": target.image, "project": target.project}

@@ -43,7 +43,7 @@ def _memory(label: str, pids: list[int], less: tuple[float, float] = (0, 0)) -> 
 
 
 def simulated(directory: Path) -> tuple[float, float]:
-    """The memory of a simulated cloud with one host and one server."""
+    """Return the memory of a simulated cloud with one host and one server."""
     with process.running(directory, 1) as running, main_cloud(directory).connect() as cloud:
         image, network = next(cloud.image.images()), next(cloud.network.networks(name="private"))
         server = cloud.compute.create_server(

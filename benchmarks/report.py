@@ -26,7 +26,7 @@ TARGETS: dict[str, str] = {
 
 
 def table(figures: dict[str, dict[str, Any]]) -> str:
-    """A Markdown table."""
+    """Return a Markdown table."""
     ours, peer = figures["kilonova"], figures.get("peer", {})
     rows = [("figure", "kilonova", "target", "peer", "times better"), ("---",) * 5]
     for section, values in ours.items():

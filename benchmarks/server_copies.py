@@ -91,7 +91,7 @@ def _databases(state: Path) -> list[Path]:
 
 
 def _tables(connection: sqlite3.Connection) -> list[Table]:
-    """All tables; those that refer to no other come first."""
+    """Return all tables; those that refer to no other come first."""
     found = []
     names = connection.execute("SELECT name FROM main.sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite%'")
     for (name,) in names.fetchall():
@@ -146,7 +146,7 @@ def _is_chosen(connection: sqlite3.Connection, table: str) -> bool:
 
 
 def _step(connection: sqlite3.Connection, table: Table) -> str:
-    """The SQL for what is added to integer ids, so that those of all copies are free."""
+    """Return the SQL for what is added to integer ids, so that those of all copies are free."""
     low, high = connection.execute(
         f'SELECT min("{table.number}"), max("{table.number}") FROM "of {table.name}"'
     ).fetchone()
@@ -181,7 +181,7 @@ def _copy(connection: sqlite3.Connection, table: Table, steps: dict[str, str], c
 
 
 def _renaming(ids: set[str]) -> Callable[[Any, int], Any]:
-    """A function that gives a value of a row the ids, names and addresses of a copy."""
+    """Return a function that gives a value of a row the ids, names and addresses of a copy."""
 
     @cache
     def parts(value: str | bytes) -> list[str]:

@@ -57,7 +57,7 @@ class Api:
             raise
 
     def call(self, method: str, path: str, body: Any = None) -> Any:
-        """The decoded answer of a request that must succeed. Refused when it does not."""
+        """Return the decoded answer of a request that must succeed. Refused when it does not."""
         status, _, data = self.send(method, path, body)
         if status >= 300:
             raise Refused(f"{method} {self.url}{path}: {status} {data[:300]!r}")
@@ -81,7 +81,7 @@ class Target:
     urls: dict[str, str] = field(default_factory=dict)
 
     def compute(self) -> Api:
-        """A new connection to the compute API."""
+        """Return a new connection to the compute API."""
         return Api(self.compute_url, self.token)
 
     def cpu(self) -> float:
@@ -94,7 +94,10 @@ class Target:
 
 
 def log_in(name: str, login: dict[str, str], roots: Iterable[int]) -> Target:
-    """A target by the OS_* variables of an administrator. Quotas are lifted, flavor and image made if need be."""
+    """Return a target by the OS_* variables of an administrator.
+
+    Quotas are lifted, flavor and image made if need be.
+    """
     auth_url = login["OS_AUTH_URL"].rstrip("/")
     token, found = issue_token(auth_url if auth_url.endswith("/v3") else f"{auth_url}/v3", login)
     urls = _public_urls(found["catalog"], login.get("OS_REGION_NAME"))
@@ -107,7 +110,7 @@ def log_in(name: str, login: dict[str, str], roots: Iterable[int]) -> Target:
 
 
 def openrc(path: Path) -> dict[str, str]:
-    """The OS_* variables that a shell file exports."""
+    """Return the OS_* variables that a shell file exports."""
     found = {}
     for line in path.read_text().splitlines():
         words = shlex.split(line, comments=True)
@@ -119,7 +122,7 @@ def openrc(path: Path) -> dict[str, str]:
 
 
 def issue_token(url: str, login: dict[str, str]) -> tuple[str, dict[str, Any]]:
-    """A token and what it says, by the OS_* variables of a login. url: with its version. Refused."""
+    """Return a token and what it says, by the OS_* variables of a login. url: with its version. Refused."""
 
     def domain(kind: str) -> dict[str, str]:
         by_id = login.get(f"OS_{kind}_DOMAIN_ID")
@@ -180,7 +183,7 @@ class Process:
 
 
 def family(roots: Iterable[int]) -> list[Process]:
-    """The processes, their descendants and whoever is in a session that one of the roots leads."""
+    """Return the processes, their descendants and whoever is in a session that one of the roots leads."""
     everybody = {process.pid: process for process in _processes()}
     wanted = set(roots)
     chosen = {pid for pid, process in everybody.items() if pid in wanted or process.session in wanted}
@@ -193,7 +196,7 @@ def family(roots: Iterable[int]) -> list[Process]:
 
 
 def pids_in(directory: Path) -> list[int]:
-    """The ids that the *.pid files of a directory begin with."""
+    """Return the ids that the *.pid files of a directory begin with."""
     words = [path.read_text().split()[:1] for path in sorted(directory.glob("*.pid"))]
     return [int(first) for word in words for first in word if first.isdigit()]
 

@@ -34,7 +34,7 @@ def run(folder: Path, *command: str | Path, **variables: str) -> str:
 
 
 def tracked(root: Path) -> list[str]:
-    """The files of a working tree that git tracks, relative to it."""
+    """Return the files of a working tree that git tracks, relative to it."""
     return [name for name in run(root, "git", "ls-files", "-z").split("\0") if (root / name).is_file()]
 
 

@@ -101,7 +101,7 @@ _METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE")
 
 
 def rows_of(module: str) -> list[AnyOp]:
-    """The operations of a service.
+    """Return the operations of a service.
 
     The empty path is the path `/` without its slash; the project in the path (`{_project}`) says nothing new.
     """
@@ -109,7 +109,7 @@ def rows_of(module: str) -> list[AnyOp]:
 
 
 def not_served(module: str) -> list[tuple[str, str]]:
-    """The paths and actions that a service leaves out, with the reason."""
+    """Return the paths and actions that a service leaves out, with the reason."""
     loaded = importlib.import_module(module)
     rows = (*getattr(loaded, "NOT_SERVED", ()), *getattr(loaded, "NOT_SERVED_ACTIONS", ()))
     return [(row.path, f"{row.why}; its list is empty" if row.key else row.why) for row in rows]
@@ -130,7 +130,7 @@ def _name_and_versions(op: AnyOp) -> tuple[str, str]:
 
 
 def changing(value: Any, text: Callable[[Any], str]) -> str:
-    """A value, or what it changes to at which version."""
+    """Return a value, or what it changes to at which version."""
     if not isinstance(value, Since):
         return text(value)
     return "; ".join((text(value.default), *(f"from {show(version)} {text(new)}" for version, new in value.changes)))
@@ -148,7 +148,7 @@ VERSIONED = (
 
 
 def microversions() -> Iterator[str]:
-    """The versions of every service that has any."""
+    """Yield the versions of every service that has any."""
     yield "# Microversions"
     yield ""
     yield "A request chooses one with the header `OpenStack-API-Version: <service> <version>`; `latest` is the newest."
@@ -386,7 +386,7 @@ def _guest_property(row: properties.Property, below: str) -> Row:
 
 
 def python_api() -> Iterator[str]:
-    """The public Python names."""
+    """Yield the public Python names."""
     yield "# Public Python API"
     yield ""
     yield "These names, with their public fields, methods and parameters, keep working in later releases. All other"
@@ -411,7 +411,7 @@ def _former(aliases: Mapping[str, str]) -> str:
 
 
 def table(head: Iterable[str], rows: Iterable[Row]) -> Iterator[str]:
-    """A table in Markdown; bars in cells are escaped."""
+    """Yield a table in Markdown; bars in cells are escaped."""
     names = tuple(head)
     yield "| " + " | ".join(names) + " |"
     yield "|" + "---|" * len(names)

@@ -15,7 +15,7 @@ RELEASES: Final = ROOT / "tests/upgrade/releases"
 
 
 def release_names() -> list[str]:
-    """The names of all recorded releases."""
+    """Return the names of all recorded releases."""
     return sorted(folder.name for folder in RELEASES.iterdir() if folder.is_dir())
 
 

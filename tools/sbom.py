@@ -22,7 +22,7 @@ _VENDORED: Final = re.compile(r"^\| \[.+?\]\(\S+/package/(\S+)\) \| (\S+) \| (.+
 
 
 def bill_of_materials(root: Path, version: str, timestamp: int) -> dict[str, Any]:
-    """The document for a source tree. timestamp: seconds since 1970."""
+    """Return the document for a source tree. timestamp: seconds since 1970."""
     project = tomllib.loads((root / "pyproject.toml").read_text())["project"]
     product = {
         "type": "application",

@@ -64,7 +64,7 @@ def _start(database: Database) -> Figures:
 
 
 def _refresh(snapshot: Snapshot) -> Figures:
-    """One provider's use changed, in memory."""
+    """Return one provider's use changed, in memory."""
     shown = next(shown for shown in snapshot.info if shown is not None and shown.classes)
     usage = {shown.id: (7, dict.fromkeys(shown.classes, 3))}
     return {"with_usage": _least(lambda: snapshot_update.with_usage(snapshot, usage), 200)}
@@ -107,7 +107,7 @@ def _query(view: PlacementView, path: str) -> Figures:
 
 
 def _read(path: str, view: PlacementView) -> Query:
-    """The query as the service reads it."""
+    """Return the query as the service reads it."""
     values: dict[str, list[str]] = {}
     for name, value in parse_qsl(path.partition("?")[2]):
         values.setdefault(name, []).append(value)

@@ -50,7 +50,7 @@ def get(service: Service, paths: Sequence[str], seconds: float, least: int) -> F
 
 
 def rate(service: Service, paths: Sequence[str], clients: int, seconds: float) -> Figures:
-    """The same from several clients."""
+    """Return the same from several clients."""
 
     def work(number: int) -> list[Sent]:
         api = service.api()
@@ -129,7 +129,7 @@ def _used(service: Service, world: World, hosts: Sequence[int]) -> list[int]:
 
 
 def reading_beside_writes(service: Service, world: World, path: str, seconds: float) -> Figures:
-    """One client asks for candidates while another changes one inventory after the other without a pause."""
+    """Return one client asks for candidates while another changes one inventory after the other without a pause."""
     context = multiprocessing.get_context("fork")
     ended, queue = context.Event(), context.SimpleQueue()
 

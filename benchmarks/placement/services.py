@@ -72,7 +72,7 @@ class Service:
     beside: tuple[int, ...] = ()
 
     def api(self) -> Api:
-        """A new connection."""
+        """Return a new connection."""
         return Api(self.url, self.token, VERSION)
 
     def cpu(self) -> float:
@@ -181,7 +181,7 @@ def peer(environment: Path, directory: Path, database: str, fill: Callable[[], o
 
 
 def database_processes(url: str) -> tuple[int, ...]:
-    """The id of the database server's first process, when it is one of this machine."""
+    """Return the id of the database server's first process, when it is one of this machine."""
     engine = sa.create_engine(url)
     with engine.connect() as connection:
         if engine.dialect.name == "postgresql":

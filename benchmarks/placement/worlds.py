@@ -98,7 +98,7 @@ class World:
         return {self.uuid("root", n): {"DISK_GB": 5}, self.processor(n): {"VCPU": vcpus, "MEMORY_MB": 512}}
 
     def processor(self, n: int) -> str:
-        """The provider of host `n` whose VCPU `claim` takes."""
+        """Return the provider of host `n` whose VCPU `claim` takes."""
         return self.uuid("root", n) if self.shape == "flat" else self.uuid("numa", n, n % 2)
 
     @property

@@ -35,7 +35,7 @@ COLUMNS = ("hosts", "kind", "p50 ms", "p95 ms", "CPU ms", "target", "batch /s", 
 
 
 def measure(made: Region, kind: Kind, decisions: int) -> dict[str, Any]:
-    """One kind of request, after a first that reads all hosts. Claims stay, as they do in a cloud."""
+    """Return one kind of request, after a first that reads all hosts. Claims stay, as they do in a cloud."""
     traces, settings = RecentTraces(), SchedulerSettings(service_down_time=DOWN_AFTER, **kind.options)
     scheduler = Scheduler(made.cloud, made.client, settings, traces=traces)
 
@@ -100,7 +100,7 @@ def main() -> None:
 
 
 def table(figures: dict[str, Any]) -> str:
-    """A Markdown table."""
+    """Return a Markdown table."""
     rows: list[tuple[str, ...]] = [COLUMNS, ("---",) * len(COLUMNS)]
     for hosts, by_kind in figures.items():
         for kind, row in by_kind.items():

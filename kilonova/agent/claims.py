@@ -67,7 +67,7 @@ class Claims:
         self._known: dict[tuple[object, ...], _Hardware] = {}
 
     def matters(self, host: str) -> bool:
-        """Whether guests can have something of the host for themselves."""
+        """Return whether guests can have something of the host for themselves."""
         known = self._hardware(host)
         return known.topology is not None or bool(known.devices)
 

@@ -322,7 +322,7 @@ def check_complete(rows: Iterable[str], commands: Iterable[Command]) -> None:
 
 
 def console_output(driver: Driver, asked: ConsoleOutput) -> ConsoleText:
-    """The last lines of a guest's console. The text after the last line break counts as a line, as in Nova.
+    """Return the last lines of a guest's console. The text after the last line break counts as a line, as in Nova.
 
     Raises GuestNotFound, HostUnknown and NotInDriver.
     """
@@ -333,7 +333,10 @@ def console_output(driver: Driver, asked: ConsoleOutput) -> ConsoleText:
 
 
 def list_guests(driver: Driver, asked: GuestList, handled: Callable[[Collection[str]], dict[str, int]]) -> Guests:
-    """The guests of those hosts that are served here. handled: those of some servers for which it has had commands."""
+    """Return the guests of those hosts that are served here.
+
+    handled: those of some servers for which it has had commands.
+    """
     known, lifecycle = set(need(driver, Inventory).hosts()) - silent_hosts(driver), need(driver, Lifecycle)
     hosts = tuple(host for host in asked.hosts if host in known)
     found = [(host, guest) for host in hosts for guest in lifecycle.guests(host)]

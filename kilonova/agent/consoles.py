@@ -10,7 +10,10 @@ from kilonova.virt.driver import ConsoleUnavailable, Driver, RemoteConsoles, nee
 
 
 def proxies_of(conf: Any) -> dict[str, str]:
-    """The addresses of the proxies that users reach, by console type. Types that are switched off are left out."""
+    """Return the addresses of the proxies that users reach, by console type.
+
+    Types that are switched off are left out.
+    """
     types = {
         "novnc": (conf.vnc.enabled, conf.vnc.novncproxy_base_url),
         "spice-html5": (conf.spice.enabled, conf.spice.html5proxy_base_url),

@@ -92,7 +92,7 @@ class Dispatch:
         self._put_off, self._waiting = put_off, deque[Callable[[], None]]()
 
     def handlers(self, commands: Iterable[Command] = COMMANDS) -> dict[str, Callable[[Context, Any], None]]:
-        """A handler per row, for `Bus.serve`."""
+        """Return a handler per row, for `Bus.serve`."""
         return {command.row.name: self._handler(command) for command in commands}
 
     def _handler(self, command: Command) -> Callable[[Context, Any], None]:

@@ -38,7 +38,7 @@ def cpu_sets(state: HostState, settings: AgentSettings) -> tuple[int, int]:
 
 
 def topology(state: HostState, settings: AgentSettings) -> HostTopology | None:
-    """The host's cells without any guest; None where the driver tells of none."""
+    """Return the host's cells without any guest; None where the driver tells of none."""
     if not state.cells:
         return None
     shared, dedicated = cpu_sets(state, settings)
@@ -46,7 +46,7 @@ def topology(state: HostState, settings: AgentSettings) -> HostTopology | None:
 
 
 def devices(state: HostState, settings: AgentSettings) -> tuple[Offered, ...]:
-    """The devices that guests may get."""
+    """Return the devices that guests may get."""
     return offered(state.devices, settings.device_spec) if settings.device_spec else ()
 
 

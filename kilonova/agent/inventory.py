@@ -66,7 +66,7 @@ class Provider:
 def provider(
     identity: HostIdentity, state: HostState, settings: AgentSettings, capabilities: frozenset[str], *, disabled: bool
 ) -> Provider:
-    """The provider of a host: its node's uuid and name, its resource classes, the traits the agent owns."""
+    """Return the provider of a host: its node's uuid and name, its resource classes, the traits the agent owns."""
     disk_reserved = state.local_gb if state.full else -(-settings.reserved_host_disk_mb // 1024)
     memory_reserved = state.memory_mb if state.full else settings.reserved_host_memory_mb + state.overhead_mb
     shared, dedicated = cpu_sets(state, settings)
@@ -94,7 +94,7 @@ def provider(
 
 
 def card_providers(identity: HostIdentity, state: HostState, settings: AgentSettings) -> tuple[Provider, ...]:
-    """A provider for each PCI card of which guests may get devices, named after its address. CardDivided."""
+    """Return a provider for each PCI card of which guests may get devices, named after its address. CardDivided."""
     cards: dict[str, list[Offered]] = {}
     for one in hardware.devices(state, settings):
         cards.setdefault(one.device.parent or one.device.address, []).append(one)
@@ -123,7 +123,7 @@ def _inventory(total: int, reserved: int, ratio: float | None) -> dict[str, Any]
 
 
 def with_ratios(wanted: Provider, existing: Mapping[str, Mapping[str, Any]]) -> dict[str, dict[str, Any]]:
-    """The inventory to send: a configured ratio, else the one that placement has, else the initial one.
+    """Return the inventory to send: a configured ratio, else the one that placement has, else the initial one.
 
     Classes that are not ours (set from outside) stay.
     """
@@ -137,7 +137,7 @@ def with_ratios(wanted: Provider, existing: Mapping[str, Mapping[str, Any]]) -> 
 
 
 def with_traits(wanted: Provider, existing: Iterable[str]) -> frozenset[str]:
-    """The traits to send: ours as they should be, those set from outside as they are."""
+    """Return the traits to send: ours as they should be, those set from outside as they are."""
     return wanted.traits | {name for name in existing if not _owned(name) and name not in wanted.absent}
 
 
@@ -148,7 +148,7 @@ def _owned(trait: str) -> bool:
 def host_report(
     identity: HostIdentity, state: HostState, usage: Usage, settings: AgentSettings, left: Left = NOTHING
 ) -> HostReport:
-    """The compute node record of a host. Usage begins at what is reserved for the host itself.
+    """Return the compute node record of a host. Usage begins at what is reserved for the host itself.
 
     left: what it has left of NUMA cells and devices.
     """

@@ -52,7 +52,7 @@ class LiveMigrations:
         self._queues: dict[str, dict[str, _Place]] = {}  # by host and migration, in the order of arrival
 
     def commands(self) -> tuple[Command, ...]:
-        """The commands of `bus.live_migration`."""
+        """Return the commands of `bus.live_migration`."""
         return (
             Command(live.guest_describe, _describe),
             Command(live.guest_offer, _offer, moves_usage=True),
@@ -71,7 +71,7 @@ class LiveMigrations:
         self._resume()
 
     def _migrate(self, driver: Driver, _claims: Claims, asked: live.Migrate) -> Result:
-        """The last `Progress`."""
+        """Return the last `Progress`."""
         try:
             progress = self._look(need(driver, LiveMigration), asked)
         except TryAgain:
@@ -101,7 +101,7 @@ class LiveMigrations:
         raise Unfinished
 
     def _place(self, host: str, migration: str, begun: Mapping[str, Phase]) -> tuple[_Place, bool]:
-        """The migration's place, and whether it may begin. Those from before a restart come first."""
+        """Return the migration's place, and whether it may begin. Those from before a restart come first."""
         now, limit = clock.monotonic(), self._settings.max_concurrent_live_migrations
         with self._lock:
             queue = self._queues.setdefault(host, {key: _Place(now) for key in begun if begun[key] != "left"})
@@ -153,7 +153,7 @@ def _offer(driver: Driver, claims: Claims, asked: live.Offer) -> Result:
 
 
 def _check(driver: Driver, _claims: Claims, asked: live.Check) -> Result:
-    """The `Plan`."""
+    """Return the `Plan`."""
     ticket = asked.ticket
     plan = need(driver, LiveMigration).check(ticket.host, ticket.server, asked.migration, asked.offer, asked.block)
     return dict(msgspec.to_builtins(plan))

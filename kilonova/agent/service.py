@@ -146,7 +146,7 @@ class Agent:
         }
 
     def wait_ready(self, timeout: float) -> bool:
-        """Whether within `timeout` seconds the conductor knows all hosts and placement the first ones."""
+        """Return whether within `timeout` seconds the conductor knows all hosts and placement the first ones."""
         begun = clock.monotonic()
         return self._known.wait(timeout) and self._tracker.first_done.wait(timeout - (clock.monotonic() - begun))
 
@@ -241,7 +241,7 @@ class Agent:
             need(self._driver, Lifecycle).power(guest.host, guest.server, "shutdown", 0)
 
     def _unchanged(self, guests: Sequence[Guest]) -> list[Guest]:
-        """Those guests for which no workflow has sent a command since they were listed."""
+        """Return those guests for which no workflow has sent a command since they were listed."""
         now = self._state.handled([guest.server for guest in guests])
         return [guest for guest in guests if guest.last_workflow in (None, now.get(guest.server, 0))]
 

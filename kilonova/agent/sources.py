@@ -20,7 +20,7 @@ class AgentSources:
         self._bus, self._images = bus, images
 
     def image(self, image: str) -> ImageData:
-        """The record is read first, so that an image that cannot be read is refused before any bytes come."""
+        """Return the record is read first, so that an image that cannot be read is refused before any bytes come."""
         record = self._images.show(image)
         with phases.timed(phases.IMAGE_DOWNLOAD):
             pieces = _timed(self._images.download(image))

@@ -51,13 +51,13 @@ class AgentState:
         self._file = OwnFile(path, _SCHEMA, synchronous, version=FORMAT)
 
     def begin(self) -> int:
-        """The epoch of this start: higher than that of every start before, also when the file was lost."""
+        """Return the epoch of this start: higher than that of every start before, also when the file was lost."""
         epoch = max(int(self.fact("epoch") or 0) + 1, int(clock.utcnow().replace(tzinfo=UTC).timestamp()))
         self.keep_fact("epoch", str(epoch))
         return epoch
 
     def identity(self, prefix: str) -> str:
-        """The agent's id, made once: the prefix and eight random hex digits."""
+        """Return the agent's id, made once: the prefix and eight random hex digits."""
         known = self.fact("agent_id")
         if known is None:
             known = f"{prefix}-{ids.new_hex()[:8]}"
@@ -65,7 +65,7 @@ class AgentState:
         return known
 
     def fact(self, name: str) -> str | None:
-        """A remembered value."""
+        """Return a remembered value."""
         with self._file.connection() as db:
             row = db.execute("SELECT value FROM facts WHERE name = ?", (name,)).fetchone()
         return None if row is None else str(row[0])
@@ -78,7 +78,7 @@ class AgentState:
     # -- fencing and finished commands
 
     def admit(self, ticket: Ticket) -> bool:
-        """Whether the ticket is as new as any seen for its server and workflow.
+        """Return whether the ticket is as new as any seen for its server and workflow.
 
         A newer epoch is remembered; with the first one, that the workflows which this one overrides are over.
         """
@@ -91,12 +91,12 @@ class AgentState:
         return ticket.epoch >= newest
 
     def stale(self, ticket: Ticket) -> bool:
-        """Whether a newer epoch has been seen since the ticket was admitted."""
+        """Return whether a newer epoch has been seen since the ticket was admitted."""
         with self._file.connection() as db:
             return ticket.epoch < _newest(db, ticket)
 
     def overridden(self, ticket: Ticket) -> bool:
-        """Whether a later workflow has ended the ticket's, so that no epoch of it is admitted."""
+        """Return whether a later workflow has ended the ticket's, so that no epoch of it is admitted."""
         with self._file.connection() as db:
             return _newest(db, ticket) == _OVER
 
@@ -155,7 +155,7 @@ def _newest(db: sqlite3.Connection, ticket: Ticket) -> int:
 
 
 def agent_identity(directory: str | Path, prefix: str, synchronous: str = "normal") -> str:
-    """The id of the agent of a state directory, the same at every start; give it to `service.Agent`."""
+    """Return the id of the agent of a state directory, the same at every start; give it to `service.Agent`."""
     state = AgentState(directory, synchronous)
     try:
         return state.identity(prefix)

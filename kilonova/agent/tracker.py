@@ -271,7 +271,7 @@ def _is_custom(name: str) -> bool:
 
 
 def _same(sent: dict[str, dict[str, Any]], existing: dict[str, Any]) -> bool:
-    """Whether placement has this inventory already; other keys it may answer do not count."""
+    """Return whether placement has this inventory already; other keys it may answer do not count."""
     if sent.keys() != existing.keys():
         return False
     return all(existing[name].get(key) == value for name, row in sent.items() for key, value in row.items())

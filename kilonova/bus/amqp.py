@@ -67,7 +67,7 @@ _STRAY_GROUPS = {
 
 
 def messaging_options(conf: cfg.ConfigOpts, url: str | None = None) -> cfg.ConfigOpts:
-    """The library's options, private to one bus: our defaults, then the files that `conf` was read from.
+    """Return the library's options, private to one bus: our defaults, then the files that `conf` was read from.
 
     url: instead of `conf.transport_url`, for a cell with a broker of its own. ConfigError for what cannot be used.
     """
@@ -87,7 +87,7 @@ def messaging_options(conf: cfg.ConfigOpts, url: str | None = None) -> cfg.Confi
 
 
 def library_options(conf: cfg.ConfigOpts) -> tuple[cfg.ConfigOpts, Groups]:
-    """The library's options as the files have them, and which there are."""
+    """Return the library's options as the files have them, and which there are."""
     options = cfg.ConfigOpts()
     groups = [*opts.list_opts(), *_stray_options()]
     for group, rows in groups:
@@ -130,7 +130,7 @@ def check(own: cfg.ConfigOpts, groups: Groups) -> None:
 
 
 def _options_for_durable_queues(rabbit: Any) -> list[str]:
-    """The options that are off, so that some queues are transient."""
+    """Return the options that are off, so that some queues are transient."""
     wanted = [] if rabbit.rabbit_quorum_queue or rabbit.amqp_durable_queues else ["rabbit_quorum_queue"]
     return wanted if rabbit.rabbit_transient_quorum_queue else [*wanted, "rabbit_transient_quorum_queue"]
 

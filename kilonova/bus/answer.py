@@ -17,7 +17,7 @@ LOG = logging.getLogger(__name__)
 
 
 def checked(topic: str, handlers: Mapping[str, Handler]) -> dict[str, Handler]:
-    """The handlers as they are; ValueError for a name that is no row of the topic."""
+    """Return the handlers as they are; ValueError for a name that is no row of the topic."""
     for name in handlers:
         if name not in CALLS or CALLS[name].topic != topic:
             raise ValueError(f"{name} is no row of topic {topic}")

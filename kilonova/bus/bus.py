@@ -20,7 +20,7 @@ class NobodyServes(Unavailable):
 
     @classmethod
     def by_receiver(cls, topic: str, call: str) -> NobodyServes:
-        """The response of a server that has no handler for a call."""
+        """Return the response of a server that has no handler for a call."""
         return cls(topic=topic, address=cls._RECEIVER + call)
 
     @property

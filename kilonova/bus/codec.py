@@ -62,7 +62,7 @@ def _decoder(type_: Any) -> msgspec.json.Decoder[Any]:
 
 
 def encode_request(row: Call[Any, Any], request: msgspec.Struct, ctx: Context | None) -> bytes:
-    """A request as bytes. TypeError when it is not the row's request type."""
+    """Return a request as bytes. TypeError when it is not the row's request type."""
     if type(request) is not row.request:
         raise TypeError(f"{row.name} takes {row.request.__name__}, not {type(request).__name__}")
     context = None if ctx is None else ctx.to_message()
@@ -85,19 +85,22 @@ def decode_request(data: bytes) -> tuple[Call[Any, Any], Any, dict[str, Any] | N
 
 
 def encode_reply(row: Call[Any, Any], value: Any) -> bytes:
-    """An answer as bytes. TypeError when it is not the row's reply type."""
+    """Return an answer as bytes. TypeError when it is not the row's reply type."""
     if not isinstance(value, row.reply or type(None)):
         raise TypeError(f"{row.name} answers {row.reply.__name__ if row.reply else None}, not {type(value).__name__}")
     return _ENCODER.encode(Reply(msgspec.Raw(_ENCODER.encode(value))))
 
 
 def encode_fault(error: Exception) -> bytes:
-    """An error as bytes. What is no domain error crosses as "internal", without its words: they are in the log."""
+    """Return an error as bytes.
+
+    What is no domain error crosses as "internal", without its words: they are in the log.
+    """
     return _ENCODER.encode(Reply(fault=_fault(error)))
 
 
 def decode_reply(row: Call[Any, Any], data: bytes) -> Any:
-    """The answer; raises the error that crossed."""
+    """Return the answer; raises the error that crossed."""
     reply = _REPLY.decode(data)
     if reply.fault is not None:
         raise revive(reply.fault)
@@ -105,7 +108,7 @@ def decode_reply(row: Call[Any, Any], data: bytes) -> Any:
 
 
 def revive(fault: ErrorMessage) -> KilonovaError:
-    """The error of the class that declares its code within its kind; else of its kind."""
+    """Return the error of the class that declares its code within its kind; else of its kind."""
     kind = next((kind for kind in KINDS if kind.code == fault.kind), KilonovaError)
     found = _declaring(kind, fault.code) or kind
     error = found.__new__(found)  # not through its __init__, which may want other arguments

@@ -11,12 +11,15 @@ from kilonova.core.request_spec import FlavorSpec
 
 
 def flavor_fields(flavor: FlavorSpec) -> dict[str, Any]:
-    """The flavor's fields. Its copies in servers and requests have no vcpu_weight and projects, so these are empty."""
+    """Return the flavor's fields.
+
+    Its copies in servers and requests have no vcpu_weight and projects, so these are empty.
+    """
     fields = msgspec.structs.asdict(flavor)
     del fields["id"]
     return fields | {"vcpu_weight": 0, "projects": []}
 
 
 def flavor_payload(flavor: FlavorSpec) -> dict[str, Any]:
-    """The flavor in versioned payloads."""
+    """Return the flavor in versioned payloads."""
     return versioned("FlavorPayload", "1.4", flavor_fields(flavor))

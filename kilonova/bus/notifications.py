@@ -85,7 +85,7 @@ class Notifications:
         return self._aside.done
 
     def wants(self, *, versioned: bool) -> bool:
-        """Whether notifications of this format are sent."""
+        """Return whether notifications of this format are sent."""
         return versioned in self._formats
 
     def send(
@@ -104,7 +104,10 @@ class Notifications:
         self._aside.add(make)
 
     def open(self) -> Sender:
-        """A sender for the caller's own thread, for notifications that must not be dropped. The caller closes it."""
+        """Return a sender for the caller's own thread, for notifications that must not be dropped.
+
+        The caller closes it.
+        """
         return _Nobody() if self._open is None else self._open()
 
     def start(self) -> None:
@@ -139,7 +142,7 @@ def from_conf(conf: Any) -> Notifications:
 
 
 def versioned(name: str, version: str, data: Mapping[str, Any]) -> dict[str, Any]:
-    """A payload, or a part of one, as versioned notifications have them."""
+    """Return a payload, or a part of one, as versioned notifications have them."""
     return {
         "nova_object.namespace": "nova",
         "nova_object.name": name,

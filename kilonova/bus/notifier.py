@@ -21,7 +21,10 @@ _OVER_A_BROKER: Final = frozenset(("messaging", "messagingv2"))
 
 
 def notifier_options(conf: Any) -> cfg.ConfigOpts:
-    """The library's options for notifications: as the files have them, its own defaults otherwise. ConfigError."""
+    """Return the library's options for notifications: as the files have them, its own defaults otherwise.
+
+    ConfigError.
+    """
     group = conf.oslo_messaging_notifications
     options, groups = library_options(conf)
     options.set_default("control_exchange", EXCHANGE)

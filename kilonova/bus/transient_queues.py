@@ -13,7 +13,10 @@ _FEATURE: Final = "transient_nonexcl_queues"
 
 
 def are_refused(transport: Any, retry: int | None = None) -> bool:
-    """Whether the broker refuses such a queue. retry: how often to try again to connect; None waits for the broker."""
+    """Return whether the broker refuses such a queue.
+
+    retry: how often to try again to connect; None waits for the broker.
+    """
     connection = transport._driver._connection_pool.create("listen", retry=retry)  # not from the pool: it may break
     name = f"probe_{ids.new_hex()}"
     try:

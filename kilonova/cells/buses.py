@@ -63,7 +63,7 @@ class CellBuses:
             bus.close()
 
     def of(self, database: str) -> Bus:
-        """The bus of the conductors that work on a database: `api`, or a cell's uuid."""
+        """Return the bus of the conductors that work on a database: `api`, or a cell's uuid."""
         address = self._address_of(database)
         if address is None:
             return self._own
@@ -75,7 +75,7 @@ class CellBuses:
             return self._opened[address]
 
     def opened(self) -> Iterable[str]:
-        """The transport URLs of the open buses, without the process's own."""
+        """Return the transport URLs of the open buses, without the process's own."""
         return tuple(self._opened)
 
     def _route(self, row: Call[Req, Rep], request: Req, to: str) -> Bus:

@@ -76,7 +76,7 @@ class Cells:
         return tuple(sorted(self._cells.values(), key=lambda cell: cell.uuid != CELL0))
 
     def cell(self, uuid: str) -> Cell:
-        """The cell with this uuid. Reads the registry again if it is unknown, then raises CellUnknown."""
+        """Return the cell with this uuid. Reads the registry again if it is unknown, then raises CellUnknown."""
         if uuid not in self._cells:
             self.refresh()
         if uuid not in self._cells:
@@ -84,11 +84,11 @@ class Cells:
         return self._cells[uuid]
 
     def database(self, name: str) -> Database:
-        """The API database for `api`, else the database of the cell with this uuid."""
+        """Return the API database for `api`, else the database of the cell with this uuid."""
         return self.api if name == API else self.cell(name).database
 
     def names(self) -> tuple[str, ...]:
-        """The names for `database`: `api` and the uuids of all cells."""
+        """Return the names for `database`: `api` and the uuids of all cells."""
         return (API, *self._cells)
 
     def close(self) -> None:
@@ -99,5 +99,5 @@ class Cells:
 
 
 def schema_of(name: str) -> object:
-    """The module with the table definitions of a database: `api`, or a cell's uuid."""
+    """Return the module with the table definitions of a database: `api`, or a cell's uuid."""
     return api_schema if name == API else cell_schema

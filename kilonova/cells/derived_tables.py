@@ -14,7 +14,7 @@ from kilonova.sql.engine import Database
 
 
 def of_api(cells: Cells) -> list[DerivedTable]:
-    """The derived tables of the API database. The hosts of group members are derived from the cells."""
+    """Return the derived tables of the API database. The hosts of group members are derived from the cells."""
     return [
         _by_key("quota_usages", cells.api, _projects_with_wrong_usage, quota_usage.correct),
         DerivedTable(
@@ -24,12 +24,12 @@ def of_api(cells: Cells) -> list[DerivedTable]:
 
 
 def of_cell(database: Database) -> list[DerivedTable]:
-    """The derived tables of a cell's database."""
+    """Return the derived tables of a cell's database."""
     return [_by_key("instance_addresses", database, server_addresses.differences, server_addresses.correct)]
 
 
 def of_region(cells: Cells) -> list[DerivedTable]:
-    """The derived tables of the API database and of all cells."""
+    """Return the derived tables of the API database and of all cells."""
     return [*of_api(cells), *(table for cell in cells for table in of_cell(cell.database))]
 
 
@@ -40,7 +40,7 @@ def _projects_with_wrong_usage(connection: Connection) -> list[str]:
 def _by_key(
     name: str, database: Database, find: Callable[[Connection], list[str]], correct: Callable[[Connection, str], object]
 ) -> DerivedTable:
-    """A table that is corrected with one short transaction for each wrong key."""
+    """Return a table that is corrected with one short transaction for each wrong key."""
 
     def find_keys() -> list[str]:
         with database.read() as connection:

@@ -86,7 +86,7 @@ class Difference(NamedTuple):
 
 
 def differences(cells: Cells) -> list[Difference]:
-    """The members of all groups whose records are wrong."""
+    """Return the members of all groups whose records are wrong."""
     found: list[Difference] = []
     after = 0
     while True:

@@ -149,12 +149,12 @@ def delete(api: Database, uuid: str, *, force: bool = False) -> None:
 
 
 def listed(api: Database) -> list[Any]:
-    """All cells by name, cell0 first."""
+    """Return all cells by name, cell0 first."""
     return sorted(cell_mappings.every(api), key=lambda row: (row.uuid != CELL0, row.name or "", row.id))
 
 
 def hosts_of(api: Database, uuid: str | None = None) -> list[tuple[str | None, str, str]]:
-    """The mapped hosts of all cells or one, as (cell name, cell uuid, host). NoSuchCell."""
+    """Return the mapped hosts of all cells or one, as (cell name, cell uuid, host). NoSuchCell."""
     with api.read() as connection:
         if uuid is not None:
             _cell(connection, uuid)

@@ -80,7 +80,7 @@ class HttpAccelerators:
         return list(self._rest.call("POST", _REQUESTS, json=body, errors=errors, profile=profile)["arqs"])
 
     def list_requests(self, server: str | None = None) -> list[Doc]:
-        """The ARQs of a server, or all ARQs."""
+        """Return the ARQs of a server, or all ARQs."""
         return list(self._rest.call("GET", _REQUESTS + query({"instance": server}))["arqs"])
 
     def bind(self, bindings: Iterable[Binding]) -> None:

@@ -159,7 +159,7 @@ class Accounts:
             yield Done("role", f"{role} of {service.name} in {PROJECT}", "there" if given else "made")
 
     def _has_password(self, user: str, password: str) -> bool:
-        """Whether this is the user's password."""
+        """Return whether this is the user's password."""
         who = {"methods": ["password"], "password": {"user": {"id": user, "password": password}}}
         answer = self._request("POST", "/auth/tokens", {"auth": {"identity": who}}, authenticated=False)
         return bool(answer.status_code == 201)
@@ -204,7 +204,7 @@ class Accounts:
         return next(iter(self._all(nouns, where)), None)
 
     def _all(self, nouns: str, where: Mapping[str, str]) -> list[Doc]:
-        """The resources that match.
+        """Return the resources that match.
 
         Filters are applied here too, because a service ignores those that it does not know.
         """
@@ -220,7 +220,7 @@ class Accounts:
         return dict(answer[noun])
 
     def _send(self, method: str, path: str, body: Any = None, *, what: str, missing: bool = False) -> Doc | None:
-        """The JSON document of the response, `{}` if it has none. missing: return None for a 404."""
+        """Return the JSON document of the response, `{}` if it has none. missing: return None for a 404."""
         answer = self._request(method, path, body)
         if answer.status_code < 400:
             return dict(answer.json()) if answer.content else {}
@@ -249,7 +249,7 @@ def _message_of(answer: Any) -> str:
 
 
 def _reason_of(error: Exception) -> str:
-    """The message of a keystoneauth error, reduced to the operating system's error if it contains one."""
+    """Return the message of a keystoneauth error, reduced to the operating system's error if it contains one."""
     text = " ".join(str(error).split())
     system = _SYSTEM.search(text)
     return (system[1] if system else _REQUEST.sub("", text)).rstrip(". ") or type(error).__name__

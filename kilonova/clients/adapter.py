@@ -56,7 +56,7 @@ def _text(value: Any) -> str:
 
 
 def session(transport: Transport) -> requests.Session:
-    """A requests session that sends everything through the transport and ignores proxies in the environment."""
+    """Return a requests session that sends everything through the transport and ignores proxies in the environment."""
     made = requests.Session()
     made.trust_env = False
     for prefix in ("http://", "https://"):
@@ -65,7 +65,7 @@ def session(transport: Transport) -> requests.Session:
 
 
 def without_rate(session: Any) -> Any:
-    """A keystoneauth session without rate limits.
+    """Return a keystoneauth session without rate limits.
 
     Even without a limit, keystoneauth compares the wall clock with the time of the last request. When the clock is set
     back, each request would sleep until that time comes again.

@@ -18,20 +18,20 @@ class HttpAggregates:
         self._rest = rest
 
     def aggregates(self) -> list[Doc]:
-        """All aggregates, with hosts and metadata."""
+        """Return all aggregates, with hosts and metadata."""
         return list(self._rest.call("GET", "/os-aggregates", version=VERSION)["aggregates"])
 
     def hosts(self) -> set[str]:
-        """The hosts that have a compute service."""
+        """Return the hosts that have a compute service."""
         found = self._rest.call("GET", "/os-services" + query({"binary": "nova-compute"}), version=VERSION)
         return {row["host"] for row in found["services"]}
 
     def nodes(self) -> dict[str, str]:
-        """The host of each hypervisor, by the UUID of its resource provider."""
+        """Return the host of each hypervisor, by the UUID of its resource provider."""
         return {row["id"]: row["service"]["host"] for row in self._list("hypervisors", "/os-hypervisors/detail")}
 
     def flavors(self) -> dict[str, dict[str, str]]:
-        """The extra specs of all flavors, private ones included, by the flavor's name."""
+        """Return the extra specs of all flavors, private ones included, by the flavor's name."""
         rows = self._list("flavors", "/flavors/detail", is_public="None")
         return {row["name"]: row.get("extra_specs") or {} for row in rows}
 

@@ -48,7 +48,7 @@ class ServiceTokens:
         self._until = 0.0
 
     def headers(self) -> Mapping[str, str]:
-        """The `X-Auth-Token` header with a valid token.
+        """Return the `X-Auth-Token` header with a valid token.
 
         Raises RemoteUnavailable if the identity service issues none.
         """
@@ -87,11 +87,11 @@ class ServiceTokens:
         raise EndpointNotFound(service=types[0])
 
     def project_id(self) -> str:
-        """The project that the token is scoped to. Raises RemoteUnavailable."""
+        """Return the project that the token is scoped to. Raises RemoteUnavailable."""
         return str(self._access().project_id)
 
     def assignment(self) -> tuple[str, str | None, list[str]]:
-        """The names of the token's user, project and roles. Raises RemoteUnavailable."""
+        """Return the names of the token's user, project and roles. Raises RemoteUnavailable."""
         access = self._access()
         return access.username, access.project_name, access.role_names
 
@@ -111,7 +111,7 @@ class ServiceTokens:
 
 
 def refused(error: RemoteUnavailable) -> bool:
-    """Whether the identity service answered and refused the credentials."""
+    """Return whether the identity service answered and refused the credentials."""
     from keystoneauth1 import exceptions
 
     cause = error.__cause__
@@ -119,7 +119,7 @@ def refused(error: RemoteUnavailable) -> bool:
 
 
 def has_credentials(conf: Any, group: str) -> bool:
-    """Whether an option group has an `auth_type`, or names a section with one."""
+    """Return whether an option group has an `auth_type`, or names a section with one."""
     from keystoneauth1 import loading
 
     loading.register_auth_conf_options(conf, group)
@@ -183,7 +183,10 @@ def catalog_endpoint(
     name: str | None = None,
     trim: re.Pattern[str] | None = None,
 ) -> Callable[[], str]:
-    """A function that returns a service's URL from the catalogue. It asks once. trim: matches the part to remove."""
+    """Return a function that returns a service's URL from the catalogue.
+
+    It asks once. trim: matches the part to remove.
+    """
     found: list[str] = []
 
     def endpoint() -> str:
@@ -258,7 +261,7 @@ def rest_client(
 
 
 def _volume_endpoint(options: Any, types: Sequence[str], tokens: ServiceAccount) -> Callable[[], str]:
-    """The endpoint from `catalog_info`, which is `<type>:<name>:<interface>`."""
+    """Return the endpoint from `catalog_info`, which is `<type>:<name>:<interface>`."""
     kind, _, rest = options.catalog_info.partition(":")
     name, _, interface = rest.partition(":")
     return catalog_endpoint(

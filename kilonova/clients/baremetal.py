@@ -34,16 +34,16 @@ class HttpBareMetal:
         self._rest = rest
 
     def list_nodes(self) -> list[Doc]:
-        """All nodes with uuid, instance_uuid, provision_state and properties. Raises EndpointNotFound."""
+        """Return all nodes with uuid, instance_uuid, provision_state and properties. Raises EndpointNotFound."""
         return pagination.read_all(partial(self._rest.get, version=VERSION), "/v1/nodes", "nodes", {"fields": _FIELDS})
 
     def show_node(self, node: str) -> Doc:
-        """One node with the keys of `list_nodes`. Raises NodeNotFound and EndpointNotFound."""
+        """Return one node with the keys of `list_nodes`. Raises NodeNotFound and EndpointNotFound."""
         path = f"/v1/nodes/{segment(node)}" + query({"fields": _FIELDS})
         return dict(self._rest.call("GET", path, errors=_NODE, version=VERSION, node=node))
 
     def list_ports(self, node: str) -> list[Doc]:
-        """The ports of a node, with their MAC address as `address`. Raises NodeNotFound."""
+        """Return the ports of a node, with their MAC address as `address`. Raises NodeNotFound."""
         path = f"/v1/nodes/{segment(node)}/ports"
         return pagination.read_all(partial(self._rest.get, errors=_NODE, version=VERSION, node=node), path, "ports")
 

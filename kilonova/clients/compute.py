@@ -46,7 +46,7 @@ class HttpCompute:
             raise failure("compute", response)
 
     def attachment_of(self, server: str, volume: str) -> str | None:
-        """The id of the attachment by which a server has a volume; None if there is no such server or volume."""
+        """Return the id of the attachment by which a server has a volume; None if there is no such server or volume."""
         path = f"/servers/{segment(server)}/os-volume_attachments/{segment(volume)}"
         response = self._rest.request("GET", path, version=VERSION)
         if response.status == 404:

@@ -50,7 +50,7 @@ class HttpIdentity:
         return type(self)(self._rest.as_user(ctx))
 
     def project_exists(self, project_id: str) -> bool:
-        """Whether a project exists. True also if this service is not allowed to look."""
+        """Return whether a project exists. True also if this service is not allowed to look."""
         response = self._rest.request("GET", self._path(f"/projects/{segment(project_id)}"))
         if response.status in (200, 404):
             return response.status == 200
@@ -60,7 +60,7 @@ class HttpIdentity:
         raise failure("identity", response)
 
     def project(self, project_id: str) -> Doc | None:
-        """A project with its tags and custom attributes, cached for an hour; None if there is none."""
+        """Return a project with its tags and custom attributes, cached for an hour; None if there is none."""
         now = clock.monotonic()
         known = self._projects.get(project_id)
         if known is None or now - known[0] >= _PROJECT_CACHE_S:
@@ -77,7 +77,7 @@ class HttpIdentity:
         return dict(response.json()["project"])
 
     def validate(self, token: str) -> Doc | None:
-        """The body of a valid token; None if the token is not valid."""
+        """Return the body of a valid token; None if the token is not valid."""
         response = self._rest.request("GET", self._path("/auth/tokens"), headers={"X-Subject-Token": token})
         if response.status == 404:
             return None
@@ -86,7 +86,7 @@ class HttpIdentity:
         return dict(response.json()["token"])
 
     def list_projects(self, name: str | None = None) -> list[Doc]:
-        """All projects, or those of a name."""
+        """Return all projects, or those of a name."""
         return self._list("projects", name=name)
 
     def limits(self, project_id: str, region: str | None = None, service: str | None = None) -> dict[str, int]:
@@ -102,7 +102,7 @@ class HttpIdentity:
         return registered | _by_resource(own, "resource_limit", region)
 
     def registered_limits(self, region: str | None = None, service: str | None = None) -> dict[str, int]:
-        """The unified limits of projects without their own, by resource. region, service: as in `limits`."""
+        """Return the unified limits of projects without their own, by resource. region, service: as in `limits`."""
         return _by_resource(self._of_service(self._list("registered_limits"), service), "default_limit", region)
 
     def _of_service(self, limits: list[Doc], kind: str | None) -> list[Doc]:
@@ -115,7 +115,7 @@ class HttpIdentity:
         return [row for row in limits if self._service_types[row["service_id"]] == kind]
 
     def tokens_url(self) -> str:
-        """The URL at which users get tokens."""
+        """Return the URL at which users get tokens."""
         return self._rest.url(self._path("/auth/tokens"))
 
     def _list(self, plural: str, **filters: str | None) -> list[Doc]:
@@ -126,6 +126,6 @@ class HttpIdentity:
 
 
 def _by_resource(rows: list[Doc], number: str, region: str | None) -> dict[str, int]:
-    """The limits in rows, of which those of a region come last. number: the key of the limit."""
+    """Return the limits in rows, of which those of a region come last. number: the key of the limit."""
     chosen = [row for row in rows if region is None or row["region_id"] in (None, region)]
     return {row["resource_name"]: row[number] for row in sorted(chosen, key=lambda row: row["region_id"] is not None)}

@@ -65,7 +65,7 @@ class HttpImages:
         return type(self)(self._rest.as_user(ctx))
 
     def show(self, image: str) -> Doc:
-        """The record of an image, with custom properties at its top level.
+        """Return the record of an image, with custom properties at its top level.
 
         Raises ImageNotFound, also for a hidden image.
         """
@@ -73,7 +73,10 @@ class HttpImages:
         return found
 
     def list_images(self, /, **filters: Any) -> list[Doc]:  # a property may have the name `self`
-        """All images that match. filters: Glance's query parameters; `limit` is the greatest number to return."""
+        """Return all images that match.
+
+        filters: Glance's query parameters; `limit` is the greatest number to return.
+        """
         return pagination.read_all(self._rest.get, "/v2/images", "images", filters)
 
     def create(self, body: Doc) -> Doc:
@@ -121,7 +124,7 @@ class HttpImages:
         self._rest.expect(Response(status, headers, b"".join(pieces)), _UPLOAD, image=image)
 
     def download(self, image: str) -> Iterator[bytes]:
-        """The data of an image in chunks. Raises ImageNotFound, and ImageNotActive if it has none."""
+        """Return the data of an image in chunks. Raises ImageNotFound, and ImageNotActive if it has none."""
         status, headers, pieces = self._rest.stream("GET", f"/v2/images/{segment(image)}/file")
         if status == 204:
             raise ImageNotActive(image=image)

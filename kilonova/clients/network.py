@@ -169,7 +169,7 @@ class HttpNetwork:
         return own + self._list("networks", {**chosen, "shared": True})
 
     def show_network(self, network: str) -> Doc:
-        """One network. Raises NetworkNotFound."""
+        """Return one network. Raises NetworkNotFound."""
         return self._show("network", network, {404: NetworkNotFound}, network=network)
 
     def list_subnets(self, **filters: Any) -> list[Doc]:
@@ -181,7 +181,7 @@ class HttpNetwork:
         return self._list("ports", filters)
 
     def show_port(self, port: str) -> Doc:
-        """One port. Raises PortNotFound."""
+        """Return one port. Raises PortNotFound."""
         return self._show("port", port, _PORT, port=port, network=None)
 
     def create_port(self, body: Doc) -> Doc:
@@ -212,7 +212,7 @@ class HttpNetwork:
         return self._delete("port", port, _PORT, port=port)
 
     def list_bindings(self, port: str) -> list[Doc]:
-        """The bindings of a port, each with `host` and `status` (ACTIVE or INACTIVE). Raises PortNotFound."""
+        """Return the bindings of a port, each with `host` and `status` (ACTIVE or INACTIVE). Raises PortNotFound."""
         return pagination.read_all(partial(self._rest.get, errors=_PORT, port=port), _bindings(port), "bindings")
 
     def create_binding(self, port: str, host: str, *, vnic_type: str = "normal", profile: Doc | None = None) -> Doc:
@@ -319,12 +319,15 @@ class HttpNetwork:
         return dict(self._rest.call("GET", f"/v2.0/quotas/{segment(project_id)}")["quota"])
 
     def quota_usage(self, project_id: str, resource: str) -> tuple[int, int]:
-        """The limit of one resource, such as `port`, and its usage with reservations."""
+        """Return the limit of one resource, such as `port`, and its usage with reservations."""
         row = self._rest.call("GET", f"/v2.0/quotas/{segment(project_id)}/details.json")["quota"][resource]
         return int(row["limit"]), int(row["used"]) + int(row.get("reserved") or 0)
 
     def auto_allocate(self, project_id: str, *, dry_run: bool = False) -> str:
-        """The id of the project's auto-allocated network, created on first use. dry_run: only check that it can be."""
+        """Return the id of the project's auto-allocated network, created on first use.
+
+        dry_run: only check that it can be.
+        """
         path = f"/v2.0/auto-allocated-topology/{segment(project_id)}"
         errors = {400: AutoAllocationFailed, 404: AutoAllocationFailed, 409: AutoAllocationFailed}
         found = self._rest.call("GET", path + ("?fields=dry-run" if dry_run else ""), errors=errors)

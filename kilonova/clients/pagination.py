@@ -36,7 +36,7 @@ class MarkerLost(ListIncomplete):
 def read_all(
     get: Get, path: str, key: str, filters: Mapping[str, Any] | None = None, *, marker_key: str | None = None
 ) -> list[Doc]:
-    """All rows of a list; see `pages`. A filter `limit` is the greatest number of rows to return."""
+    """Return all rows of a list; see `pages`. A filter `limit` is the greatest number of rows to return."""
     limit = (filters or {}).get("limit")
 
     def read() -> list[Doc]:
@@ -52,7 +52,7 @@ def read_all(
 def pages(
     get: Get, path: str, key: str, filters: Mapping[str, Any] | None = None, *, marker_key: str | None = None
 ) -> Iterator[list[Doc]]:
-    """The pages of a list. Raises ListIncomplete, and the errors of `get`.
+    """Yield the pages of a list. Raises ListIncomplete, and the errors of `get`.
 
     key: of the rows in the body. marker_key: for a list that is cut off without a link, as Cinder's attachments are:
     the key of a row that is the marker. Such a list ends with an empty page.
@@ -75,7 +75,7 @@ def pages(
 
 
 def _linked_marker(body: Doc, key: str) -> str | None:
-    """The marker in the link to the next page; None on the last page. Raises ListIncomplete."""
+    """Return the marker in the link to the next page; None on the last page. Raises ListIncomplete."""
     link = _next_link(body)
     if not link:
         if body.get("truncated"):  # Keystone's `list_limit`, in releases without pagination

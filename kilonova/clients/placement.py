@@ -213,7 +213,7 @@ class HttpPlacement:
         }
 
     def allocations(self, consumer: str) -> Doc:
-        """The allocations of a consumer, with project_id, user_id and consumer_generation.
+        """Return the allocations of a consumer, with project_id, user_id and consumer_generation.
 
         `allocations` is `{provider: {resources}}`, and empty if the consumer has none.
         """
@@ -275,7 +275,7 @@ class HttpPlacement:
         return status == 204
 
     def provider_allocations(self, uuid: str) -> Doc:
-        """The allocations on a provider, as `{consumer: {resources}}`. Raises ProviderNotFound."""
+        """Return the allocations on a provider, as `{consumer: {resources}}`. Raises ProviderNotFound."""
         path = f"/resource_providers/{segment(uuid)}/allocations"
         found: Doc = self._rest.call("GET", path, errors=_PROVIDER, provider=uuid)
         return dict(found["allocations"])
@@ -304,7 +304,7 @@ class HttpPlacement:
         return list(found["resource_providers"])
 
     def show_provider(self, uuid: str) -> Doc:
-        """The record of a provider. Raises ProviderNotFound."""
+        """Return the record of a provider. Raises ProviderNotFound."""
         path = f"/resource_providers/{segment(uuid)}"
         found: Doc = self._rest.call("GET", path, version="1.20", errors=_PROVIDER, provider=uuid)
         return found
@@ -320,7 +320,7 @@ class HttpPlacement:
         return response.status == 204
 
     def inventory(self, uuid: str) -> tuple[Doc, int]:
-        """The inventories, as `{class: {total, reserved, …}}`, and the provider's generation.
+        """Return the inventories, as `{class: {total, reserved, …}}`, and the provider's generation.
 
         Raises ProviderNotFound.
         """
@@ -336,7 +336,7 @@ class HttpPlacement:
         return self._put(uuid, "inventories", body, "1.26")  # from which all of an inventory may be reserved
 
     def traits(self, uuid: str) -> tuple[list[str], int]:
-        """The traits and the provider's generation. Raises ProviderNotFound."""
+        """Return the traits and the provider's generation. Raises ProviderNotFound."""
         body = self._get(uuid, "traits", "1.6")
         return body["traits"], body["resource_provider_generation"]
 
@@ -354,7 +354,7 @@ class HttpPlacement:
         self._rest.call("PUT", f"/resource_classes/{segment(name)}", version="1.7")
 
     def aggregates(self, uuid: str) -> tuple[list[str], int]:
-        """The UUIDs of the provider's aggregates, and its generation. Raises ProviderNotFound."""
+        """Return the UUIDs of the provider's aggregates, and its generation. Raises ProviderNotFound."""
         body = self._get(uuid, "aggregates", "1.19")
         return body["aggregates"], body["resource_provider_generation"]
 

@@ -118,7 +118,7 @@ class WithServiceToken:
         return {**self.caller.headers(), "X-Service-Token": self.service.headers()["X-Auth-Token"]}
 
     def renew(self, stale: Mapping[str, str]) -> bool:
-        """A 401 does not say which token was refused, so both are renewed."""
+        """Return a 401 does not say which token was refused, so both are renewed."""
         renewed = self.caller.renew(stale)
         return self.service.renew({"X-Auth-Token": stale["X-Service-Token"]}) or renewed
 
@@ -132,7 +132,7 @@ class Response:
     body: bytes
 
     def json(self) -> Any:
-        """The decoded body; None if it is empty or not JSON."""
+        """Return the decoded body; None if it is empty or not JSON."""
         if not self.body:
             return None
         try:
@@ -184,7 +184,7 @@ class RestClient:
         return type(self)(self.service, self._endpoint, self._transport, own, microversion=self._microversion)
 
     def url(self, path: str) -> str:
-        """The URL of a path that begins with a slash."""
+        """Return the URL of a path that begins with a slash."""
         endpoint = self._endpoint if isinstance(self._endpoint, str) else self._endpoint()
         return endpoint.rstrip("/") + path
 
@@ -252,12 +252,12 @@ class RestClient:
         return self.expect(self.request(method, path, json=json, headers=headers, version=version), errors, **details)
 
     def get(self, path: str, **options: Any) -> Doc:
-        """The body of the response to a GET. options: those of `call`, whose errors it raises."""
+        """Return the body of the response to a GET. options: those of `call`, whose errors it raises."""
         found: Doc = self.call("GET", path, **options)
         return found
 
     def expect(self, response: Response, errors: Errors | None = None, **details: Any) -> Any:
-        """The decoded body of a response, None if it is empty. Raises the errors of `call`."""
+        """Return the decoded body of a response, None if it is empty. Raises the errors of `call`."""
         if response.status < 300:
             return response.json()
         raise failure(self.service, response, errors, **details)
@@ -335,7 +335,7 @@ def segment(value: object) -> str:
 
 
 def query(pairs: Mapping[str, Any]) -> str:
-    """A query string with `?`.
+    """Return a query string with `?`.
 
     Lists repeat their key, None is left out, booleans are lower case; empty without pairs.
     """

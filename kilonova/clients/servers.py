@@ -78,7 +78,7 @@ class HttpServers:
         self._rest = rest
 
     def every(self) -> dict[str, Server]:
-        """All servers by id.
+        """Return all servers by id.
 
         Raises RemoteForbidden for tokens that are not an administrator's, and RemoteUnavailable.
         """
@@ -91,7 +91,7 @@ class HttpServers:
         raise AssertionError("unreachable")
 
     def show(self, server: str) -> Server | None:
-        """A server; None if there is none of this id."""
+        """Return a server; None if there is none of this id."""
         response = self._rest.request("GET", f"/servers/{segment(server)}", version=VERSION)
         if response.status == 404:
             return None

@@ -57,12 +57,12 @@ class HttpShares:
         return type(self)(self._rest.as_user(ctx))
 
     def show(self, share: str) -> Doc:
-        """One share, with `status` and `share_proto`. Raises ShareNotFound and EndpointNotFound."""
+        """Return one share, with `status` and `share_proto`. Raises ShareNotFound and EndpointNotFound."""
         found = self._rest.call("GET", _path(share), errors=_SHARE, headers=_HEADERS, share=share)
         return dict(found["share"])
 
     def exports(self, share: str) -> list[Doc]:
-        """The export locations of a share, with `path` and `preferred`. Raises ShareNotFound."""
+        """Return the export locations of a share, with `path` and `preferred`. Raises ShareNotFound."""
         path = _path(share) + "/export_locations"
         return pagination.read_all(
             partial(self._rest.get, errors=_SHARE, headers=_HEADERS, share=share), path, "export_locations"

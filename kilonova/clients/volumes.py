@@ -111,7 +111,7 @@ class HttpVolumes:
         self._rest = rest
 
     def show(self, ctx: Context | None, volume: str) -> Doc:
-        """One volume. Raises VolumeNotFound."""
+        """Return one volume. Raises VolumeNotFound."""
         return self._one(ctx, "volume", volume, {404: VolumeNotFound}, volume=volume)
 
     def list_volumes(self, ctx: Context | None, **filters: Any) -> list[Doc]:
@@ -183,13 +183,13 @@ class HttpVolumes:
         )
 
     def attachment_pages(self, ctx: Context | None, **filters: Any) -> Iterator[list[Doc]]:
-        """The attachments of `list_attachments`, a page at a time."""
+        """Return the attachments of `list_attachments`, a page at a time."""
         return pagination.pages(
             self._getter(ctx), _ATTACHMENTS, "attachments", _of_project(ctx, filters), marker_key="id"
         )
 
     def show_attachment(self, ctx: Context | None, attachment: str) -> Doc:
-        """An attachment with its connection_info. Raises AttachmentNotFound."""
+        """Return an attachment with its connection_info. Raises AttachmentNotFound."""
         found = self._one(ctx, "attachment", attachment, {404: AttachmentNotFound}, attachment=attachment)
         return self._with_multiattach(ctx, found)
 
@@ -220,7 +220,7 @@ class HttpVolumes:
         return self._with_multiattach(ctx, found["attachment"])
 
     def _with_multiattach(self, ctx: Context | None, attachment: Doc) -> Doc:
-        """A hypervisor must know whether guests share a volume, and Cinder's connections do not say so."""
+        """Return a hypervisor must know whether guests share a volume, and Cinder's connections do not say so."""
         connection = attachment.get("connection_info")
         if not connection or "multiattach" in connection:
             return attachment
@@ -237,7 +237,7 @@ class HttpVolumes:
         return self._delete(ctx, f"/attachments/{segment(attachment)}", {})
 
     def show_snapshot(self, ctx: Context | None, snapshot: str) -> Doc:
-        """One snapshot. Raises SnapshotNotFound."""
+        """Return one snapshot. Raises SnapshotNotFound."""
         return self._one(ctx, "snapshot", snapshot, {404: SnapshotNotFound}, snapshot=snapshot)
 
     def list_snapshots(self, ctx: Context | None, **filters: Any) -> list[Doc]:
@@ -268,13 +268,13 @@ class HttpVolumes:
         return pagination.read_all(self._getter(ctx), "/types", "volume_types")
 
     def show_type(self, ctx: Context | None, volume_type: str) -> Doc:
-        """A volume type by its id, or the `default` one. Raises VolumeTypeNotFound."""
+        """Return a volume type by its id, or the `default` one. Raises VolumeTypeNotFound."""
         path = f"/types/{segment(volume_type)}"
         errors = {404: VolumeTypeNotFound}
         return dict(self._call(ctx, "GET", path, None, errors, volume_type=volume_type)["volume_type"])
 
     def absolute_limits(self, ctx: Context | None) -> Doc:
-        """The absolute limits of the project and their usage: `maxTotal…` and `total…Used`."""
+        """Return the absolute limits of the project and their usage: `maxTotal…` and `total…Used`."""
         return dict(self._call(ctx, "GET", "/limits")["limits"]["absolute"])
 
     def _call(

@@ -112,7 +112,7 @@ def back_up(source: Path, target: Path, *, files_only: bool = False) -> Copied:
 
 
 def _databases_on_server(source: Path) -> list[str]:
-    """The databases of the cloud that are not files in this directory."""
+    """Return the databases of the cloud that are not files in this directory."""
     from kilonova.conf.databases import CELL0_FILE, FILES
     from kilonova.conf.embedded import SERVICES
 
@@ -187,7 +187,7 @@ def _size_and_digest(path: Path) -> dict[str, Any]:
 
 
 def digest(path: Path, also: Callable[[bytes], object] = len) -> str:
-    """The SHA-256 digest of a file in hexadecimal digits. also: called with each chunk."""
+    """Return the SHA-256 digest of a file in hexadecimal digits. also: called with each chunk."""
     found = hashlib.sha256()
     with path.open("rb") as file:
         while piece := file.read(_CHUNK):

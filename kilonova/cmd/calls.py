@@ -106,7 +106,7 @@ def _read(path: Path) -> Recording:
 
 
 def _passwords(directory: Path, base_url: str) -> dict[str, str]:
-    """The passwords of the first users, if the state directory is that of the cloud at this address."""
+    """Return the passwords of the first users, if the state directory is that of the cloud at this address."""
     if (state_dir.running(directory) or {}).get("url") != base_url:
         return {}
     secrets = scheduler_api.read_json(directory / "secrets.json")

@@ -38,7 +38,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def given(arguments: argparse.Namespace) -> Certificate | None:
-    """The certificate in the options, if there is one. Raises KeyWithoutCertificate and CertificateUnusable."""
+    """Return the certificate in the options, if there is one. Raises KeyWithoutCertificate and CertificateUnusable."""
     if arguments.tls_cert is None:
         if arguments.tls_key is not None:
             raise KeyWithoutCertificate
@@ -57,7 +57,7 @@ def given(arguments: argparse.Namespace) -> Certificate | None:
 
 
 def generated(directory: Path, host: str) -> Certificate:
-    """The generated certificate in a directory, for the names of this machine and for `host`."""
+    """Return the generated certificate in a directory, for the names of this machine and for `host`."""
     from kilonova.cmd.certificate_making import make
 
     authority, file, key = (directory / name for name in ("authority.pem", "server.pem", "server.key"))

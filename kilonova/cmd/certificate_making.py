@@ -22,7 +22,7 @@ _CLOCKS: Final = timedelta(days=1)  # tolerance for clients whose clocks are beh
 
 
 def make(names: list[str]) -> tuple[str, str, str]:
-    """The authority's certificate, the server's certificate, and the server's key, in PEM.
+    """Return the authority's certificate, the server's certificate, and the server's key, in PEM.
 
     names: host names and addresses.
     """
@@ -51,7 +51,7 @@ def make(names: list[str]) -> tuple[str, str, str]:
 
 
 def read(pem: bytes) -> tuple[list[str], datetime]:
-    """The names in a certificate that `make` generated, and its end of validity in UTC.
+    """Return the names in a certificate that `make` generated, and its end of validity in UTC.
 
     Raises ValueError for any other.
     """
@@ -64,7 +64,7 @@ def read(pem: bytes) -> tuple[list[str], datetime]:
 
 
 def signs_itself(pem: bytes) -> bool:
-    """Whether the last certificate is self-signed, so that clients must be configured to trust it."""
+    """Return whether the last certificate is self-signed, so that clients must be configured to trust it."""
     last = x509.load_pem_x509_certificates(pem)[-1]
     return last.issuer == last.subject
 

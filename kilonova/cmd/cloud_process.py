@@ -32,7 +32,7 @@ class CloudProcess:
 
 
 def read_state(path: Path) -> CloudProcess:
-    """The current state of the cloud in a state directory."""
+    """Return the current state of the cloud in a state directory."""
     process = state_dir.running(path)
     if process is None:
         return CloudProcess("stopped")
@@ -45,7 +45,7 @@ def read_state(path: Path) -> CloudProcess:
 
 
 def read_health(url: str, *, timeout: float = 5) -> dict[str, Any] | None:
-    """The JSON object from `/healthz`, `{}` for any other body; None if the status is not 200."""
+    """Return the JSON object from `/healthz`, `{}` for any other body; None if the status is not 200."""
     anybody = ssl.create_default_context()  # no certificate check, because the request contains no secret
     anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=anybody))

@@ -38,7 +38,7 @@ def load(arguments: argparse.Namespace, application: str = "compute") -> Any:
 
 
 def files(arguments: argparse.Namespace) -> list[Path]:
-    """The configuration files in the options, or the default file if it exists."""
+    """Return the configuration files in the options, or the default file if it exists."""
     asked = [*arguments.config_file, *getattr(arguments, "inner_config_file", ())]
     return asked or [path for path in (DEFAULT_FILE,) if path.exists()]
 

@@ -115,7 +115,7 @@ def version(arguments: argparse.Namespace) -> int:
 
 
 def targets(arguments: argparse.Namespace) -> Iterator[DatabaseTarget]:
-    """The chosen databases. The API database comes first, because it contains the registry of cells."""
+    """Yield the chosen databases. The API database comes first, because it contains the registry of cells."""
     from kilonova.conf import databases
     from kilonova.db import prepare as compute
     from kilonova.placement.store import prepare as placement

@@ -53,7 +53,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _reference(arguments: argparse.Namespace) -> str:
-    """The reference for the API: the id of the server with this name, or the argument itself."""
+    """Return the reference for the API: the id of the server with this name, or the argument itself."""
     given = str(arguments.reference)
     if given.isdigit() or ids.is_uuid_like(given) or ids.is_request_id(given):
         return given
@@ -64,7 +64,7 @@ def _reference(arguments: argparse.Namespace) -> str:
 
 
 def _read(arguments: argparse.Namespace, path: str) -> Any:
-    """The whole decision if the caller may see it, or else its summary."""
+    """Return the whole decision if the caller may see it, or else its summary."""
     api = scheduler_api.client(arguments)
     if not arguments.owner:
         query = "?" + urlencode({"host": arguments.host}) if arguments.host else ""
@@ -77,7 +77,7 @@ def _read(arguments: argparse.Namespace, path: str) -> Any:
 
 
 def _since(arguments: argparse.Namespace, server: str, decision: dict[str, Any]) -> str:
-    """A note if the server has failed, or is on another host than the chosen one."""
+    """Return a note if the server has failed, or is on another host than the chosen one."""
     chosen = decision["stages"][-1]["winners"].get(server)
     if chosen is None:
         return ""

@@ -20,7 +20,7 @@ from kilonova.page import keys
 
 
 def greeting(settings: AllInOne, base_url: str, seconds: float, *, detached: bool) -> list[str]:
-    """The lines of the text. The last one begins with `ready`. seconds: duration of the start."""
+    """Return the lines of the text. The last one begins with `ready`. seconds: duration of the start."""
     program, option = _program(same_terminal=detached), option_for(settings.state_dir)
     stop = f"`{program} down{option}`" if detached else "Ctrl-C"
     hosts = counted(settings.hosts, "QEMU hypervisor" if settings.real_guests else "simulated hypervisor")
@@ -76,7 +76,7 @@ def _first_server(settings: AllInOne, program: str) -> list[str]:
 
 
 def _page(settings: AllInOne, base_url: str) -> str:
-    """The address of the web page. On loopback it has a one-time key."""
+    """Return the address of the web page. On loopback it has a one-time key."""
     if keys.is_loopback(settings.host):
         with suppress(OSError):  # a full disk must not stop a cloud that runs
             return f"Open in a browser: {keys.page_url(settings.state_dir, base_url)}"

@@ -120,7 +120,7 @@ def _namespaces() -> Iterator[str]:
 
 
 def _fails(*argv: str) -> str | None:
-    """The complaint of a program that runs in new namespaces, if it fails."""
+    """Return the complaint of a program that runs in new namespaces, if it fails."""
     done = subprocess.run([*NEW_NAMESPACES, *argv], env={"PATH": search_path()}, capture_output=True, text=True)
     return (done.stderr.strip() or f"exit code {done.returncode}") if done.returncode else None
 

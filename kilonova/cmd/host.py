@@ -77,7 +77,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _call(client: RestClient, method: str, path: str, body: Document | None = None) -> Document:
-    """The API's refusals are whole sentences, and are printed as they are."""
+    """Return the API's refusals are whole sentences, and are printed as they are."""
     try:
         return scheduler_api.call(client, method, path, body)
     except (Conflict, NotFound) as error:

@@ -126,7 +126,7 @@ def _overview() -> str:
 
 
 def _parser(name: str | None) -> argparse.ArgumentParser:
-    """The parser. Only the subcommand `name` gets its options."""
+    """Return the parser. Only the subcommand `name` gets its options."""
     parser = argparse.ArgumentParser(
         prog="kilonova",
         usage="kilonova COMMAND [options]",

@@ -54,7 +54,7 @@ class Login:
 
 
 def login(cloud: str | None, environ: Mapping[str, str] = os.environ) -> Login:
-    """A session for a cloud (default: `OS_CLOUD`), or else for the `OS_*` variables. It sends nothing yet."""
+    """Return a session for a cloud (default: `OS_CLOUD`), or else for the `OS_*` variables. It sends nothing yet."""
     cloud = cloud or environ.get("OS_CLOUD")
     if cloud:
         return _login(f"the cloud {cloud}", _cloud(cloud, environ))
@@ -64,7 +64,10 @@ def login(cloud: str | None, environ: Mapping[str, str] = os.environ) -> Login:
 
 
 def of_directory(path: Path, cloud: str = ADMIN) -> dict[str, Any]:
-    """The settings of a cloud in the clouds.yaml of a state directory. Raises NoSuchCloud and CloudFileUnusable."""
+    """Return the settings of a cloud in the clouds.yaml of a state directory.
+
+    Raises NoSuchCloud and CloudFileUnusable.
+    """
     return _cloud(cloud, {"OS_CLIENT_CONFIG_FILE": str(path / "clouds.yaml")})
 
 
@@ -80,7 +83,7 @@ def selected_by_env(environ: Mapping[str, str]) -> bool:
 
 
 def transport(login: Login, timeout: float | None = None) -> SocketTransport:
-    """A transport with the TLS options of a login. timeout: seconds to wait for a response."""
+    """Return a transport with the TLS options of a login. timeout: seconds to wait for a response."""
     from kilonova.http.transport import SocketTransport
 
     verify: Any = login.session.verify

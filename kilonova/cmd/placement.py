@@ -99,7 +99,7 @@ def _load(arguments: argparse.Namespace) -> Any:
 
 
 def _files(arguments: argparse.Namespace) -> list[Path]:
-    """The configuration files in the options, or the default files that exist."""
+    """Return the configuration files in the options, or the default files that exist."""
     return _asked(arguments) or [path for path in FILES if path.exists()]
 
 

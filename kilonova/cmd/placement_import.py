@@ -72,7 +72,7 @@ def _say(outcome: Any, *, dry_run: bool) -> None:
 
 
 def _address(arguments: argparse.Namespace) -> str:
-    """The URL of the source database. Raises BadConfiguration."""
+    """Return the URL of the source database. Raises BadConfiguration."""
     if arguments.source:
         return str(arguments.source)
     from kilonova.conf.load import ConfigError, load

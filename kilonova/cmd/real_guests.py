@@ -26,7 +26,7 @@ class GuestsUnreachable(Unavailable):
 
 
 def are_in(path: Path) -> bool:
-    """Whether the directory has a cloud with real guests."""
+    """Return whether the directory has a cloud with real guests."""
     return (path / YARD_DIR).exists() and state_dir.remembered(path).get("guests") == QEMU
 
 

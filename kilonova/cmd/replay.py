@@ -76,7 +76,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _changed(base: SchedulerSettings, changes: list[str]) -> SchedulerSettings:
-    """The settings with the changed options, converted to the types of the old values. Raises OptionUnusable."""
+    """Return the settings with the changed options, converted to the types of the old values. Raises OptionUnusable."""
     known = {field.name for field in fields(base)}
     given: dict[str, Any] = {}
     for change in changes:

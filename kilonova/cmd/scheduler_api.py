@@ -65,7 +65,7 @@ def cloud_options(parser: argparse.ArgumentParser) -> None:
 
 
 def same_cloud(arguments: argparse.Namespace) -> str:
-    """The `cloud_options` that the user gave, each after a space, for a command that a message suggests."""
+    """Return the `cloud_options` that the user gave, each after a space, for a command that a message suggests."""
     given = {"state-dir": arguments.state_dir, "os-cloud": arguments.os_cloud, "region": arguments.region}
     return "".join(f" --{name} {shlex.quote(str(value))}" for name, value in given.items() if value)
 
@@ -92,7 +92,10 @@ def server_options(parser: argparse.ArgumentParser) -> None:
 
 
 def body(arguments: argparse.Namespace) -> dict[str, Any]:
-    """The request body from the options of `server_options`. Raises NoServerDescribed, HintMalformed, FileUnusable."""
+    """Return the request body from the options of `server_options`.
+
+    Raises NoServerDescribed, HintMalformed, FileUnusable.
+    """
     if not (arguments.flavor or arguments.server or arguments.spec):
         raise NoServerDescribed
     hints: dict[str, list[str]] = {}
@@ -120,7 +123,7 @@ class FileUnusable(Invalid):
 
 
 def read_json(path: Path) -> Any:
-    """The content of a JSON file. Raises FileUnusable."""
+    """Return the content of a JSON file. Raises FileUnusable."""
     from kilonova.core import json
 
     try:
@@ -132,17 +135,17 @@ def read_json(path: Path) -> Any:
 
 
 def client(arguments: argparse.Namespace, environ: Mapping[str, str] = os.environ) -> RestClient:
-    """A client of the scheduler's API. Raises the errors of `os_cloud`."""
+    """Return a client of the scheduler's API. Raises the errors of `os_cloud`."""
     return _client(arguments, environ, "scheduler", _endpoint)
 
 
 def compute(arguments: argparse.Namespace, environ: Mapping[str, str] = os.environ) -> RestClient:
-    """A client of the Compute API in the same cloud."""
+    """Return a client of the Compute API in the same cloud."""
     return _client(arguments, environ, "compute", _compute_endpoint)
 
 
 def in_catalog(arguments: argparse.Namespace, kind: str, environ: Mapping[str, str] = os.environ) -> RestClient:
-    """A client of another service in the same cloud. kind: its type in the catalogue."""
+    """Return a client of another service in the same cloud. kind: its type in the catalogue."""
     from kilonova.clients.auth import catalog_endpoint
 
     def endpoint(tokens: Any, region: str | None) -> Callable[[], str]:
@@ -195,7 +198,7 @@ def _compute_endpoint(tokens: Any, region: str | None) -> Callable[[], str]:
 
 
 def _endpoint(tokens: Any, region: str | None) -> Callable[[], str]:
-    """The scheduler's endpoint in the catalogue, or else `/scheduler` at the address of the compute service."""
+    """Return the scheduler's endpoint in the catalogue, or else `/scheduler` at the address of the compute service."""
     from kilonova.clients.auth import catalog_endpoint
     from kilonova.clients.rest import EndpointNotFound
 
@@ -209,7 +212,7 @@ def _endpoint(tokens: Any, region: str | None) -> Callable[[], str]:
 
 
 def selected_login(arguments: argparse.Namespace, environ: Mapping[str, str]) -> Login:
-    """The credentials that the options of `cloud_options` select. Raises the errors of `os_cloud`."""
+    """Return the credentials that the options of `cloud_options` select. Raises the errors of `os_cloud`."""
     in_variables = environ.get("OS_CLOUD") or environ.get("OS_AUTH_URL")
     elsewhere = arguments.os_cloud or (in_variables and not os_cloud.selected_by_env(environ))
     if arguments.state_dir is None and elsewhere:

@@ -16,7 +16,10 @@ class SeveralServers(Conflict):
 
 
 def id_of(arguments: argparse.Namespace, name: str) -> str | None:
-    """The id of the server with this name, or None. Administrators search all projects. Raises SeveralServers."""
+    """Return the id of the server with this name, or None.
+
+    Administrators search all projects. Raises SeveralServers.
+    """
     compute, path = scheduler_api.compute(arguments), "/servers?" + urlencode({"name": f"^{re.escape(name)}$"})
     try:
         servers = scheduler_api.call(compute, "GET", f"{path}&all_tenants=1")["servers"]

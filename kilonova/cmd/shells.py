@@ -33,5 +33,5 @@ SHELLS: Final = {
 
 
 def applied(command: str) -> str:
-    """The line that applies a `kilonova env` command in the user's login shell."""
+    """Return the line that applies a `kilonova env` command in the user's login shell."""
     return SHELLS.get(os.path.basename(os.environ.get("SHELL", "")), _POSIX).apply.format(command)

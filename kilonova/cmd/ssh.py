@@ -81,7 +81,7 @@ def run(arguments: argparse.Namespace) -> NoReturn:
 
 
 def user_of(image: Mapping[str, Any]) -> str:
-    """The user who gets the keys in a guest of an image with these properties."""
+    """Return the user who gets the keys in a guest of an image with these properties."""
     if _USER_NAME.fullmatch(named := str(image.get("os_admin_user") or "")):
         return named
     words = re.findall("[a-z]+", " ".join(str(image.get(key)) for key in ("os_distro", "name", "image_name")).lower())
@@ -89,7 +89,7 @@ def user_of(image: Mapping[str, Any]) -> str:
 
 
 def _wait_for_guest(arguments: argparse.Namespace, yard: Yard, uuid: str) -> tuple[dict[str, Any], str, str]:
-    """The server, and a namespace and an address at which its guest accepts connections."""
+    """Return the server, and a namespace and an address at which its guest accepts connections."""
     compute, deadline = scheduler_api.compute(arguments), clock.monotonic() + arguments.timeout
     told = False
     while True:
@@ -107,7 +107,7 @@ def _wait_for_guest(arguments: argparse.Namespace, yard: Yard, uuid: str) -> tup
 
 
 def _addresses(compute: RestClient, server: dict[str, Any]) -> list[tuple[str, str]]:
-    """The fixed IPs, each with the namespace of its network. Raises CannotLogIn if waiting will not help."""
+    """Return the fixed IPs, each with the namespace of its network. Raises CannotLogIn if waiting will not help."""
     busy = server["status"] == "BUILD" or server.get("OS-EXT-STS:task_state")
     if server["status"] in _NOT_RUNNING and not busy:
         raise CannotLogIn(name=server["name"], reason=f"it is {server['status']}")
@@ -121,7 +121,7 @@ def _addresses(compute: RestClient, server: dict[str, Any]) -> list[tuple[str, s
 
 
 def _image(arguments: argparse.Namespace, server: dict[str, Any]) -> dict[str, Any]:
-    """The properties of the server's image, or of the image from which its boot volume was made."""
+    """Return the properties of the server's image, or of the image from which its boot volume was made."""
     with suppress(NotFound):
         if server["image"]:
             images = scheduler_api.beside_compute(arguments, "image")

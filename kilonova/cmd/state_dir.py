@@ -120,13 +120,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def chosen(arguments: argparse.Namespace) -> Path:
-    """The directory in the option --state-dir, or the default one."""
+    """Return the directory in the option --state-dir, or the default one."""
     path: Path = arguments.state_dir or default_path()
     return path.absolute()
 
 
 def require_running(path: Path) -> dict[str, Any]:
-    """The contents of process.json. Raises NotRunning."""
+    """Return the contents of process.json. Raises NotRunning."""
     process = running(path)
     if not process:
         raise NotRunning(path=str(path), option=option_for(path))
@@ -134,12 +134,12 @@ def require_running(path: Path) -> dict[str, Any]:
 
 
 def remembered(path: Path) -> dict[str, Any]:
-    """The contents of state.json, read without the lock; empty if the directory has no cloud."""
+    """Return the contents of state.json, read without the lock; empty if the directory has no cloud."""
     return (_read_json(path, "state.json") if os.path.isdir(path) else None) or {}
 
 
 def down_command(path: Path) -> str:
-    """The command that stops the cloud of a directory."""
+    """Return the command that stops the cloud of a directory."""
     return f"kilonova down{option_for(path)}"
 
 
@@ -152,7 +152,7 @@ def option_for(path: Path) -> str:
 
 
 def default_path() -> Path:
-    """The directory of commands without --state-dir."""
+    """Return the directory of commands without --state-dir."""
     return Path(os.environ.get(VARIABLE) or _in_data_directory())
 
 

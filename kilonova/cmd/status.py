@@ -42,7 +42,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _forwards(path: Path) -> list[dict[str, Any]]:
-    """The ports of floating IPs that the control plane offers on this machine."""
+    """Return the ports of floating IPs that the control plane offers on this machine."""
 
     from kilonova.embedded.network.wires import forward_list
 

@@ -193,7 +193,7 @@ def _serve(settings: AllInOne, directory: StateDir, become_ready: Callable[[], N
 
 
 def _option_warnings(settings: AllInOne) -> list[str]:
-    """A line for each configured option that has no effect. The log has them too, but users may not read it."""
+    """Return a line for each configured option that has no effect. The log has them too, but users may not read it."""
     if not settings.config_files:
         return []
     from kilonova.conf.load import COMPUTE, without_effect
@@ -291,7 +291,7 @@ def _settings(
 
 
 def _stop_on_signals() -> SignalEvent:
-    """An event that the first SIGINT, SIGTERM or SIGHUP sets.
+    """Return an event that the first SIGINT, SIGTERM or SIGHUP sets.
 
     The second one ends the process at once, which does no harm.
     """

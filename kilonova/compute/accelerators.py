@@ -24,17 +24,17 @@ class DeviceProfileUnusable(Invalid):
 
 
 def profile_of(extra_specs: Mapping[str, Any]) -> str | None:
-    """The name of the device profile in a flavor's extra specs, if there is one."""
+    """Return the name of the device profile in a flavor's extra specs, if there is one."""
     return extra_specs.get(PROFILE) or None
 
 
 def requester(group: int) -> str:
-    """The requester id of a profile's group in requests and allocations, such as `device_profile_0`."""
+    """Return the requester id of a profile's group in requests and allocations, such as `device_profile_0`."""
     return f"{_REQUESTER_PREFIX}{group}"
 
 
 def groups_of(api: ApiContext, ctx: Context, flavor: FlavorSpec) -> tuple[ResourceGroup, ...]:
-    """The resource groups that the flavor's device profile requests, read from the accelerator service now.
+    """Return the resource groups that the flavor's device profile requests, read from the accelerator service now.
 
     Raises DeviceProfileUnusable, and RemoteUnavailable when the service does not answer.
     """
@@ -56,7 +56,7 @@ def groups_of(api: ApiContext, ctx: Context, flavor: FlavorSpec) -> tuple[Resour
 
 
 def without_profile(groups: Iterable[ResourceGroup]) -> tuple[ResourceGroup, ...]:
-    """The groups that do not come from a device profile."""
+    """Return the groups that do not come from a device profile."""
     return tuple(group for group in groups if not group.requester.startswith(_REQUESTER_PREFIX))
 
 

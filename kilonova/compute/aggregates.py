@@ -75,12 +75,15 @@ class ZoneEmpty(Invalid):
 
 
 def every(api: ApiContext) -> list[Aggregate]:
-    """All aggregates, oldest first."""
+    """Return all aggregates, oldest first."""
     return aggregates.every(api.cells.api)
 
 
 def parse_id(text: str) -> int:
-    """The aggregate id in a path. Raises AggregateIdInvalid, and AggregateNotFound if no aggregate can have it."""
+    """Return the aggregate id in a path.
+
+    Raises AggregateIdInvalid, and AggregateNotFound if no aggregate can have it.
+    """
     number = ids.row_number(text)
     if number is None:
         raise AggregateIdInvalid(value=text)
@@ -90,7 +93,7 @@ def parse_id(text: str) -> int:
 
 
 def find(api: ApiContext, number: int) -> Aggregate:
-    """One aggregate. Raises AggregateNotFound."""
+    """Return one aggregate. Raises AggregateNotFound."""
     found = aggregates.get(api.cells.api, number)
     if found is None:
         raise AggregateNotFound(aggregate=number)
@@ -246,7 +249,7 @@ def _leave_provider(api: ApiContext, provider: str, aggregate: Aggregate, host: 
 
 
 def of_host(api: ApiContext, host: str) -> list[Aggregate]:
-    """The aggregates that a host is in."""
+    """Return the aggregates that a host is in."""
     return [find(api, number) for number in aggregates.with_host(api.cells.api, host)]
 
 

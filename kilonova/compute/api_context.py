@@ -59,5 +59,5 @@ class ApiContext:
         return self.cells.names() if self.journals is None else self.journals
 
     def database(self, name: str) -> tuple[Database, JournalTables]:
-        """A database and the tables of its workflow journal."""
+        """Return a database and the tables of its workflow journal."""
         return self.cells.database(name), _API_JOURNAL if name == API else _CELL_JOURNAL

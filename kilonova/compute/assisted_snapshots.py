@@ -60,7 +60,7 @@ def begin(api: ApiContext, ctx: Context, wanted: AssistedSnapshot) -> None:
 
 
 def _server_with(api: ApiContext, volume: str) -> tuple[Server, str]:
-    """The server that has the volume, and its cell."""
+    """Return the server that has the volume, and its cell."""
     found = [(uuid, cell.uuid) for cell in api.cells for uuid in block_devices.servers_with(cell.database, volume)]
     if len(found) > 1:
         raise VolumeSharedByServers(volume=volume)

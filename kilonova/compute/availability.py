@@ -26,21 +26,21 @@ class Zone:
 
 
 def zone_of_host(api: ApiContext, host: str | None) -> str | None:
-    """The zone of a host: the default zone if its aggregates name none; None without a host."""
+    """Return the zone of a host: the default zone if its aggregates name none; None without a host."""
     if host is None:
         return None
     return zones.of_host(api.cells.api, host) or api.settings.default_availability_zone
 
 
 def allowed_zones(api: ApiContext, ctx: Context | None) -> frozenset[str]:
-    """The zones that the caller's project is restricted to (RestrictedZoneFilter); empty if it may use all."""
+    """Return the zones that the caller's project is restricted to (RestrictedZoneFilter); empty if it may use all."""
     if ctx is None or not ctx.project_id or not api.settings.restrict_zones:
         return frozenset()
     return compute_zones(api.identity.project(ctx.project_id) or {})
 
 
 def every_zone(api: ApiContext, ctx: Context | None = None) -> list[Zone]:
-    """All zones with the internal one, available ones first, then by name.
+    """Return all zones with the internal one, available ones first, then by name.
 
     ctx: the caller. Zones that its project may not use are listed as unavailable.
     """
@@ -79,6 +79,6 @@ def _every_zone(api: ApiContext) -> list[Zone]:
 
 
 def available_zones(api: ApiContext, ctx: Context | None = None) -> set[str]:
-    """The zones that a new server can request; with ctx, those that the caller's project may use."""
+    """Return the zones that a new server can request; with ctx, those that the caller's project may use."""
     internal = api.settings.internal_service_availability_zone
     return {zone.name for zone in every_zone(api, ctx) if zone.available and zone.name != internal}

@@ -25,7 +25,7 @@ class NodeWithPorts:
 
 
 def listed(api: ApiContext) -> list[NodeWithPorts]:
-    """All nodes, without their ports. Raises NoBareMetal."""
+    """Return all nodes, without their ports. Raises NoBareMetal."""
     try:
         return [NodeWithPorts(node) for node in api.baremetal.list_nodes()]
     except EndpointNotFound:
@@ -33,7 +33,7 @@ def listed(api: ApiContext) -> list[NodeWithPorts]:
 
 
 def find(api: ApiContext, node_id: str) -> NodeWithPorts:
-    """One node. Raises NodeNotFound and NoBareMetal."""
+    """Return one node. Raises NodeNotFound and NoBareMetal."""
     try:
         node = api.baremetal.show_node(node_id)
     except EndpointNotFound:

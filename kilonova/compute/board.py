@@ -36,12 +36,12 @@ class BoardRequest:
 
 
 def filters(api: ApiContext, ctx: Context) -> tuple[FilterSwitch, ...]:
-    """The filters and request filters that dry runs can switch, as the scheduler is configured."""
+    """Return the filters and request filters that dry runs can switch, as the scheduler is configured."""
     return api.bus.call(list_filters, ListFilters(), ctx=ctx).filters
 
 
 def board(api: ApiContext, ctx: Context, request: BoardRequest) -> tuple[RequestSpec, Board]:
-    """The base request and its board. Raises Invalid for an unknown name, and BoardBusy."""
+    """Return the base request and its board. Raises Invalid for an unknown name, and BoardBusy."""
     flavor = request.flavor or _plainest(_flavors(api, ctx, None))
     asked = dry_run.DryRunRequest(flavor=flavor, image=request.image, project_id=request.project_id)
     base = dry_run.spec_of(api, ctx, asked)
@@ -65,7 +65,7 @@ def board(api: ApiContext, ctx: Context, request: BoardRequest) -> tuple[Request
 
 
 def _plainest(choices: Sequence[FlavorSpec]) -> str | None:
-    """The id of the smallest flavor among those with the fewest extra specs."""
+    """Return the id of the smallest flavor among those with the fewest extra specs."""
     return min(choices, key=lambda row: (len(row.extra_specs), row.memory_mb)).flavorid if choices else None
 
 

@@ -34,7 +34,7 @@ def read_cell(cell: Cell, read: Callable[[Connection], T]) -> T | None:
 
 
 def query_cell(cell: Cell, query: Callable[[Database], T]) -> T | None:
-    """The same for servers, with a function that opens a connection itself.
+    """Return the same for servers, with a function that opens a connection itself.
 
     Users take a server that is not listed for deleted. So a lack in this process is an error, and no cell that is down.
     """

@@ -41,7 +41,7 @@ class FoundDecision:
 
 
 def page(api: ApiContext, wanted: DecisionFilter, limit: int, marker: str | None) -> list[Listed]:
-    """One page of the decisions that match, newest first. marker: the last number of the previous page.
+    """Return one page of the decisions that match, newest first. marker: the last number of the previous page.
 
     Raises DecisionMarkerInvalid.
     """

@@ -62,7 +62,7 @@ class DryRunRequest:
 
 
 def simulate(api: ApiContext, ctx: Context, request: DryRunRequest, count: int) -> Decision:
-    """The decision that the scheduler would make now for `count` of these servers."""
+    """Return the decision that the scheduler would make now for `count` of these servers."""
     spec = msgspec.structs.replace(spec_of(api, ctx, request), num_instances=count)
     return api.bus.call(simulate_request, Simulate(spec, count, request.filters), ctx=ctx).decision
 
@@ -73,7 +73,7 @@ def capacity(api: ApiContext, ctx: Context, request: DryRunRequest) -> Capacity:
 
 
 def spec_of(api: ApiContext, ctx: Context, request: DryRunRequest) -> RequestSpec:
-    """The request spec that such a server would have."""
+    """Return the request spec that such a server would have."""
     spec = _base_spec(api, ctx, request)
     changes: dict[str, Any] = {}
     if request.flavor is not None:
@@ -98,7 +98,10 @@ def spec_of(api: ApiContext, ctx: Context, request: DryRunRequest) -> RequestSpe
 
 
 def with_devices(api: ApiContext, ctx: Context, spec: RequestSpec) -> RequestSpec:
-    """The spec with the accelerators and PCI devices of its flavor. Raises Invalid if flavor and image conflict."""
+    """Return the spec with the accelerators and PCI devices of its flavor.
+
+    Raises Invalid if flavor and image conflict.
+    """
     groups = (*accelerators.without_profile(spec.requested_resources), *accelerators.groups_of(api, ctx, spec.flavor))
     devices = guest_rules.check(spec.flavor, spec.image, api.settings.pci_aliases)
     return msgspec.structs.replace(spec, requested_resources=groups, pci_requests=devices)

@@ -65,7 +65,7 @@ class ProjectUnknown(Invalid):
 
 
 def for_boot(api: ApiContext, ctx: Context, reference: str | int) -> FlavorSpec:
-    """The flavor of a new server. reference: an id, or a URL that ends with it. Raises FlavorUnusable."""
+    """Return the flavor of a new server. reference: an id, or a URL that ends with it. Raises FlavorUnusable."""
     flavorid = str(reference).rstrip("/").rpartition("/")[2]
     found = flavors.get(api.cells.api, flavorid)
     if found is None or not visible(api, ctx, found):
@@ -83,7 +83,7 @@ def visible(api: ApiContext, ctx: Context, flavor: FlavorSpec) -> bool:
 
 
 def find(api: ApiContext, ctx: Context, flavorid: str) -> FlavorSpec:
-    """A flavor that the caller may see, by its id. Raises FlavorNotFound."""
+    """Return a flavor that the caller may see, by its id. Raises FlavorNotFound."""
     found = _stored(api, flavorid)
     if not visible(api, ctx, found):
         raise FlavorNotFound(flavor=flavorid)
@@ -98,7 +98,7 @@ def _stored(api: ApiContext, flavorid: str) -> FlavorSpec:
 
 
 def page(api: ApiContext, ctx: Context, wanted: FlavorFilter, limit: int, marker: str | None) -> list[FlavorSpec]:
-    """A page of the flavors that match. Raises MarkerNotFound."""
+    """Return a page of the flavors that match. Raises MarkerNotFound."""
     after = None
     if marker is not None:
         after = flavors.get(api.cells.api, marker)
@@ -162,7 +162,7 @@ def drop_spec(api: ApiContext, flavor: FlavorSpec, key: str) -> None:
 
 
 def access(api: ApiContext, flavor: FlavorSpec) -> list[str]:
-    """The projects that may use a private flavor. Raises AccessNotFound for a public one."""
+    """Return the projects that may use a private flavor. Raises AccessNotFound for a public one."""
     if flavor.is_public:
         raise AccessNotFound("Access list not available for public flavors.")
     return flavors.projects_of(api.cells.api, flavor.id)

@@ -38,18 +38,18 @@ class FloatingIp:
 
 
 def pools(api: ApiContext, ctx: Context) -> list[str]:
-    """The names of the pools."""
+    """Return the names of the pools."""
     return [_name(network) for network in _external(api.network.as_user(ctx))]
 
 
 def listed(api: ApiContext, ctx: Context) -> list[FloatingIp]:
-    """The floating IPs of the caller's project."""
+    """Return the floating IPs of the caller's project."""
     network = api.network.as_user(ctx)
     return _described(network, network.list_floatingips(tenant_id=ctx.project_id))
 
 
 def find(api: ApiContext, ctx: Context, floating_ip: str) -> FloatingIp:
-    """One floating IP. Raises FloatingIpNotFound."""
+    """Return one floating IP. Raises FloatingIpNotFound."""
     network = api.network.as_user(ctx)
     found = network.list_floatingips(id=floating_ip)
     if not found:

@@ -43,14 +43,17 @@ class Excerpt:
 
 
 def version(api: ApiContext) -> str:
-    """A text that changes when the map may have changed."""
+    """Return a text that changes when the map may have changed."""
     changes = [found for _, found in read_each(api, host_map.last_changes)]
     period = clock.utcnow().timestamp() // _VERSION_SECONDS
     return hashlib.sha256(repr((changes, period)).encode()).hexdigest()[:16]
 
 
 def read(api: ApiContext, wanted: Excerpt) -> Doc:
-    """The sums of all zones, and the wanted hosts by zone and name. Cells that are down are left out, and named."""
+    """Return the sums of all zones, and the wanted hosts by zone and name.
+
+    Cells that are down are left out, and named.
+    """
     zone_of = defaultdict(lambda: api.settings.default_availability_zone, zones.by_host(api.cells.api))
     cells = list(read_each(api, host_map.hosts))
     hosts = sorted((row for _, rows in cells for row in rows or ()), key=lambda row: (zone_of[row.name], row.name))
@@ -91,7 +94,10 @@ def _servers(api: ApiContext, hosts: list[str]) -> dict[str, list[ServerRow]]:
 
 
 def _up_to_date(host: HostRow, servers: list[ServerRow]) -> HostRow:
-    """A host reports its use only with its heartbeats. While its report is behind, its servers' flavors count."""
+    """Return a host reports its use only with its heartbeats.
+
+    While its report is behind, its servers' flavors count.
+    """
     if host.servers == len(servers):
         return host
     return host._replace(
@@ -120,13 +126,13 @@ def _zone(name: str, hosts: list[HostRow], state_of: dict[str, str]) -> Doc:
 
 
 def _use(hosts: list[HostRow]) -> Doc:
-    """The number of servers, and each resource as [used, total]."""
+    """Return the number of servers, and each resource as [used, total]."""
     column = dict(zip(HostRow._fields, zip(*hosts, strict=True), strict=True))
     amounts = {name: [sum(column[f"{name}_used"]), int(sum(column[name]))] for name in _RESOURCES}
     return {"server_count": sum(column["servers"]), **amounts}
 
 
 def _fill(row: HostRow) -> float:
-    """The used share of the host's scarcest resource."""
+    """Return the used share of the host's scarcest resource."""
     pairs = ((row.vcpus_used, row.vcpus), (row.memory_mb_used, row.memory_mb), (row.disk_gb_used, row.disk_gb))
     return max(used / total if total else 1.0 for used, total in pairs)

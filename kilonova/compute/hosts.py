@@ -41,7 +41,7 @@ class ForgetHost(msgspec.Struct, frozen=True):
 
 
 def cell_of(api: ApiContext, host: str) -> Cell:
-    """The cell that a host is mapped to. Raises HostNotFound."""
+    """Return the cell that a host is mapped to. Raises HostNotFound."""
     with api.cells.api.read() as connection:
         found = hosts.cells_of(connection, [host]).get(host)
     if found is None:
@@ -50,13 +50,13 @@ def cell_of(api: ApiContext, host: str) -> Cell:
 
 
 def node_of(api: ApiContext, host: str) -> ComputeNode | None:
-    """The compute node of a host; None until it has one. Raises HostNotFound."""
+    """Return the compute node of a host; None until it has one. Raises HostNotFound."""
     with cell_of(api, host).database.read() as connection:
         return next(iter(compute_nodes.nodes_of(connection, [host])), None)
 
 
 def agent_now(api: ApiContext, host: str) -> hosts.ServedBy | None:
-    """The agent of a host, read anew, because an administrator may have forced the host down a moment ago."""
+    """Return the agent of a host, read anew, because an administrator may have forced the host down a moment ago."""
     try:
         with cell_of(api, host).database.read() as connection:
             return hosts.agent_of(connection, host, api.settings.service_down_time)
@@ -65,7 +65,7 @@ def agent_now(api: ApiContext, host: str) -> hosts.ServedBy | None:
 
 
 def with_servers(api: ApiContext, names: Sequence[str]) -> set[str]:
-    """The hosts among these that have servers, in any cell."""
+    """Return the hosts among these that have servers, in any cell."""
     found: set[str] = set()
     for cell in api.cells:
         with cell.database.read() as connection:

@@ -77,7 +77,7 @@ class Hypervisor:
 def page(
     api: ApiContext, limit: int | None, marker: str | int | None, *, with_servers: bool = False
 ) -> list[Hypervisor]:
-    """One page of hypervisors, by cell, then by id. Raises MarkerNotFound.
+    """Return one page of hypervisors, by cell, then by id. Raises MarkerNotFound.
 
     limit: None for all. marker: the UUID or the numeric id of the last hypervisor on the previous page.
     """
@@ -101,7 +101,7 @@ def _read_page(
 
 
 def _marker_position(api: ApiContext, marker: str | int) -> tuple[int, int]:
-    """The index of the cell and the numeric id of the node that a marker names. Raises MarkerNotFound."""
+    """Return the index of the cell and the numeric id of the node that a marker names. Raises MarkerNotFound."""
     for index, (_, node) in enumerate(read_each(api, partial(compute_nodes.get_node, key=marker))):
         if node is not None:
             return index, node.id
@@ -109,7 +109,7 @@ def _marker_position(api: ApiContext, marker: str | int) -> tuple[int, int]:
 
 
 def matching(api: ApiContext, pattern: str, *, with_servers: bool = False) -> list[Hypervisor]:
-    """All hypervisors whose hypervisor_hostname contains the pattern. Raises HypervisorNotFound."""
+    """Return all hypervisors whose hypervisor_hostname contains the pattern. Raises HypervisorNotFound."""
 
     def read(connection: Connection) -> list[Hypervisor]:
         return _with_servers(api, connection, compute_nodes.search_nodes(connection, pattern), with_servers)
@@ -121,14 +121,14 @@ def matching(api: ApiContext, pattern: str, *, with_servers: bool = False) -> li
 
 
 def by_uuid(api: ApiContext, text: str, *, with_servers: bool = False) -> Hypervisor:
-    """A hypervisor by its UUID. Raises HypervisorIdInvalid and HypervisorNotFound."""
+    """Return a hypervisor by its UUID. Raises HypervisorIdInvalid and HypervisorNotFound."""
     if not ids.is_uuid_like(text):
         raise HypervisorIdInvalid(value=text)
     return _one(api, ids.canonical_uuid(text), with_servers)
 
 
 def by_number(api: ApiContext, text: str) -> Hypervisor:
-    """A hypervisor by its numeric id. Raises HypervisorNotFound, also if the text is not a number."""
+    """Return a hypervisor by its numeric id. Raises HypervisorNotFound, also if the text is not a number."""
     if not (text.isascii() and text.isdigit() and len(text) < 10):
         raise HypervisorNotFound(hypervisor=text)
     return _one(api, int(text), False)

@@ -18,12 +18,12 @@ class NotMetadata(Invalid):
 
 
 def of(api: ApiContext, ctx: Context, image_id: str) -> dict[str, str]:
-    """The metadata of an image. Raises ImageNotFound."""
+    """Return the metadata of an image. Raises ImageNotFound."""
     return images.properties(images.record(api, ctx, image_id))
 
 
 def item(api: ApiContext, ctx: Context, image_id: str, key: str) -> str:
-    """One value. Raises ImageNotFound and MetadataItemNotFound."""
+    """Return one value. Raises ImageNotFound and MetadataItemNotFound."""
     found = of(api, ctx, image_id)
     if key not in found:
         raise MetadataItemNotFound

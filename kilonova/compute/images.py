@@ -45,7 +45,7 @@ class FlavorTooSmall(Invalid):
 
 
 def to_spec(record: dict[str, Any]) -> ImageSpec:
-    """The parts of an image record that are stored with a server."""
+    """Return the parts of an image record that are stored with a server."""
     return ImageSpec(
         id=record["id"],
         name=record.get("name"),
@@ -62,17 +62,17 @@ def to_spec(record: dict[str, Any]) -> ImageSpec:
 
 
 def is_attribute(key: str) -> bool:
-    """Whether the image service itself gives this key of an image a meaning."""
+    """Return whether the image service itself gives this key of an image a meaning."""
     return key in _FIELDS
 
 
 def properties(record: dict[str, Any]) -> dict[str, Any]:
-    """The custom properties of an image: all that are not fields of the image service."""
+    """Return the custom properties of an image: all that are not fields of the image service."""
     return {key: value for key, value in record.items() if key not in _FIELDS and value is not None}
 
 
 def record(api: ApiContext, ctx: Context, image_id: str) -> dict[str, Any]:
-    """The record of an image as the caller may see it. Raises ImageNotFound."""
+    """Return the record of an image as the caller may see it. Raises ImageNotFound."""
     return api.images.as_user(ctx).show(image_id)
 
 
@@ -101,13 +101,13 @@ def _translated(name: str, value: str) -> str:
 
 
 def auto_disk_config(record: dict[str, Any]) -> bool | None:
-    """The image's `auto_disk_config`, which is stored as text; None if it has none."""
+    """Return the image's `auto_disk_config`, which is stored as text; None if it has none."""
     value = record.get("auto_disk_config")
     return None if value is None else str(value).lower() in ("true", "1", "auto", "yes")
 
 
 def for_boot(api: ApiContext, ctx: Context, image_id: str) -> ImageSpec:
-    """The image of a new server. Raises ImageUnusable."""
+    """Return the image of a new server. Raises ImageUnusable."""
     try:
         record = api.images.as_user(ctx).show(image_id)
     except (ImageNotFound, Forbidden):

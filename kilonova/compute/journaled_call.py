@@ -64,7 +64,7 @@ class JournaledCall:
     row: Action | None = None
 
     def params(self, kind: type[P]) -> P:
-        """The parameters with which the workflow was journaled."""
+        """Return the parameters with which the workflow was journaled."""
         assert isinstance(self.workflow.params, kind)
         return self.workflow.params
 

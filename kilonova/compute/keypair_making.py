@@ -22,7 +22,7 @@ def _key() -> rsa.RSAPrivateKey:
 
 
 def ssh_pair() -> tuple[str, str]:
-    """The private key in PEM and the public key in OpenSSH format."""
+    """Return the private key in PEM and the public key in OpenSSH format."""
     key = _key()
     private = key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.TraditionalOpenSSL, serialization.NoEncryption()

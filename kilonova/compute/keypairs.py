@@ -52,7 +52,7 @@ class KeypairsOverQuota(OverQuota):
 
 
 def for_boot(api: ApiContext, ctx: Context, name: str | None) -> Any | None:
-    """The key pair of a new server; None if it names none. Raises KeypairUnusable."""
+    """Return the key pair of a new server; None if it names none. Raises KeypairUnusable."""
     if not name:
         return None
     found = keypairs.get(api.cells.api, ctx.user_id, name)
@@ -62,7 +62,7 @@ def for_boot(api: ApiContext, ctx: Context, name: str | None) -> Any | None:
 
 
 def find(api: ApiContext, user_id: str, name: str) -> Any:
-    """A user's key pair. Raises KeypairNotFound."""
+    """Return a user's key pair. Raises KeypairNotFound."""
     found = keypairs.get(api.cells.api, user_id, name)
     if found is None:
         raise KeypairNotFound(name=name, user=user_id)
@@ -70,7 +70,7 @@ def find(api: ApiContext, user_id: str, name: str) -> Any:
 
 
 def page(api: ApiContext, user_id: str, limit: int, marker: str | None) -> list[Any]:
-    """A page of a user's key pairs, by name. Raises MarkerNotFound."""
+    """Return a page of a user's key pairs, by name. Raises MarkerNotFound."""
     if marker is not None and keypairs.get(api.cells.api, user_id, marker) is None:
         raise MarkerNotFound(marker=marker)
     return keypairs.page(api.cells.api, user_id, limit, marker or "") if limit else []

@@ -45,7 +45,7 @@ def _marker(api: ApiContext, uuid: str) -> Migration:
 
 
 def of_server(api: ApiContext, found: FoundServer) -> list[Migration]:
-    """The live migrations in progress of a server."""
+    """Return the live migrations in progress of a server."""
     if found.cell is None:
         return []
     with api.cells.database(found.cell).read() as connection:
@@ -53,7 +53,7 @@ def of_server(api: ApiContext, found: FoundServer) -> list[Migration]:
 
 
 def one_of_server(api: ApiContext, found: FoundServer, number: str) -> Migration:
-    """A live migration in progress of a server, by its numeric id. Raises MigrationNotFound."""
+    """Return a live migration in progress of a server, by its numeric id. Raises MigrationNotFound."""
     for migration in of_server(api, found):
         if str(migration.id) == number:
             return migration

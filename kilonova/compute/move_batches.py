@@ -78,7 +78,7 @@ def _on_host(connection: Connection, host: str) -> dict[str, str]:
 
 
 def _drained(connection: Connection, host: str) -> dict[str, str]:
-    """The servers that drains have taken away, and that no restore has brought back."""
+    """Return the servers that drains have taken away, and that no restore has brought back."""
     away: dict[str, str] = {}
     for batch in move_batches.of_host(connection, host):
         for member in batch.servers:
@@ -161,7 +161,7 @@ def start(api: ApiContext, ctx: Context, host: str, kind: str, parallel: int = P
 
 
 def last(api: ApiContext, host: str) -> Batch:
-    """The newest batch of a host. Raises HostNotFound and NeverDrained."""
+    """Return the newest batch of a host. Raises HostNotFound and NeverDrained."""
     with hosts.cell_of(api, host).database.read() as connection:
         found = move_batches.of_host(connection, host)
     if not found:

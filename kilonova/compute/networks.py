@@ -14,5 +14,5 @@ def every(api: ApiContext, ctx: Context) -> list[dict[str, Any]]:
 
 
 def find(api: ApiContext, ctx: Context, network_id: str) -> dict[str, Any]:
-    """One network. Raises NetworkNotFound."""
+    """Return one network. Raises NetworkNotFound."""
     return api.network.as_user(ctx).show_network(network_id)

@@ -62,7 +62,7 @@ class Usage:
 
 
 def limits(api: ApiContext, project: str, user: str | None = None) -> Limits:
-    """The limits of a project, or of one user in it. Raises ProjectUnknown."""
+    """Return the limits of a project, or of one user in it. Raises ProjectUnknown."""
     _check_project(api, project)
     read_limits = quotas.limits_reader(api, project)
     with api.cells.api.read() as connection:
@@ -85,13 +85,16 @@ def own_usage(api: ApiContext, project: str, user: str | None = None) -> dict[st
 
 
 def defaults(api: ApiContext, project: str) -> Limits:
-    """The limits that a project has by default. Raises ProjectUnknown."""
+    """Return the limits that a project has by default. Raises ProjectUnknown."""
     _check_project(api, project)
     return class_limits(api, "default")
 
 
 def class_limits(api: ApiContext, name: str) -> Limits:
-    """The limits of a quota class; configured values where it sets none. With unified limits, the registered ones."""
+    """Return the limits of a quota class; configured values where it sets none.
+
+    With unified limits, the registered ones.
+    """
     if api.settings.quota_driver == quotas.UNIFIED:
         return _with_api_names(_configured(api) | unified_limits.defaults(api).as_quotas())
     with api.cells.api.read() as connection:
@@ -167,7 +170,7 @@ def _limits(
     project: str = "",
     user: str | None = None,
 ) -> Limits:
-    """The limits of a project, or of one of its users."""
+    """Return the limits of a project, or of one of its users."""
     found = _configured(api) | read_limits(connection)
     if user is not None and api.settings.quota_driver == quotas.DATABASE:
         found |= rows.user_limits(connection, project, user)

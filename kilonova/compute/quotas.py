@@ -47,7 +47,7 @@ class UserOverQuota(ServersOverQuota):
 
 
 def limits_reader(api: ApiContext, project_id: str) -> Callable[[Connection], Limits]:
-    """A function that reads the limits of a project in a transaction; -1 for unlimited.
+    """Return a function that reads the limits of a project in a transaction; -1 for unlimited.
 
     Call this before the transaction begins: with unified limits, it asks the identity service. Raises Unavailable then.
     """
@@ -60,7 +60,7 @@ def limits_reader(api: ApiContext, project_id: str) -> Callable[[Connection], Li
 
 
 def command_to_raise(settings: ComputeSettings, resource: str, project_id: str) -> str:
-    """The command with which an administrator raises a limit of a project."""
+    """Return the command with which an administrator raises a limit of a project."""
     if settings.quota_driver == UNIFIED:
         return unified_limits.command_to_raise(unified_limits.NAMES[resource], project_id)
     return f"openstack quota set --{resource.replace('_', '-')} <number> {project_id}"
@@ -69,7 +69,7 @@ def command_to_raise(settings: ComputeSettings, resource: str, project_id: str) 
 def server_fitter(
     api: ApiContext, ctx: Context, spec: RequestSpec, replaced: RequestSpec | None = None
 ) -> unified_limits.Fit:
-    """A function that says how many servers of a request fit the limits: `fit(connection, least, most)`.
+    """Return a function that says how many servers of a request fit the limits: `fit(connection, least, most)`.
 
     Call this before the transaction begins, as `limits_reader`. The function raises ServersOverQuota or LimitExceeded.
     replaced: of a server that is resized, so that only its growth must fit.

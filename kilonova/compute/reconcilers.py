@@ -11,7 +11,7 @@ from kilonova.core.context import Context
 
 
 def every(api: ApiContext, ctx: Context) -> tuple[ReconcilerRow, ...]:
-    """All reconcilers. Raises Unavailable without a conductor."""
+    """Return all reconcilers. Raises Unavailable without a conductor."""
     return api.bus.call(calls.list_reconcilers, ListReconcilers(), ctx=ctx).rows
 
 

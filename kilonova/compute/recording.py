@@ -100,7 +100,7 @@ def _traits(api: ApiContext, made: Iterable[Decision]) -> dict[str, tuple[str, .
 
 
 def _hosts_with(api: ApiContext, trait: str) -> Sequence[str]:
-    """The UUIDs of the root providers with a trait; empty if Placement does not know the trait."""
+    """Return the UUIDs of the root providers with a trait; empty if Placement does not know the trait."""
     try:
         rows = api.placement.list_providers(required=trait)
     except KilonovaError as error:

@@ -45,7 +45,7 @@ class CidrInvalid(Invalid):
 def traffic(
     protocol: str | None, low: int | None, high: int | None, *, cidr: str | None, source: str | None
 ) -> dict[str, Any]:
-    """The traffic that a rule allows, as attributes of the network service's rule.
+    """Return the traffic that a rule allows, as attributes of the network service's rule.
 
     low, high: ports, or type and code of ICMP. cidr: where it comes from, by default everywhere. source: the id of a
     group whose members it comes from instead. Raises RuleIncomplete, ProtocolInvalid, PortsInvalid and CidrInvalid.

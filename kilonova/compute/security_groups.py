@@ -54,7 +54,7 @@ def with_sources(network: Network, groups: list[Group]) -> SecurityGroups:
 
 
 def listed(api: ApiContext, ctx: Context, start: int, size: int, *, everywhere: bool) -> SecurityGroups:
-    """A page of the security groups of the caller's project. everywhere: of all projects."""
+    """Return a page of the security groups of the caller's project. everywhere: of all projects."""
     network = api.network.as_user(ctx)
     groups = network.list_security_groups(None if everywhere else ctx.project_id)
     groups.sort(key=lambda group: (group["project_id"], group["name"]))
@@ -62,7 +62,7 @@ def listed(api: ApiContext, ctx: Context, start: int, size: int, *, everywhere: 
 
 
 def find(api: ApiContext, ctx: Context, group_id: str) -> SecurityGroups:
-    """One security group. Raises IdInvalid and GroupNotFound."""
+    """Return one security group. Raises IdInvalid and GroupNotFound."""
     network = api.network.as_user(ctx)
     found = network.list_security_groups(id=_checked(group_id))
     if not found:

@@ -58,7 +58,7 @@ def every(api: ApiContext, project_id: str | None, start: int, size: int) -> lis
 
 
 def find(api: ApiContext, uuid: str) -> ServerGroup:
-    """A group of any project. Raises GroupNotFound."""
+    """Return a group of any project. Raises GroupNotFound."""
     row = server_groups.get(api.cells.api, ids.canonical_uuid(uuid)) if ids.is_uuid_like(uuid) else None
     if row is None:
         raise GroupNotFound(group=uuid)
@@ -83,7 +83,7 @@ def _groups(api: ApiContext, rows: Sequence[Any]) -> list[ServerGroup]:
 
 
 def _not_deleted(api: ApiContext, uuids: Sequence[str]) -> set[str]:
-    """The servers among these that are not deleted."""
+    """Return the servers among these that are not deleted."""
     if not uuids:
         return set()
     with api.cells.api.read() as connection:

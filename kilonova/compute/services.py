@@ -113,7 +113,7 @@ def _listed(api: ApiContext, service: Service, of_host: dict[str, str]) -> Liste
 
 
 def listed(api: ApiContext, service: Service) -> ListedService:
-    """A service with its zone and its state."""
+    """Return a service with its zone and its state."""
     return _listed(api, service, zones.by_host(api.cells.api))
 
 
@@ -124,14 +124,14 @@ FoundService = tuple[Service, Cell]
 
 
 def by_uuid(api: ApiContext, text: str) -> FoundService:
-    """A service by its UUID. Raises ServiceIdInvalid and ServiceNotFound."""
+    """Return a service by its UUID. Raises ServiceIdInvalid and ServiceNotFound."""
     if not ids.is_uuid_like(text):
         raise ServiceIdInvalid(value=text, what="a UUID")
     return _only(_with_key(api, ids.canonical_uuid(text)), text)
 
 
 def by_number(api: ApiContext, text: str) -> FoundService:
-    """A service by its numeric id. Raises ServiceIdInvalid, ServiceIdAmbiguous and ServiceNotFound."""
+    """Return a service by its numeric id. Raises ServiceIdInvalid, ServiceIdAmbiguous and ServiceNotFound."""
     number = ids.row_number(text)
     if number is None:
         raise ServiceIdInvalid(value=text, what="a whole number")
@@ -151,7 +151,7 @@ def _only(found: list[tuple[Service, Cell]], text: str) -> FoundService:
 
 
 def on_host(api: ApiContext, host: str, binary: str) -> FoundService:
-    """The compute service of a host. binary: must be nova-compute. Raises HostNotFound and NotCompute."""
+    """Return the compute service of a host. binary: must be nova-compute. Raises HostNotFound and NotCompute."""
     if binary != COMPUTE:
         raise NotCompute(binary=binary)
     for cell, found in read_each(api, partial(services.list_services, host=host, binary=binary)):

@@ -84,7 +84,7 @@ class ComputeSettings:
 
 
 def from_conf(conf: Any) -> ComputeSettings:
-    """The settings of a loaded configuration (`conf.load`). Raises AliasInvalid, ConfigError."""
+    """Return the settings of a loaded configuration (`conf.load`). Raises AliasInvalid, ConfigError."""
     return ComputeSettings(
         quotas={name: getattr(conf.quota, name) for name in QUOTA_RESOURCES},
         quota_driver=conf.quota.driver.rpartition(".")[2],

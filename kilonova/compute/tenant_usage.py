@@ -77,7 +77,7 @@ class ProjectUsage:
     servers: list[ServerUsage]
 
     def total(self, amount: Callable[[ServerUsage], float]) -> float:
-        """The sum over the servers of the amount times its hours."""
+        """Return the sum over the servers of the amount times its hours."""
         return sum(amount(usage) * usage.hours for usage in self.servers)
 
 
@@ -129,7 +129,7 @@ def _position(api: ApiContext, marker: str, project: str | None) -> Marker:
 
 
 def by_project(usages: Iterable[ServerUsage]) -> list[ProjectUsage]:
-    """The usage of each project."""
+    """Return the usage of each project."""
     found: dict[str, ProjectUsage] = {}
     for usage in usages:
         project = usage.server.project_id

@@ -45,7 +45,10 @@ class LimitExceeded(OverQuota):
 
 
 def command_to_raise(resource: str, project: str) -> str:
-    """The command with which an administrator gives a project a limit. resource: its name in the identity service."""
+    """Return the command with which an administrator gives a project a limit.
+
+    resource: its name in the identity service.
+    """
     return f"openstack limit create --service compute --project {project} --resource-limit <number> {resource}"
 
 
@@ -68,22 +71,22 @@ class UnifiedLimits:
     settings: ComputeSettings
 
     def of(self, resource: str) -> int:
-        """The limit of a resource."""
+        """Return the limit of a resource."""
         needed = (self.settings.limits_strategy == "require") == (resource in self.settings.limits_list)
         return self.found.get(resource, 0 if needed else -1)
 
     def as_quotas(self) -> dict[str, int]:
-        """The limits by the names that quotas have."""
+        """Return the limits by the names that quotas have."""
         return {quota: self.of(name) for quota, name in NAMES.items()}
 
 
 def of_project(api: ApiContext, project: str) -> UnifiedLimits:
-    """The limits of a project. Raises Unavailable."""
+    """Return the limits of a project. Raises Unavailable."""
     return UnifiedLimits(api.identity.limits(project, api.settings.region, "compute"), api.settings)
 
 
 def defaults(api: ApiContext) -> UnifiedLimits:
-    """The registered limits, which projects without their own have. Raises Unavailable."""
+    """Return the registered limits, which projects without their own have. Raises Unavailable."""
     return UnifiedLimits(api.identity.registered_limits(api.settings.region, "compute"), api.settings)
 
 

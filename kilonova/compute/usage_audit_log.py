@@ -31,7 +31,7 @@ class UsageAuditLog:
     records: list[UsageAudit]
 
     def in_state(self, state: str) -> int:
-        """The number of hosts whose audit is in this state."""
+        """Return the number of hosts whose audit is in this state."""
         return sum(record.state == state for record in self.records)
 
     @property
@@ -68,7 +68,7 @@ class UsageAuditLog:
 
 
 def before(api: ApiContext, text: str | None = None) -> UsageAuditLog:
-    """The log of the last period that has ended at a time; None means now. Raises AuditTimeInvalid."""
+    """Return the log of the last period that has ended at a time; None means now. Raises AuditTimeInvalid."""
     moment = clock.utcnow() if text is None else _time(text)
     start, end = api.settings.usage_audit_period.last_before(moment)
     hosts: list[str] = []

@@ -167,7 +167,7 @@ def _repair(findings: Iterable[Finding]) -> list[Finding]:
 
 
 def _chosen(row: Reconciler, found: Iterable[Finding], chosen_ids: Sequence[str]) -> list[Finding]:
-    """The findings with these ids. Raises NoSuchFinding and FindingNotRepairable."""
+    """Return the findings with these ids. Raises NoSuchFinding and FindingNotRepairable."""
     chosen = {one.id: one for one in found if one.id in chosen_ids}
     if unknown := sorted(set(chosen_ids) - chosen.keys()):
         raise NoSuchFinding(name=row.name, ids=", ".join(unknown))

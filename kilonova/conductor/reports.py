@@ -160,7 +160,7 @@ class AgentReports:
 
 
 def node_row(report: HostReport) -> dict[str, Any]:
-    """A report as a row of compute_nodes."""
+    """Return a report as a row of compute_nodes."""
     row = msgspec.structs.asdict(report)
     row["hypervisor_hostname"] = row.pop("node")
     for name in ("cpu_info", "supported_instances", "stats"):

@@ -11,7 +11,7 @@ REGION: Final = "RegionOne"
 
 
 def client_entries(base_url: str, secrets: Secrets, authority: Path | None) -> dict[str, dict[str, Any]]:
-    """The entries demo, alt_demo, admin and system_admin. authority: the certificate that clients must trust."""
+    """Return the entries demo, alt_demo, admin and system_admin. authority: the certificate that clients must trust."""
     auth_url, trusted = f"{base_url}/identity", {"cacert": str(authority)} if authority else {}
 
     def entry(username: str, password: str, **scope: str) -> dict[str, Any]:

@@ -28,18 +28,18 @@ class StatePathUnusable(Invalid):
 
 
 def is_named(conf: Any, group: str) -> bool:
-    """Whether the configuration group sets a database URL."""
+    """Return whether the configuration group sets a database URL."""
     return bool(conf[group].connection)
 
 
 def address(conf: Any, group: str) -> str:
-    """The database URL of a configuration group."""
+    """Return the database URL of a configuration group."""
     options = conf[group]
     return str(options.connection or _file(conf, FILES[group]))
 
 
 def cell0_address(conf: Any) -> str:
-    """The URL of cell0: that of the cell with `_cell0` after the database's name."""
+    """Return the URL of cell0: that of the cell with `_cell0` after the database's name."""
     if not is_named(conf, "database"):
         return _file(conf, CELL0_FILE)
     from kilonova.sql.address import sibling
@@ -48,7 +48,7 @@ def cell0_address(conf: Any) -> str:
 
 
 def embedded_address(conf: Any, service: str) -> str:
-    """The database URL of an embedded service: identity, images, network or volumes."""
+    """Return the database URL of an embedded service: identity, images, network or volumes."""
     url = conf.embedded.connection
     return str(url.format(service=service)) if url else _file(conf, service)
 

@@ -37,7 +37,7 @@ _RENAMED: Final = frozenset(FORMER_NAMES.values())
 
 
 def with_former_names(group: str, options: Iterable[cfg.Opt]) -> list[cfg.Opt]:
-    """The options of a group, which are also read under their former names."""
+    """Return the options of a group, which are also read under their former names."""
     return [_renamed(group, option) if (group, option.dest) in _RENAMED else option for option in options]
 
 

@@ -35,5 +35,5 @@ OPTS = (
 
 
 def url(conf: Any, host: str, port: int) -> str:
-    """The URL of an HTTP server on this host and port."""
+    """Return the URL of an HTTP server on this host and port."""
     return f"{'https' if conf.http.cert_file else 'http'}://{f'[{host}]' if ':' in host else host}:{port}"

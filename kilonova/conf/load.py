@@ -218,7 +218,7 @@ def _check(conf: cfg.ConfigOpts, rows: Options) -> None:
 
 
 def _plain(error: Exception) -> str:
-    """The message of an oslo.config error, with its internal location record replaced by the file name."""
+    """Return the message of an oslo.config error, with its internal location record replaced by the file name."""
     text = " ".join(str(error).split())
     text = re.sub(r"from LocationInfo\(.*?detail='([^']*)'\)", r"in \1", text)
     return text.replace("Value for option ", "the value of ")
@@ -252,7 +252,7 @@ _CREDENTIAL_GROUPS = frozenset((
 
 
 def _all_rows(rows: Options) -> Options:
-    """The options of all applications, because one file may configure several of them."""
+    """Return the options of all applications, because one file may configure several of them."""
     merged: dict[str, tuple[cfg.Opt, ...]] = dict(rows)
     for other in APPLICATIONS.values():
         for group, options in other.items():
@@ -279,7 +279,10 @@ def _named_in(files: Iterable[str]) -> list[tuple[str, str]]:
 
 
 def _my_ip() -> str:
-    """The address of the interface with the default route, or loopback without one. Connecting UDP sends nothing."""
+    """Return the address of the interface with the default route, or loopback without one.
+
+    Connecting UDP sends nothing.
+    """
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
             probe.connect(("192.0.2.1", 9))

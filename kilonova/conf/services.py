@@ -86,7 +86,7 @@ VENDORDATA_DYNAMIC_AUTH = _connection()
 
 
 def connection_options(conf: Any, group: str) -> Any:
-    """The TLS options and the timeout of a group.
+    """Return the TLS options and the timeout of a group.
 
     keystonemiddleware declares those of `[keystone_authtoken]` when it is imported, which agents and conductors never
     do. So they are read into an object of their own, like those of a group that the application does not declare.

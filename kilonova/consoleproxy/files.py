@@ -47,7 +47,7 @@ def _names() -> frozenset[str]:
 
 
 def read(path: str) -> File | None:
-    """The file at a path below that of the proxy; None if there is none."""
+    """Return the file at a path below that of the proxy; None if there is none."""
     name = path.removeprefix("/")
     name = _PAGES.get(name, name)
     if name not in _names():

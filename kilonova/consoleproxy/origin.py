@@ -9,7 +9,7 @@ _PAGES_OF = {"ws": "http", "wss": "https"}
 
 
 def is_allowed(headers: Mapping[bytes, bytes], proxy_url: str, others: Collection[str]) -> bool:
-    """Whether a websocket comes from a page of the proxy itself or of the hosts `others`.
+    """Return whether a websocket comes from a page of the proxy itself or of the hosts `others`.
 
     The page must have the scheme of the proxy's address. Programs that are no browsers send no Origin, and are allowed.
     """

@@ -21,7 +21,7 @@ class ProxySettings:
 
 
 def from_conf(conf: Any) -> ProxySettings:
-    """The settings of a loaded configuration."""
+    """Return the settings of a loaded configuration."""
     return ProxySettings(
         connections=conf.console.max_connections,
         connections_per_project=conf.console.max_connections_per_project,

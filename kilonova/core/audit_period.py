@@ -36,7 +36,7 @@ class AuditPeriod:
         return cls(unit, offset)
 
     def start_before(self, moment: datetime) -> datetime:
-        """The start of the period that this moment is in."""
+        """Return the start of the period that this moment is in."""
         unit = self._truncated(moment)
         start = self._start_in(unit)
         return start if start <= moment else self._start_in(self._truncated(unit - _MOMENT))
@@ -47,7 +47,7 @@ class AuditPeriod:
         return self.start_before(end - _MOMENT), end
 
     def _truncated(self, moment: datetime) -> datetime:
-        """The start of the hour, day, month or year on the calendar."""
+        """Return the start of the hour, day, month or year on the calendar."""
         start = moment.replace(minute=0, second=0, microsecond=0)
         if self.unit != "hour":
             start = start.replace(hour=0)
@@ -56,7 +56,7 @@ class AuditPeriod:
         return start.replace(month=1) if self.unit == "year" else start
 
     def _start_in(self, unit: datetime) -> datetime:
-        """The start of the period that begins in this hour, day, month or year."""
+        """Return the start of the period that begins in this hour, day, month or year."""
         match self.unit:
             case "hour":
                 return unit.replace(minute=self.offset)

@@ -124,7 +124,7 @@ def set_outage(period: tuple[datetime, datetime] | None) -> None:
 
 
 def silence(heartbeat: datetime) -> float:
-    """The `age` of a heartbeat in seconds, without the outage."""
+    """Return the `age` of a heartbeat in seconds, without the outage."""
     seconds, outage = age(heartbeat), _time().outage
     if outage is None:
         return seconds
@@ -140,7 +140,7 @@ def alive() -> None:
 
 
 def after(seconds: float) -> datetime:
-    """The wall-clock time this many seconds from now."""
+    """Return the wall-clock time this many seconds from now."""
     return utcnow() + timedelta(seconds=seconds)
 
 

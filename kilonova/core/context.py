@@ -21,7 +21,7 @@ class Context(oslo.RequestContext):  # type: ignore[misc]
         super().__init__(request_id=request_id or ids.new_request_id(), **values)
 
     def to_message(self) -> dict[str, Any]:
-        """The context as a dictionary for other services, without the token."""
+        """Return the context as a dictionary for other services, without the token."""
         return {
             "user_id": self.user_id,
             "project_id": self.project_id,
@@ -36,13 +36,13 @@ class Context(oslo.RequestContext):  # type: ignore[misc]
         }
 
     def with_token(self, token: str | None) -> Context:
-        """A copy of the context with a user's token."""
+        """Return a copy of the context with a user's token."""
         made = from_message(self.to_message(), overwrite=False)
         made.auth_token = token
         return made
 
     def elevated(self) -> Context:
-        """The same context with administrator rights, for operations that the user could not do directly."""
+        """Return the same context with administrator rights, for operations that the user could not do directly."""
         message = self.to_message()
         message["is_admin"] = True
         message["roles"] = sorted({*message["roles"], "admin"})
@@ -50,7 +50,7 @@ class Context(oslo.RequestContext):  # type: ignore[misc]
 
 
 def from_message(message: dict[str, Any], *, overwrite: bool = True) -> Context:
-    """The context from a dictionary of `to_message`. With `overwrite` it becomes the thread's context."""
+    """Return the context from a dictionary of `to_message`. With `overwrite` it becomes the thread's context."""
     known = {
         key: message.get(key)
         for key in (
@@ -70,12 +70,12 @@ def from_message(message: dict[str, Any], *, overwrite: bool = True) -> Context:
 
 
 def service_context(*, overwrite: bool = True) -> Context:
-    """An administrator's context for work without a request: periodic tasks and recovery."""
+    """Return an administrator's context for work without a request: periodic tasks and recovery."""
     return Context(is_admin=True, roles=["admin"], overwrite=overwrite)
 
 
 def current() -> Context | None:
-    """The thread's context, or None."""
+    """Return the thread's context, or None."""
     found = oslo.get_current()
     return found if isinstance(found, Context) else None
 

@@ -146,7 +146,10 @@ _decode = msgspec.msgpack.Decoder(Decision).decode
 
 
 def packed(decision: Decision) -> bytes:
-    """The decision as compressed bytes. Long parts are cut, one after the other, until it has at most `MOST_BYTES`."""
+    """Return the decision as compressed bytes.
+
+    Long parts are cut, one after the other, until it has at most `MOST_BYTES`.
+    """
     for cut in (_whole, _fewer_names, _few_servers, _no_hosts, _bare):
         decision = cut(decision)
         data = zlib.compress(_encode(decision), 3)
@@ -159,7 +162,7 @@ def packed(decision: Decision) -> bytes:
 
 
 def unpacked(data: bytes) -> Decision:
-    """The decision from the bytes of `packed`."""
+    """Return the decision from the bytes of `packed`."""
     return _decode(zlib.decompress(data))
 
 
@@ -188,7 +191,7 @@ def _no_hosts(decision: Decision) -> Decision:
 
 
 def _bare(decision: Decision) -> Decision:
-    """The minimal record, which always fits."""
+    """Return the minimal record, which always fits."""
     few = msgspec.structs.replace(decision, scores=(), weighers=(), additions=(), alternates=(), shortage=None)
     return _with_rounds(few, lambda row: msgspec.structs.replace(row, first=(), reasons=row.reasons[:1]))
 

@@ -97,5 +97,5 @@ KINDS: tuple[type[KilonovaError], ...] = (
 
 
 def kind_of(error: KilonovaError) -> type[KilonovaError]:
-    """The error's class in KINDS; KilonovaError if it has none."""
+    """Return the error's class in KINDS; KilonovaError if it has none."""
     return next((kind for kind in KINDS if isinstance(error, kind)), KilonovaError)

@@ -64,7 +64,7 @@ class Fitted:
 def hardware_request(
     flavor: FlavorSpec, properties: Mapping[str, object], requests: tuple[PciRequest, ...] = ()
 ) -> HardwareRequest:
-    """The hardware request of a flavor and image, with these PCI requests. TopologyInvalid."""
+    """Return the hardware request of a flavor and image, with these PCI requests. TopologyInvalid."""
     return HardwareRequest(guest_topology(flavor.vcpus, flavor.memory_mb, flavor.extra_specs, properties), requests)
 
 
@@ -119,7 +119,10 @@ def near(host: HostTopology, cells: Sequence[int | None]) -> NumaLocality:
 
 
 def _near_networks(host: HostTopology, chosen: Sequence[HostCell], guest: HardwareRequest) -> bool:
-    """Whether the cards of the guest's networks are at the chosen cells. Networks without a known cell are ignored."""
+    """Return whether the cards of the guest's networks are at the chosen cells.
+
+    Networks without a known cell are ignored.
+    """
     for network in guest.physnets:
         has_cell = any(network in cell.physnets for cell in host.cells)
         if has_cell and not any(network in cell.physnets for cell in chosen):

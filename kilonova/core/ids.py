@@ -42,12 +42,12 @@ def _uuid(purpose: seeds.Purpose) -> str:
 
 
 def new_uuid() -> str:
-    """A random UUID, lower-case with hyphens."""
+    """Return a random UUID, lower-case with hyphens."""
     return _uuid("id")
 
 
 def new_hex() -> str:
-    """A random UUID as 32 hex digits, as Keystone's ids are."""
+    """Return a random UUID as 32 hex digits, as Keystone's ids are."""
     return new_uuid().replace("-", "")
 
 
@@ -57,7 +57,7 @@ def new_request_id() -> str:
 
 
 def derived_uuid(namespace: str, name: str) -> str:
-    """The UUID (version 5) of a name in a namespace: equal arguments give equal UUIDs."""
+    """Return the UUID (version 5) of a name in a namespace: equal arguments give equal UUIDs."""
     return str(uuid.uuid5(uuid.UUID(namespace), name))
 
 
@@ -67,7 +67,7 @@ def new_reservation_id() -> str:
 
 
 def new_password(length: int = 12) -> str:
-    """A password of letters and digits, from the system's secure generator even after `seed`."""
+    """Return a password of letters and digits, from the system's secure generator even after `seed`."""
     return "".join(secrets.choice(string.ascii_letters + string.digits) for _ in range(length))
 
 
@@ -83,22 +83,22 @@ def secret_bytes(count: int) -> bytes:
 
 
 def new_secret_uuid() -> str:
-    """A random UUID that nobody can guess, from the system's secure generator even after `seed`."""
+    """Return a random UUID that nobody can guess, from the system's secure generator even after `seed`."""
     return str(uuid.UUID(bytes=secret_bytes(16), version=4))
 
 
 def new_key() -> str:
-    """A key of 32 bytes in URL-safe base64."""
+    """Return a key of 32 bytes in URL-safe base64."""
     return base64.urlsafe_b64encode(secret_bytes(32)).decode()
 
 
 def is_request_id(text: str) -> bool:
-    """Whether `text` is a well-formed request id."""
+    """Return whether `text` is a well-formed request id."""
     return bool(_REQUEST_ID.match(text))
 
 
 def row_number(text: str) -> int | None:
-    """A row's number from a URL; None if the text is no whole number, -1 if it is one that no row has."""
+    """Return a row's number from a URL; None if the text is no whole number, -1 if it is one that no row has."""
     if not _WHOLE_NUMBER.match(text):
         return None
     return int(text) if text.isdecimal() and len(text) < 10 else -1
@@ -117,27 +117,30 @@ def is_uuid_like(text: object) -> bool:
 
 
 def canonical_uuid(text: str) -> str:
-    """A UUID in lower case with hyphens. ValueError when the text is not a UUID."""
+    """Return a UUID in lower case with hyphens. ValueError when the text is not a UUID."""
     return str(uuid.UUID(text))
 
 
 def choice(items: Sequence[T]) -> T:
-    """A random item."""
+    """Return a random item."""
     return _random("choice").choice(items)
 
 
 def shuffled(items: Sequence[T]) -> list[T]:
-    """The items in random order."""
+    """Return the items in random order."""
     copy = list(items)
     _random("choice").shuffle(copy)
     return copy
 
 
 def uniform(low: float, high: float) -> float:
-    """A random number between `low` and `high`."""
+    """Return a random number between `low` and `high`."""
     return _random("jitter").uniform(low, high)
 
 
 def spread(count: int) -> int:
-    """A random whole number below `count` that only spreads load. Unlike `choice`, it changes no later choice."""
+    """Return a random whole number below `count` that only spreads load.
+
+    Unlike `choice`, it changes no later choice.
+    """
     return _random("jitter").randrange(count)

@@ -19,7 +19,7 @@ class ImageData:
 
     @classmethod
     def of(cls, record: Mapping[str, Any], pieces: Iterator[bytes]) -> ImageData:
-        """The data that belong to a record of the image service, with its strongest checksum."""
+        """Return the data that belong to a record of the image service, with its strongest checksum."""
         checksum = None
         if record.get("os_hash_value"):
             checksum = (str(record["os_hash_algo"]), str(record["os_hash_value"]))

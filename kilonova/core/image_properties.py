@@ -37,7 +37,7 @@ KNOWN_PROPERTIES: Final = frozenset((*_PRESENT, *_LEGACY))
 
 
 def boot_images(properties: Mapping[str, Any]) -> dict[Literal["kernel", "ramdisk"], str]:
-    """The ids of the kernel and the ramdisk that an image names, for a start without a boot loader."""
+    """Return the ids of the kernel and the ramdisk that an image names, for a start without a boot loader."""
     kernel, ramdisk = properties.get("kernel_id"), properties.get("ramdisk_id")
     if not kernel or kernel == "nokernel":
         return {}

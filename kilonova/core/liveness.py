@@ -23,7 +23,7 @@ def down_after(report_interval: float, service_down_time: float) -> float:
 
 
 def is_up(last_seen: datetime | None, now: datetime, down_time: float, *, forced_down: bool = False) -> bool:
-    """Whether the last heartbeat is at most `down_time` seconds old and the service is not forced down.
+    """Return whether the last heartbeat is at most `down_time` seconds old and the service is not forced down.
 
     Times in which this process was suspended or its clock jumped do not count: they would make all services seem down.
     Neither does the time in which the database took no heartbeats.

@@ -56,7 +56,7 @@ class LogFile:
             self._file = None
 
     def _current(self, size: int) -> int:
-        """The descriptor of the file now at `path`, after rotating it if `size` more bytes would be too many."""
+        """Return the descriptor of the file now at `path`, after rotating it if `size` more bytes would be too many."""
         try:
             named = os.stat(self.path)
         except FileNotFoundError:

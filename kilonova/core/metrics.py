@@ -82,7 +82,7 @@ class Meters:
             self._readers.append(reader)
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
-        """The WSGI application: all metrics in Prometheus' text format."""
+        """Return the WSGI application: all metrics in Prometheus' text format."""
         with self._lock:
             self._open()
         self._sample()
@@ -101,7 +101,7 @@ class Meters:
             self._setter(metric, labels)(value)
 
     def _setter(self, metric: Metric, labels: tuple[str, ...]) -> Callable[[float], object]:
-        """The library's function that sets, adds or observes a value of the metric."""
+        """Return the library's function that sets, adds or observes a value of the metric."""
         made = self._metrics[metric]
         setter: Callable[[float], object] = getattr(made.labels(*labels) if labels else made, _METHODS[metric.kind])
         self._setters[metric, labels] = setter

@@ -16,7 +16,7 @@ Resources = dict[str, dict[str, int]]
 
 
 def groups_of(entry: Mapping[str, Any]) -> list[ResourceGroup]:
-    """The request groups of an interface's port.
+    """Return the request groups of an interface's port.
 
     Neutron's `resource_request` holds a list of groups or, in its older form, a single one, whose suffix is the port's
     id.
@@ -29,7 +29,7 @@ def groups_of(entry: Mapping[str, Any]) -> list[ResourceGroup]:
 
 
 def with_allocation(entry: dict[str, Any], mappings: Mapping[str, Sequence[str]]) -> dict[str, Any]:
-    """The interface with its `allocation`, if its port has a resource request.
+    """Return the interface with its `allocation`, if its port has a resource request.
 
     mappings: from the claimed allocation request, the providers by the suffix of a request group.
     """
@@ -41,7 +41,7 @@ def with_allocation(entry: dict[str, Any], mappings: Mapping[str, Sequence[str]]
 
 
 def held_by(entry: Mapping[str, Any]) -> Resources:
-    """The resources that an interface with an `allocation` holds."""
+    """Return the resources that an interface with an `allocation` holds."""
     allocation = entry.get("allocation") or {}
     found: Resources = {}
     for group in groups_of(entry):
@@ -52,5 +52,5 @@ def held_by(entry: Mapping[str, Any]) -> Resources:
 
 
 def add(left: Mapping[str, int], right: Mapping[str, int]) -> dict[str, int]:
-    """The sums of amounts by resource class."""
+    """Return the sums of amounts by resource class."""
     return {name: left.get(name, 0) + right.get(name, 0) for name in {**left, **right}}

@@ -16,7 +16,7 @@ _MAX_COMPILED = 1 << 20  # bytes; nested repetitions can make a compiled express
 
 @lru_cache(256)
 def matcher(pattern: str) -> Callable[[str], bool]:
-    """A function that tells whether a text contains a match. ValueError for an invalid pattern."""
+    """Return a function that tells whether a text contains a match. ValueError for an invalid pattern."""
     import jsonschema_rs
 
     options = jsonschema_rs.RegexOptions(size_limit=_MAX_COMPILED)
@@ -27,7 +27,7 @@ def matcher(pattern: str) -> Callable[[str], bool]:
 
 
 def is_regex(text: str) -> bool:
-    """Whether the text is a valid expression and not empty."""
+    """Return whether the text is a valid expression and not empty."""
     try:
         matcher(text)
     except ValueError:
@@ -36,7 +36,7 @@ def is_regex(text: str) -> bool:
 
 
 def holds(pattern: str, text: str | None) -> bool:
-    """The SQL function REGEXP for databases without one. False for NULL and for an invalid pattern."""
+    """Return the SQL function REGEXP for databases without one. False for NULL and for an invalid pattern."""
     try:
         return text is not None and matcher(pattern)(text)
     except ValueError:
@@ -52,7 +52,7 @@ class Plain(NamedTuple):
 
 
 def plain(pattern: str, literal: str = "") -> Plain | None:
-    """The text that an expression stands for; None if it has other means than `^`, `$` and escaped characters.
+    """Return the text that an expression stands for; None if it has other means than `^`, `$` and escaped characters.
 
     literal: special characters that stand for themselves here.
     """

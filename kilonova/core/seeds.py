@@ -31,7 +31,7 @@ class Seed:
         self._occurred: Counter[tuple[Cause, int]] = Counter()
 
     def source(self, cause: Cause, name: str = "") -> Source:
-        """The source for the next occurrence of a cause. No two calls return the same numbers."""
+        """Return the source for the next occurrence of a cause. No two calls return the same numbers."""
         counter = cause, zlib.crc32(name.encode()) % _COUNTERS
         with self._lock:
             number = self._occurred[counter] = self._occurred[counter] + 1
@@ -46,7 +46,7 @@ class Source:
         self._generators: dict[Purpose, random.Random] = {}
 
     def generator(self, purpose: Purpose) -> random.Random:
-        """The generator for a purpose."""
+        """Return the generator for a purpose."""
         if purpose not in self._generators:
             self._generators[purpose] = random.Random(f"{purpose} {self._key}")
         return self._generators[purpose]
@@ -56,18 +56,18 @@ _current: ContextVar[Source | None] = ContextVar("source", default=None)
 
 
 def generator(purpose: Purpose) -> random.Random | None:
-    """The generator of the work that this thread does; None in a cloud without a seed."""
+    """Return the generator of the work that this thread does; None in a cloud without a seed."""
     source = _current.get()
     return None if source is None else source.generator(purpose)
 
 
 def in_use() -> bool:
-    """Whether this thread works for a cloud with a seed. Its results must then not depend on timers or races."""
+    """Return whether this thread works for a cloud with a seed. Its results must then not depend on timers or races."""
     return _current.get() is not None
 
 
 def source_for(cause: Cause, name: str) -> Source | None:
-    """A new source from the seed of the cloud that this thread works for; None if it has no seed."""
+    """Return a new source from the seed of the cloud that this thread works for; None if it has no seed."""
     source = _current.get()
     return None if source is None else source.seed.source(cause, name)
 

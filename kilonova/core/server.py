@@ -141,7 +141,10 @@ class ServerShare(msgspec.Struct, frozen=True):
 
 
 def boots_from_volume(devices: Iterable[BlockDevice]) -> bool:
-    """Whether the root disk of a server with these block devices is a volume. Its image may be set all the same."""
+    """Return whether the root disk of a server with these block devices is a volume.
+
+    Its image may be set all the same.
+    """
     return any(device.boot_index == 0 and device.destination_type == "volume" for device in devices)
 
 

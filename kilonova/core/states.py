@@ -67,7 +67,7 @@ STATUS: Final[dict[str, tuple[str, dict[str, str]]]] = {
 
 
 def status_of(vm_state: str | None, task_state: str | None, *, deleted: bool = False) -> str:
-    """The status that the API shows; UNKNOWN for an unknown vm_state."""
+    """Return the status that the API shows; UNKNOWN for an unknown vm_state."""
     if deleted:
         return "DELETED"
     default, exceptions = STATUS.get(vm_state or "", ("UNKNOWN", {}))
@@ -75,7 +75,7 @@ def status_of(vm_state: str | None, task_state: str | None, *, deleted: bool = F
 
 
 def states_of(status: str) -> tuple[list[str], list[str] | None]:
-    """The (vm_states, task_states) by which servers with this status are looked up, as Nova's list filter does.
+    """Return the (vm_states, task_states) by which servers with this status are looked up, as Nova's list filter does.
 
     Both are empty for an unknown status. task_states is None, which means any, when the status is the default of some
     vm_state: so the result can include servers whose task_state gives them another status.

@@ -49,7 +49,7 @@ class Timeline:
         return age
 
     def _running_time(self, wall: float, monotonic: float) -> float:
-        """The present running time; begins a new period if the wall clock has jumped."""
+        """Return the present running time; begins a new period if the wall clock has jumped."""
         with self._lock:
             if self._last_alive is not None and monotonic - self._last_alive > SUSPENDED_AFTER:
                 self._suspended += monotonic - self._last_alive

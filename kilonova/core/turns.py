@@ -45,7 +45,7 @@ def disable() -> None:
 
 
 def enabled() -> bool:
-    """Whether the threads of this process take turns. Then two of them do no more work than one."""
+    """Return whether the threads of this process take turns. Then two of them do no more work than one."""
     return _enabled
 
 

@@ -12,12 +12,12 @@ _QUERY = re.compile(r"([?&](?:password|passwd|sslpassword)=)[^&]*", re.IGNORECAS
 
 
 def masked_database(url: str) -> str:
-    """A database URL with its password masked, in the user part or in the query."""
+    """Return a database URL with its password masked, in the user part or in the query."""
     return _QUERY.sub(rf"\1{MASK}", _USER.sub(rf"\1:{MASK}@", url))
 
 
 def masked_transport(url: str) -> str:
-    """A message broker's URL with all passwords masked; it may have several hosts, each with an account."""
+    """Return a message broker's URL with all passwords masked; it may have several hosts, each with an account."""
     scheme, separator, rest = url.partition("://")
     if not separator:
         return url

@@ -48,7 +48,7 @@ class ImageRefused(Invalid):
 
 
 def detect_format(path: Path) -> str:
-    """The disk format that a file's content has, by the image service's name."""
+    """Return the disk format that a file's content has, by the image service's name."""
     return _format_of(_inspect(path))
 
 
@@ -87,7 +87,7 @@ def check_fits(size: int, limit: int | None) -> None:
 
 
 def _inspect(path: Path) -> dict[str, FileInspector]:
-    """The formats that match. There may be several: a bootable ISO image has a partition table too."""
+    """Return the formats that match. There may be several: a bootable ISO image has a partition table too."""
     with path.open("rb") as file:
         stream = format_inspector.InspectWrapper(file)
         while stream.read(_HEADER) and stream.formats is None:
@@ -116,7 +116,7 @@ def _check_names_no_file(path: Path, inspector: FileInspector) -> None:
 
 
 def _is_descriptor(header: bytes) -> bool:
-    """Whether it is a VMDK that lists other files: a text, or one whose binary header has no capacity."""
+    """Return whether it is a VMDK that lists other files: a text, or one whose binary header has no capacity."""
     return header.startswith(b"# Disk DescriptorFile") or (header.startswith(b"KDMV") and not any(header[12:20]))
 
 
@@ -134,7 +134,7 @@ def _check_tables(path: Path, format: str, limit: int | None) -> int:
 
 
 def _last_compressed_sector(path: Path) -> int:
-    """The offset in a qcow2 file that its compressed clusters reach at least. qemu-img does not tell it."""
+    """Return the offset in a qcow2 file that its compressed clusters reach at least. qemu-img does not tell it."""
     cluster_bits, tables, tables_at, features = struct.unpack_from(">20xI12xIQ24xQ", header := _header(path))
     entry = ">Q8x" if header[7] >= 3 and features & _QCOW2_EXTENDED_L2 else ">Q"
     offset_bits, last = 70 - cluster_bits, 0
@@ -152,7 +152,7 @@ def _last_compressed_sector(path: Path) -> int:
 
 
 def _least_raw_size(path: Path, found: dict[str, FileInspector]) -> int:
-    """The size that a raw disk must have by its own partition table or ISO header."""
+    """Return the size that a raw disk must have by its own partition table or ISO header."""
     if "iso" in found:
         return found["iso"].virtual_size
     try:

@@ -73,7 +73,7 @@ def _is_still_named(descriptor: int, path: Path) -> bool:
 
 
 def pieces(path: Path) -> Iterator[bytes]:
-    """The content of a file."""
+    """Yield the content of a file."""
     with path.open("rb") as file:
         while piece := file.read(MIB):
             yield piece

@@ -45,7 +45,7 @@ def info(path: Path, format: str) -> Info:
 
 
 def extents(path: Path, format: str) -> list[Extent]:
-    """All ranges of the disk, in order."""
+    """Return all ranges of the disk, in order."""
     return msgspec.json.decode(_inspect("map", path, format), type=list[Extent])
 
 

@@ -25,11 +25,11 @@ class EmbeddedErrorFormat:
     wrong_method_is_404: bool = False
 
     def fault(self, status: int, text: str, environ: dict[str, Any], error: KilonovaError | None) -> ErrorResponse:
-        """The answer with the error's status and body."""
+        """Return the answer with the error's status and body."""
         return status, (("Content-Type", "application/json"),), json.dumps(self.render(status, text, error))
 
     def unmatched(self, environ: dict[str, Any], allow: tuple[str, ...]) -> ErrorResponse:
-        """The answer for a request without an operation: 404 for its path, or 405 for its method."""
+        """Return the answer for a request without an operation: 404 for its path, or 405 for its method."""
         if not allow:
             text = f"{environ.get('PATH_INFO') or '/'} is not a path that this embedded service serves."
             return self.fault(404, text, environ, None)

@@ -56,12 +56,12 @@ EVERYTHING: Final = Conditions()
 
 
 def condition(kind: Any, on: Any, **values: Any) -> Conditions:
-    """A single condition. values: those of the parameters in its SQL."""
+    """Return a single condition. values: those of the parameters in its SQL."""
     return Conditions((Term(kind, on),), values)
 
 
 def columns_are(where: Mapping[str, Any], by: str = "w") -> Conditions:
-    """The conditions that columns have these values; a list means one of, None means null.
+    """Return the conditions that columns have these values; a list means one of, None means null.
 
     by: tells the parameters from those of other conditions on the same columns.
     """
@@ -90,19 +90,19 @@ def _index(table: sa.Table, column: str) -> str:
 
 
 def _time(table: sa.Table) -> tuple[str, ...]:
-    """The columns by which all rows of a table have an order."""
+    """Return the columns by which all rows of a table have an order."""
     return ("created_at", "id") if "created_at" in table.c else ("id",)
 
 
 @lru_cache
 def _indexed(table: sa.Table) -> frozenset[str]:
-    """The columns with an index of `index_for_lists`, and the id."""
+    """Return the columns with an index of `index_for_lists`, and the id."""
     names = {index.name for index in table.indexes}
     return frozenset(("id", *(one.name for one in table.columns if _index(table, one.name) in names)))
 
 
 def _is_indexed(table: sa.Table, term: Term) -> bool:
-    """Whether the rows that match a condition alone can be found by an index."""
+    """Return whether the rows that match a condition alone can be found by an index."""
     if term.kind == "any":
         return _indexed(table).issuperset(term.on)
     return term.kind == "ids" or (term.kind in ("is", "in", "null") and term.on in _indexed(table))
@@ -139,7 +139,7 @@ class _Page:
 def page(
     c: Connection, table: sa.Table, wanted: Conditions, order: paging.Keys, limit: int | None, marker: str | None
 ) -> list[Row]:
-    """The matching rows in this order, at most `limit`; or those after the one whose id is `marker`.
+    """Return the matching rows in this order, at most `limit`; or those after the one whose id is `marker`.
 
     Rows with equal values are in the order of time, in the direction of the first key. Nulls are lower than values.
     Raises MarkerNotFound if no matching row has the id.
@@ -158,13 +158,13 @@ def page(
 
 
 def one(c: Connection, table: sa.Table, wanted: Conditions, key: str, *, lock: bool = False) -> Row | None:
-    """The row with this id, if it matches. lock: no other transaction changes it until this one ends."""
+    """Return the row with this id, if it matches. lock: no other transaction changes it until this one ends."""
     found = run(c, _one(table, wanted.terms, lock), {**wanted.values, "key": key}).mappings()
     return found[0] if found else None
 
 
 def count(c: Connection, table: sa.Table, wanted: Conditions) -> int:
-    """The number of matching rows, which are all read."""
+    """Return the number of matching rows, which are all read."""
     wanted = _with_values(c, wanted)
     return int(run(c, _count(table, wanted.terms), wanted.values).scalar_one())
 
@@ -294,7 +294,7 @@ def _statement(
 
 
 def _index_of(table: sa.Table, start: Start, keys: paging.Keys) -> str | None:
-    """The index from which a page is read, for databases that choose badly."""
+    """Return the index from which a page is read, for databases that choose badly."""
     column = "id" if start.few else start.term.on if start.term else keys[0][0]
     if column == "id":
         return "PRIMARY"
@@ -346,7 +346,7 @@ def _has(column: Any, value: Any) -> sa.ColumnElement[bool]:
 def _after(
     table: sa.Table, columns: Mapping[str, Any], keys: paging.Keys, nulls: Sequence[bool], never_null: str, dialect: str
 ) -> sa.ColumnElement[bool]:
-    """The condition for rows after the one before the page. dialect: "" where no index has the rows in order."""
+    """Return the condition for rows after the one before the page. dialect: "" where no index has the rows in order."""
     values = [
         None if null else sa.bindparam(f"after_{name}", type_=table.c[name].type)
         for (name, _), null in zip(keys, nulls, strict=True)

@@ -28,7 +28,7 @@ class Difference(NamedTuple):
 
 
 def usage_table(metadata: sa.MetaData) -> sa.Table:
-    """The table with the sums."""
+    """Return the table with the sums."""
     return sa.Table(
         "quota_usages",
         metadata,
@@ -61,7 +61,7 @@ class ProjectUsage:
             c.add(self.table, (project, resource), amount)
 
     def of(self, c: Connection, project: str) -> dict[str, int]:
-        """The usage of a project, with the changes of this transaction."""
+        """Return the usage of a project, with the changes of this transaction."""
         used = dict.fromkeys((name for names in self.counted.values() for name in names), 0)
         used |= {resource: int(amount) for resource, amount in c.execute(self._used, {"project": project})}
         for (table, key), amount in c.added.items():
@@ -70,7 +70,7 @@ class ProjectUsage:
         return used
 
     def differences(self, c: Connection, project: str | None = None) -> list[Difference]:
-        """The sums that do not agree with the rows, of one project or all."""
+        """Return the sums that do not agree with the rows, of one project or all."""
         if project is None:
             return [_difference(row) for row in c.execute(self._wrong)]
         return [_difference(row) for row in c.execute(self._wrong_of_project, {"project": project})]

@@ -60,7 +60,7 @@ class Rows:
         self._insert = sa.insert(table)
 
     def get(self, connection: Connection, key: str, *, lock: bool = False) -> Row | None:
-        """The row with this key, or None. lock: no other transaction changes the row until this one ends."""
+        """Return the row with this key, or None. lock: no other transaction changes the row until this one ends."""
         found = self.find(connection, {self.key: key}, lock=lock)
         return found[0] if found else None
 
@@ -81,7 +81,7 @@ class Rows:
         return result.mappings()
 
     def any(self, connection: Connection, where: Mapping[str, Any]) -> bool:
-        """Whether the condition holds for a row; reads one."""
+        """Return whether the condition holds for a row; reads one."""
         return run(connection, _any(self.table, _shape(where)), _params(where)).first() is not None
 
     def insert(self, connection: Connection, values: Mapping[str, Any]) -> None:
@@ -112,7 +112,7 @@ class Rows:
             self._usage.add(connection, self.table, [row], -1)
 
     def conditions(self, arguments: Mapping[str, str | Sequence[str]]) -> dict[str, Any]:
-        """The condition that query arguments ask for: those that name a column, read as the column's type.
+        """Return the condition that query arguments ask for: those that name a column, read as the column's type.
 
         Raises BadFilter for a value that the column cannot have.
         """
@@ -134,7 +134,7 @@ def page(
     marker: str | None = None,
     key: str = "id",
 ) -> tuple[list[Row], bool]:
-    """The rows in order, after the one whose key is `marker`, at most `limit`; and whether more follow.
+    """Return the rows in order, after the one whose key is `marker`, at most `limit`; and whether more follow.
 
     `sort` lists (key, "asc" or "desc"), the first counts most; nulls come first when ascending. Raises MarkerNotFound.
     """
@@ -154,7 +154,7 @@ def page(
 
 
 def run(connection: Connection, statement: sa.Executable, params: Mapping[str, Any]) -> Result:
-    """The result of a statement. Raises Duplicate and Unstorable for values that the database refuses."""
+    """Return the result of a statement. Raises Duplicate and Unstorable for values that the database refuses."""
     try:
         return connection.execute(statement, params)
     except sa.exc.IntegrityError as error:
@@ -230,7 +230,7 @@ def _delete(table: sa.Table, shape: _Shape) -> sa.Delete:
 
 
 def transact(database: Database, work: Callable[[Connection], T], attempts: int = 6) -> T:
-    """The result of `work`, run in one write transaction; run again when it lost a race.
+    """Return the result of `work`, run in one write transaction; run again when it lost a race.
 
     Lost races are a value or a parent taken by another request (Duplicate, a foreign key) and the deadlocks of
     PostgreSQL and MariaDB. Raises Duplicate when every attempt lost.

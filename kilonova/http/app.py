@@ -27,7 +27,7 @@ class Policy(Protocol):
     """The part of a policy engine that the application uses (`http.policy` has the real one)."""
 
     def allowed(self, rule: str, ctx: Context, target: dict[str, Any]) -> bool:
-        """Whether the rule lets the caller act on the target."""
+        """Return whether the rule lets the caller act on the target."""
         ...
 
     def authorize(self, rule: str, ctx: Context, target: dict[str, Any]) -> None:
@@ -59,7 +59,10 @@ class HttpService(Generic[Api]):
 def _derived(
     ops: tuple[AnyOp, ...], relaxed: bool
 ) -> tuple[Router, dict[tuple[int, Version | None], CompiledOp | None]]:
-    """The router of some rows, and the table for their compiled forms. All applications with these rows share them."""
+    """Return the router of some rows, and the table for their compiled forms.
+
+    All applications with these rows share them.
+    """
     return Router(ops), {}
 
 
@@ -82,7 +85,7 @@ class App:
         return body
 
     def compiled(self, op: AnyOp, version: Version | None) -> CompiledOp | None:
-        """The operation at a version; None when that version does not have it."""
+        """Return the operation at a version; None when that version does not have it."""
         key = (id(op), version)
         if key not in self._compiled:
             exists = version is None or version in op.range
@@ -131,12 +134,12 @@ class App:
 
 
 def _decoded(path: str) -> str:
-    """The path as text: WSGI passes its UTF-8 bytes as Latin-1 (PEP 3333)."""
+    """Return the path as text: WSGI passes its UTF-8 bytes as Latin-1 (PEP 3333)."""
     return path if path.isascii() else path.encode("latin-1", "replace").decode("utf-8", "replace")
 
 
 def _is_project(segment: str) -> bool:
-    """Whether a segment of a path can be a project's id."""
+    """Return whether a segment of a path can be a project's id."""
     return bool(segment) and all(char in "0123456789abcdef-" for char in segment)
 
 
@@ -144,7 +147,7 @@ _JSON = (("Content-Type", "application/json"),)
 
 
 def _response(result: Any, ok: int) -> Response:
-    """The response to a handler's result. ok: the row's status."""
+    """Return the response to a handler's result. ok: the row's status."""
     if isinstance(result, dict | list):
         return ok, _JSON, json.dumps(result)
     answer = result if isinstance(result, Answer) else Answer(result)
@@ -158,7 +161,7 @@ def _response(result: Any, ok: int) -> Response:
 
 
 def mount(apps: dict[str, Callable[..., Iterable[bytes]]], fallback: Callable[..., Iterable[bytes]]) -> Any:
-    """A WSGI callable that passes `/<name>/…` to `apps[name]`, with the prefix moved to SCRIPT_NAME."""
+    """Return a WSGI callable that passes `/<name>/…` to `apps[name]`, with the prefix moved to SCRIPT_NAME."""
 
     def dispatch(environ: dict[str, Any], start_response: StartResponse) -> Iterable[bytes]:
         path = environ.get("PATH_INFO", "")

@@ -52,7 +52,7 @@ class TokenCache:
         self._rows: OrderedDict[Any, tuple[float, Any]] = OrderedDict()
 
     def get(self, key: Any) -> Any:
-        """The value, or None if it is missing or has expired."""
+        """Return the value, or None if it is missing or has expired."""
         with self._lock:
             row = self._rows.get(key)
             if row is None:
@@ -231,7 +231,7 @@ class Auth:
 
 
 def _cannot_ask(error: Exception) -> Refusal:
-    """The response to errors that keystonemiddleware raises: wrong credentials, no endpoint in the catalogue."""
+    """Return the response to errors that keystonemiddleware raises: wrong credentials, no endpoint in the catalogue."""
     from keystoneauth1.exceptions import ClientException
 
     if not isinstance(error, ClientException):

@@ -257,7 +257,7 @@ def _check_media_type(request: AnyRequest) -> None:
 
 
 def _parameter_with(char: str, query: str) -> str:
-    """The name of the parameter that holds a character."""
+    """Return the name of the parameter that holds a character."""
     return next((name for name, value in parse_qsl(query, keep_blank_values=True) if char in name + value), "")
 
 

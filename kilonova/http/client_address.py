@@ -18,7 +18,7 @@ _LONGEST: Final = 64  # characters kept of a text that is not an address
 
 
 def client_address(environ: Mapping[str, Any]) -> str | None:
-    """The IPv4 address or the IPv6 network of the client; None for a request of this process to itself.
+    """Return the IPv4 address or the IPv6 network of the client; None for a request of this process to itself.
 
     Of a list, as chains of proxies make it, the last address counts: the nearest proxy added it, and a client can
     invent those before it.

@@ -245,7 +245,7 @@ class Connection(HttpToolsProtocol):
         return encrypted + (self.transport.get_write_buffer_size() if self._ready and self._tls else 0)
 
     def too_slow(self, now: float) -> bool:
-        """Whether the client has kept the server waiting for too long. To be asked every second or so."""
+        """Return whether the client has kept the server waiting for too long. To be asked every second or so."""
         limits = self._table.limits
         unsent = self._unsent()
         if self.closed and not unsent:

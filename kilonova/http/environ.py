@@ -40,10 +40,10 @@ ALWAYS: dict[str, Any] = {
 
 
 def of_scope(scope: MutableMapping[str, Any]) -> dict[str, Any]:
-    """The environment of an HTTP request as ASGI has it, with an empty body.
+    """Return the environment of an HTTP request as ASGI has it, with an empty body.
 
-    PATH_INFO is percent-decoded, REQUEST_URI is as the client sent it. Headers that come more than once are
-    joined. Headers with an underscore are left out: they could not be told from those with a hyphen.
+    PATH_INFO is percent-decoded, REQUEST_URI is as the client sent it. Headers that come more than once are joined.
+    Headers with an underscore are left out: they could not be told from those with a hyphen.
     """
     raw = scope["raw_path"].decode("latin-1")
     query = scope["query_string"].decode("latin-1")
@@ -71,7 +71,7 @@ def of_scope(scope: MutableMapping[str, Any]) -> dict[str, Any]:
 
 @lru_cache(maxsize=256)
 def _variable(header: bytes) -> str:
-    """The variable for a header; an empty string for headers that are left out."""
+    """Return the variable for a header; an empty string for headers that are left out."""
     name = header.decode("latin-1").upper()
     if "_" in name:
         return ""

@@ -36,11 +36,14 @@ class ErrorFormat(Protocol):
         ...
 
     def fault(self, status: int, text: str, environ: dict[str, Any], error: KilonovaError | None) -> ErrorResponse:
-        """The response to an error of an operation or of the checks before it."""
+        """Return the response to an error of an operation or of the checks before it."""
         ...
 
     def unmatched(self, environ: dict[str, Any], allow: tuple[str, ...]) -> ErrorResponse:
-        """The response to an unknown path, or to a method that a path does not have. allow: those that it has."""
+        """Return the response to an unknown path, or to a method that a path does not have.
+
+        allow: those that it has.
+        """
         ...
 
 
@@ -52,12 +55,12 @@ def unauthorized(environ: dict[str, Any], uri: str) -> ErrorResponse:
 
 
 def tokens_from(uri: str) -> tuple[str, str]:
-    """The header of a 401 that names the identity service."""
+    """Return the header of a 401 that names the identity service."""
     return "WWW-Authenticate", f'Keystone uri="{uri}"'
 
 
 def plain(status: int, text: str, environ: dict[str, Any]) -> ErrorResponse:
-    """An error outside any operation: text, HTML or JSON, as the Accept header asks."""
+    """Return an error outside any operation: text, HTML or JSON, as the Accept header asks."""
     title = REASONS[status]
     accept = str(environ.get("HTTP_ACCEPT", ""))
     if "application/json" in accept:
@@ -103,5 +106,5 @@ class ComputeErrorFormat:
         return status, (("Content-Type", "application/json; charset=UTF-8"),), json.dumps(body)
 
     def unmatched(self, environ: dict[str, Any], allow: tuple[str, ...]) -> ErrorResponse:
-        """A plain 404 without version headers."""
+        """Return a plain 404 without version headers."""
         return plain(404, "The resource could not be found.", environ)

@@ -62,7 +62,7 @@ class Exchange:
 
 
 def only_watches(environ: Mapping[str, Any]) -> bool:
-    """Whether Kilonova's own page or commands sent the request to log in or to look at the cloud.
+    """Return whether Kilonova's own page or commands sent the request to log in or to look at the cloud.
 
     Any client can send their header, so it must not hide a change.
     """

@@ -24,7 +24,7 @@ class ServerFault(KilonovaError):
 
 
 def refusal(request: AnyRequest, error: KilonovaError) -> ErrorResponse:
-    """The response to an error of the domain. A status that the row does not declare is a defect."""
+    """Return the response to an error of the domain. A status that the row does not declare is a defect."""
     operation = _operation(request)
     if isinstance(error, TryAgain) and (passing := database_unavailable.come_again(error, operation)):
         return _try_again(request, passing)
@@ -46,7 +46,7 @@ def refusal(request: AnyRequest, error: KilonovaError) -> ErrorResponse:
 
 
 def defect(request: AnyRequest, error: Exception) -> ErrorResponse:
-    """The response to an exception that nobody expected, unless the database is only away for a moment."""
+    """Return the response to an exception that nobody expected, unless the database is only away for a moment."""
     passing = database_unavailable.come_again(error, _operation(request))
     if passing is not None:
         return _try_again(request, passing)

@@ -21,11 +21,11 @@ class Type(Protocol):
     """The type of a value in a body."""
 
     def schema(self, version: Version | None) -> Schema:
-        """The JSON schema of the value at a version."""
+        """Return the JSON schema of the value at a version."""
         ...
 
     def converter(self, version: Version | None) -> Converter | None:
-        """A function from the form that clients send to the plain value; None when both are the same."""
+        """Return a function from the form that clients send to the plain value; None when both are the same."""
         ...
 
 
@@ -255,11 +255,11 @@ class Obj:
         self.fields, self.open, self.min, self.null = fields, open, min, null
 
     def at(self, version: Version | None) -> list[Field]:
-        """The members that exist at a version."""
+        """Return the members that exist at a version."""
         return [row for row in self.fields if version is None or row.range is ALWAYS or version in row.range]
 
     def plus(self, *fields: Field) -> Obj:
-        """The same object with more members."""
+        """Return the same object with more members."""
         return Obj(*self.fields, *fields, open=self.open, min=self.min, null=self.null)
 
     def schema(self, version: Version | None) -> Schema:
@@ -331,13 +331,13 @@ class Query:
     words: str | Since[str] = ""
 
     def strict_at(self, version: Version | None) -> bool:
-        """Whether unknown parameters are refused at a version."""
+        """Return whether unknown parameters are refused at a version."""
         if isinstance(self.strict, bool):
             return self.strict
         return version is None or version in span(self.strict)
 
     def known(self, version: Version | None) -> dict[str, Param]:
-        """The parameters of a version by name."""
+        """Return the parameters of a version by name."""
         return {row.name: row for row in self.params if version is None or version in row.range}
 
 
@@ -347,17 +347,17 @@ def wrap(name: str, body: Type | Since[Type]) -> Obj:
 
 
 def nullable(kind: Str) -> Str:
-    """The same string or null."""
+    """Return the same string or null."""
     return replace(kind, null=True)
 
 
 def shortest_address(text: str) -> str:
-    """The canonical form of an IP address, for example `2001:db8::1` for `2001:DB8:0:0::01`."""
+    """Return the canonical form of an IP address, for example `2001:db8::1` for `2001:DB8:0:0::01`."""
     return str(ip_address(text))
 
 
 def keys(fields: Sequence[Field]) -> list[str]:
-    """The names of some members."""
+    """Return the names of some members."""
     return [row.name for row in fields]
 
 

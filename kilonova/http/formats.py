@@ -34,7 +34,7 @@ def name(text: str) -> bool:
 
 
 def az_name(text: str) -> bool:
-    """A name without a colon."""
+    """Return a name without a colon."""
     return name(text) and ":" not in text
 
 
@@ -44,7 +44,7 @@ def tag(text: str) -> bool:
 
 
 def ip_of(version: int | None) -> Callable[[str], bool]:
-    """A literal address of IP version 4 or 6, or of either, without the name of an interface (`%eth0`)."""
+    """Return a literal address of IP version 4 or 6, or of either, without the name of an interface (`%eth0`)."""
 
     def check(text: str) -> bool:
         if "%" in text:
@@ -59,7 +59,7 @@ def ip_of(version: int | None) -> Callable[[str], bool]:
 
 
 def is_base64(text: str) -> bool:
-    """Whether the text decodes as base64, line breaks allowed."""
+    """Return whether the text decodes as base64, line breaks allowed."""
     try:
         base64.b64decode("".join(text.split()), validate=True)
     except (ValueError, binascii.Error):
@@ -125,7 +125,7 @@ _WORDS = {
 
 
 def words(word: str) -> str:
-    """The explanation for users whose string does not have this format."""
+    """Return the explanation for users whose string does not have this format."""
     if word.startswith("integer:"):
         low, _, high = word[8:].partition("|")
         bounds = " and ".join([f"at least {low}"] * bool(low) + [f"at most {high}"] * bool(high))
@@ -139,7 +139,7 @@ def register(word: str, check: Callable[[str], bool], said: str) -> None:
 
 
 def checker(word: str) -> Callable[[str], bool]:
-    """The check behind a format's name; `integer:low|high` is made on the spot."""
+    """Return the check behind a format's name; `integer:low|high` is made on the spot."""
     if word.startswith("integer:"):
         low, _, high = word[8:].partition("|")
         return integer(int(low) if low else None, int(high) if high else None)

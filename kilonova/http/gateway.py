@@ -128,7 +128,7 @@ class Gateway:
             await send({"type": "http.response.body"})
 
     def _answered(self, workers: WorkerPool, connection: Connection, environ: dict[str, Any]) -> Awaitable[Answer]:
-        """The response of the WSGI application, which a thread makes. Raises ClientLeft."""
+        """Return the response of the WSGI application, which a thread makes. Raises ClientLeft."""
         if connection.closed:
             raise ClientLeft
         if self._waits is None or environ["REQUEST_METHOD"] != "GET":
@@ -215,7 +215,7 @@ class _Header(bytes):
 
 @lru_cache(maxsize=256)
 def _header(name: str) -> bytes:
-    """The name as bytes. uvicorn itself needs the headers with the body's length, so these stay lower-case."""
+    """Return the name as bytes. uvicorn itself needs the headers with the body's length, so these stay lower-case."""
     lower = name.lower().encode("latin-1")
     return lower if lower in (b"content-length", b"transfer-encoding", b"connection") else _Header(name, "latin-1")
 

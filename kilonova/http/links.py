@@ -46,7 +46,7 @@ def replaced_prefix(address: str, prefix: str | None) -> str:
 
 
 def _host(environ: Mapping[str, Any]) -> str:
-    """The Host header, or the address that the server listens on."""
+    """Return the Host header, or the address that the server listens on."""
     asked = environ.get("HTTP_HOST", "")
     if _HOST.fullmatch(asked):
         return str(asked)

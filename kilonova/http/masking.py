@@ -22,12 +22,15 @@ _DEEPEST: Final = 16  # levels of a document; the time to compare two can double
 
 
 def masked_url(url: str) -> str:
-    """A URL or path without the tokens and passwords in it."""
+    """Return a URL or path without the tokens and passwords in it."""
     return _IN_URL.sub(rf"\1{MASK}", _AFTER_USER.sub(rf"\1{MASK}", url))
 
 
 def masked_json(data: bytes) -> bytes | None:
-    """A JSON text without its secrets. None if it cannot be searched: it is not JSON, or is nested too deeply."""
+    """Return a JSON text without its secrets.
+
+    None if it cannot be searched: it is not JSON, or is nested too deeply.
+    """
     try:
         return json.dumps(_masked(json.loads(data), "", 0))
     except ValueError:

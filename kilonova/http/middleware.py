@@ -57,7 +57,7 @@ class MiddlewareSettings:
 
 
 def settings(conf: Any, *, streamed: Router | None = None, meters: Meters = OFF) -> MiddlewareSettings:
-    """The settings in `[oslo_middleware]` and `[cors]`."""
+    """Return the settings in `[oslo_middleware]` and `[cors]`."""
     return MiddlewareSettings(
         max_body=conf.oslo_middleware.max_request_body_size,
         streamed=streamed or Router(()),
@@ -106,7 +106,7 @@ def _when(test: Callable[[dict[str, Any]], bool], plain_way: WsgiApp, layered: W
 
 
 def _lazy(module: str, name: str, app: WsgiApp, conf: Any) -> WsgiApp:
-    """A layer of oslo.middleware, imported when the first request needs it."""
+    """Return a layer of oslo.middleware, imported when the first request needs it."""
     made: list[WsgiApp] = []
 
     def call(environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
@@ -238,7 +238,7 @@ def _too_large(limit: int) -> tuple[int, str]:
 
 
 def _busy(environ: dict[str, Any], start: Any, error: Exception) -> Iterable[bytes]:
-    """The response when the database or a resource of the machine is unavailable. Raises other errors again."""
+    """Return the response when the database or a resource of the machine is unavailable. Raises other errors again."""
     found = database_unavailable.come_again(
         error, log.shortened(f"{environ['REQUEST_METHOD']} {environ.get('PATH_INFO', '')!r}")
     )
@@ -303,7 +303,7 @@ def _access(environ: dict[str, Any], said: list[Any], seconds: float) -> None:
 
 
 def _raw_uri(environ: dict[str, Any]) -> str:
-    """The URI as the client sent it. Decoding it would let a line feed forge a log line."""
+    """Return the URI as the client sent it. Decoding it would let a line feed forge a log line."""
     uri = environ.get("REQUEST_URI") or environ.get("RAW_URI")
     if uri:
         return str(uri)

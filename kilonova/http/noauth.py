@@ -42,7 +42,7 @@ class NoAuth:
 
 
 def is_loopback(address: str) -> bool:
-    """Whether an address to listen on is a loopback address."""
+    """Return whether an address to listen on is a loopback address."""
     if address == "localhost":
         return True
     try:
@@ -52,7 +52,7 @@ def is_loopback(address: str) -> bool:
 
 
 def _is_local(environ: dict[str, Any]) -> bool:
-    """Whether the client is on this machine. A Unix socket is local; a request through a proxy is not."""
+    """Return whether the client is on this machine. A Unix socket is local; a request through a proxy is not."""
     address = environ.get("REMOTE_ADDR", "")
     return (not address or is_loopback(address)) and not any(
         name in environ for name in ("HTTP_X_FORWARDED_FOR", "HTTP_FORWARDED")

@@ -170,11 +170,11 @@ class Request(Generic[Api, Target_co]):
         self._answers: dict[tuple[str, Any, Any], bool] = {}
 
     def flag(self, name: str) -> bool:
-        """Whether the row's flag holds at the request's version."""
+        """Return whether the row's flag holds at the request's version."""
         return self.compiled.flags[name]
 
     def header(self, name: str) -> str | None:
-        """The value of a request header, or None."""
+        """Return the value of a request header, or None."""
         key = name.upper().replace("-", "_")
         found: str | None = self.environ.get(key if key in ("CONTENT_TYPE", "CONTENT_LENGTH") else "HTTP_" + key)
         return found
@@ -189,7 +189,7 @@ class Request(Generic[Api, Target_co]):
         return self.environ["wsgi.input"]
 
     def allowed(self, rule: str, target: Any = None) -> bool:
-        """Whether the policy allows the caller to act on the target; by default, on the caller's own project."""
+        """Return whether the policy allows the caller to act on the target; by default, on the caller's own project."""
         policy = self.app.service.policy
         if policy is None:
             return True
@@ -207,7 +207,7 @@ class Request(Generic[Api, Target_co]):
             policy.authorize(rule, self.ctx, self.policy_target(target))
 
     def policy_target(self, target: Any) -> dict[str, Any]:
-        """The fields of a target that policy rules compare."""
+        """Return the fields of a target that policy rules compare."""
         if target is None:
             return {"project_id": self.ctx.project_id, "user_id": self.ctx.user_id}
         if isinstance(target, Mapping):

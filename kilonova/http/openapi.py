@@ -31,7 +31,7 @@ def document(
     fault: Schema,
     in_path: Mapping[str, Schema] | None = None,
 ) -> Document:
-    """The document of a service.
+    """Return the document of a service.
 
     server: the service's address, absolute or relative to the document's. fault: the schema of error bodies. in_path:
     schemas of variables in paths; others are strings.
@@ -69,7 +69,7 @@ def _version_header(versions: Versions, version: Version) -> Document:
 
 
 def _operation(rows: list[AnyOp], version: Version, in_path: Mapping[str, Schema]) -> Document:
-    """The entry for one method of a path: one row, or all actions that share it."""
+    """Return the entry for one method of a path: one row, or all actions that share it."""
     first = rows[0]
     parameters = [*_path_parameters(first, in_path), *_query_parameters(first, version)]
     found: Document = {
@@ -172,7 +172,7 @@ def _responses(rows: list[AnyOp], version: Version) -> Document:
 
 
 def _content(status: int, rows: list[AnyOp], version: Version) -> Document:
-    """The bodies of successes with this status. Actions that share it may have different ones, or none."""
+    """Return the bodies of successes with this status. Actions that share it may have different ones, or none."""
     types = [(op.action, at(op.response, version)) for op in rows if status in (at(op.ok, version), *op.or_ok)]
     schemas = [
         plain(kind.schema(version)) | ({"title": action} if action else {})

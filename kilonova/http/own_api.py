@@ -21,7 +21,7 @@ class OwnErrorFormat:
     media_types: tuple[str, ...] = ("application/json",)
 
     def fault(self, status: int, text: str, environ: dict[str, Any], error: KilonovaError | None) -> ErrorResponse:
-        """The response to an error of an operation."""
+        """Return the response to an error of an operation."""
         body = {COMPUTE_FAULTS.get(status, "computeFault"): {"code": status, "message": text}}
         return status, (("Content-Type", "application/json"),), json.dumps(body)
 

@@ -13,13 +13,16 @@ MARKER = Param("marker", Str())
 
 
 def page_size(request: AnyRequest, max_limit: int) -> int:
-    """The size of the page: `limit`, but at most the configured maximum."""
+    """Return the size of the page: `limit`, but at most the configured maximum."""
     limit = request.query.get("limit")
     return max_limit if limit is None else min(int(limit), max_limit)
 
 
 def next_link(request: AnyRequest, collection: str, count: int, size: int, marker: str) -> list[dict[str, str]] | None:
-    """The link to the next page, in a list; None if this page is not full. collection: a path as `servers/detail`."""
+    """Return the link to the next page, in a list; None if this page is not full.
+
+    collection: a path as `servers/detail`.
+    """
     if size <= 0 or count != size:
         return None
     query = dict(parse_qsl(request.environ.get("QUERY_STRING", ""), keep_blank_values=True))

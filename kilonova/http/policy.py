@@ -71,7 +71,7 @@ def read_rules(path: Path) -> tuple[Rule, ...]:
 
 
 def compute_rules() -> tuple[Rule, ...]:
-    """The rules of the Compute API, which are Nova's."""
+    """Return the rules of the Compute API, which are Nova's."""
     return read_rules(Path(__file__).with_name("compute_policies.json"))
 
 
@@ -118,7 +118,10 @@ class Policy:
             raise PolicyForbids(rule=rule)
 
     def is_admin(self, ctx: Context) -> bool:
-        """Whether the caller is an administrator. Every request calls this once, so it also reads changed files."""
+        """Return whether the caller is an administrator.
+
+        Every request calls this once, so it also reads changed files.
+        """
         if clock.monotonic() >= self._next_check:
             self.refresh()
         return self.allowed(self._administrators, ctx)
@@ -183,7 +186,7 @@ _CREDENTIALS = {
 
 
 def credentials(ctx: Context) -> dict[str, Any]:
-    """The caller's credentials in the form that oslo.policy's own checks take."""
+    """Return the caller's credentials in the form that oslo.policy's own checks take."""
     values = {name: getattr(ctx, attribute) for name, attribute in _CREDENTIALS.items()}
     values["roles"] = ctx.roles
     values["service_roles"] = ctx.service_roles

@@ -97,7 +97,7 @@ class RequestBody(io.RawIOBase):
 
 
 def bytes_received(environ: dict[str, Any]) -> int:
-    """The bytes of a request's body that have arrived, whether it was streamed or read whole."""
+    """Return the bytes of a request's body that have arrived, whether it was streamed or read whole."""
     stream = environ["wsgi.input"]
     if isinstance(stream, io.BufferedReader) and isinstance(stream.raw, RequestBody):
         return stream.raw.received

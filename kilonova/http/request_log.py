@@ -56,7 +56,7 @@ class LoggedRequest:
     number: int = 0
 
     def curl(self, base_url: str) -> str:
-        """A shell command that repeats the call with the token in $OS_TOKEN."""
+        """Return a shell command that repeats the call with the token in $OS_TOKEN."""
         words = ["curl", "-g", *{"GET": (), "HEAD": ("-I",)}.get(self.method, ("-X", self.method))]
         words.append(base_url + self.path)
         for name, value in self.headers.items():
@@ -90,7 +90,7 @@ class RequestLog:
                 self._requests.append(request)
 
     def latest(self, ctx: Context, after: int, limit: int) -> list[LoggedRequest]:
-        """The calls that the caller may see and whose number is above `after`, newest first."""
+        """Return the calls that the caller may see and whose number is above `after`, newest first."""
         with self._lock:
             requests = list(reversed(self._requests))
         return [request for request in requests if request.number > after and request.is_visible_to(ctx)][:limit]
@@ -137,7 +137,7 @@ def _logged(exchange: Exchange) -> LoggedRequest:
 
 
 def _error(exchange: Exchange) -> str | None:
-    """The message of a refusal, unless it could quote a secret from the request."""
+    """Return the message of a refusal, unless it could quote a secret from the request."""
     if exchange.status < 400 or not isinstance(exchange.response, list | tuple):
         return None
     if exchange.environ[SERVICE] == "identity" or MASK in exchange.path:

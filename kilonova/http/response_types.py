@@ -20,7 +20,7 @@ OBJECT: Final = Raw({"type": "object"})
 
 
 def whole(**members: Type) -> Obj:
-    """An object that always has these members."""
+    """Return an object that always has these members."""
     return Obj(*(Field(name, kind, required=True) for name, kind in members.items()))
 
 
@@ -31,5 +31,5 @@ LINKED: Final = whole(id=TEXT, links=LINKS)
 
 
 def page(name: str, item: Type) -> Obj:
-    """A list under its name, with a link to the next page if there is one."""
+    """Return a list under its name, with a link to the next page if there is one."""
     return Obj(Field(name, Arr(item), required=True), Field(f"{name}_links", LINKS))

@@ -48,16 +48,16 @@ class Router:
         node.place.names[id(op)] = tuple(names)
 
     def find(self, segments: list[str]) -> tuple[Route, list[str]] | None:
-        """The route of a path's segments and the values of its variables, or None."""
+        """Return the route of a path's segments and the values of its variables, or None."""
         return _walk(self._root, segments, 0)
 
     def has(self, method: str, path: str) -> bool:
-        """Whether a path has an operation with this method."""
+        """Return whether a path has an operation with this method."""
         found = self.find(path.split("/")[1:])
         return found is not None and method in found[0].methods
 
     def starts(self, segment: str) -> bool:
-        """Whether a route begins with this literal segment."""
+        """Return whether a route begins with this literal segment."""
         return segment in self._root.literals
 
 

@@ -93,7 +93,7 @@ def _run(server: Server, sockets: list[socket.socket], gateway: Gateway) -> None
 
 
 def _websocket(**more: Any) -> Any:
-    """The protocol of a websocket. Its module is imported when the first client asks for one."""
+    """Return the protocol of a websocket. Its module is imported when the first client asks for one."""
     from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
 
     return WebSocketsSansIOProtocol(**more)

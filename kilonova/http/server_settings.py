@@ -49,7 +49,7 @@ def server_settings(conf: Any) -> ServerSettings:
 
 
 def tls_context(certificate: str, key: str | None) -> ssl.SSLContext:
-    """The TLS context for a server's certificate. Raises ConfigError if it cannot be used."""
+    """Return the TLS context for a server's certificate. Raises ConfigError if it cannot be used."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     try:
         context.load_cert_chain(certificate, key)

@@ -24,7 +24,7 @@ def listen(host: str, port: int) -> list[socket.socket]:
 
 
 def handed_over() -> list[socket.socket]:
-    """The sockets that systemd passed to this process (LISTEN_FDS). Only the first call returns them."""
+    """Return the sockets that systemd passed to this process (LISTEN_FDS). Only the first call returns them."""
     number = _number()
     for name in ("LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES"):
         os.environ.pop(name, None)
@@ -35,7 +35,7 @@ def handed_over() -> list[socket.socket]:
 
 
 def handed_port() -> int | None:
-    """The port of the first socket that `handed_over` will return; None if none has a port."""
+    """Return the port of the first socket that `handed_over` will return; None if none has a port."""
     with suppress(OSError):
         if _number():
             with socket.socket(fileno=os.dup(_FIRST)) as first:

@@ -73,7 +73,7 @@ class TaskWaits:
         return await call({SAID: {"waited": round(seconds, 6)}})
 
     def admit(self, uuid: str, user: str) -> bool:
-        """Whether a user's request may wait for the task on an object. If so, the caller must raise TaskPending.
+        """Return whether a user's request may wait for the task on an object. If so, the caller must raise TaskPending.
 
         A user waits for each task once.
         """
@@ -133,6 +133,6 @@ def wait_for_task(request: AnyRequest) -> None:
 
 
 def _wants_no_wait(request: AnyRequest) -> bool:
-    """Whether the request has the header `Prefer: wait=0` (RFC 7240)."""
+    """Return whether the request has the header `Prefer: wait=0` (RFC 7240)."""
     preferences = (request.header("Prefer") or "").lower().replace(" ", "").split(",")
     return "wait=0" in preferences

@@ -72,7 +72,10 @@ class WsgiTransport:
 
 
 def _pieces(result: Iterable[bytes], written: list[bytes], started: list[Any]) -> Iterator[bytes]:
-    """The pieces of the body. Short bodies are read at once, so that the application's iterator is closed here."""
+    """Return the pieces of the body.
+
+    Short bodies are read at once, so that the application's iterator is closed here.
+    """
     if started and isinstance(result, (list, tuple)):
         return iter([*written, *result])
     iterator = iter(result)

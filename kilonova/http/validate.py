@@ -57,7 +57,7 @@ class Validator:
         self._words: jsonschema.Draft4Validator | None = None
 
     def fits(self, value: Any) -> bool:
-        """Whether the value matches the schema."""
+        """Return whether the value matches the schema."""
         if self._gate is None:
             import jsonschema_rs
 
@@ -85,7 +85,7 @@ class Validator:
 
 
 def _words(error: jsonschema.ValidationError) -> str:
-    """The message of an error. If a value matches none of several schemas, it says what each one expects."""
+    """Return the message of an error. If a value matches none of several schemas, it says what each one expects."""
     if error.validator == "format":
         return formats.words(str(error.validator_value))
     if error.context:
@@ -142,7 +142,7 @@ class Body:
         self.action = action
 
     def read(self, value: Any) -> Any:
-        """The plain value. Raises BodyInvalid, which names the field, its value and the reason."""
+        """Return the plain value. Raises BodyInvalid, which names the field, its value and the reason."""
         if self.relaxed:
             value = tolerated(self.validator.schema, value)
         if not self.validator.fits(value):
@@ -202,6 +202,6 @@ class QueryReader:
 
 
 def _short(value: Any) -> str:
-    """The beginning and the end of a long text, so that an error does not repeat all that a client sent."""
+    """Return the beginning and the end of a long text, so that an error does not repeat all that a client sent."""
     text = str(value)
     return text if len(text) <= 300 else text[:150] + " … " + text[-150:]

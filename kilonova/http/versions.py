@@ -98,7 +98,7 @@ ALWAYS = Span(((None, None),))
 
 @cache
 def span(text: str) -> Span:
-    """The range of a text: `"2.3"` is from 2.3 on, `"-2.35"` until 2.35, `"2.32-2.32, 2.42-"` two intervals."""
+    """Return the range of a text: `"2.3"` is from 2.3 on, `"-2.35"` until 2.35, `"2.32-2.32, 2.42-"` two intervals."""
     intervals: list[tuple[Version | None, Version | None]] = []
     for part in text.split(","):
         low, dash, high = part.strip().partition("-")
@@ -107,7 +107,7 @@ def span(text: str) -> Span:
 
 
 def between(since: str | None, until: str | None) -> Span:
-    """The range from `since` to `until`, both included; None leaves an end open."""
+    """Return the range from `since` to `until`, both included; None leaves an end open."""
     if since is None and until is None:
         return ALWAYS
     return Span(((parse(since) if since else None, parse(until) if until else None),))
@@ -123,7 +123,7 @@ class Since(Generic[T]):
         self.changes: tuple[tuple[Version, T], ...] = tuple((parse(version), value) for version, value in changes)
 
     def at(self, version: Version | None) -> T:
-        """The value at a version."""
+        """Return the value at a version."""
         found = self.default
         for start, value in self.changes:
             if version is not None and version >= start:
@@ -131,7 +131,7 @@ class Since(Generic[T]):
         return found
 
     def values(self) -> tuple[T, ...]:
-        """All values, oldest first."""
+        """Return all values, oldest first."""
         return (self.default, *(value for _, value in self.changes))
 
 
@@ -145,7 +145,7 @@ class NamesSince:
         self._known: dict[Version | None, KeysView[str]] = {}
 
     def at(self, version: Version | None) -> KeysView[str]:
-        """The names that exist at a version, in the order of the table."""
+        """Return the names that exist at a version, in the order of the table."""
         known = self._known.get(version)
         if known is None:
             names = (name for name, first in self.since.items() if version is None or version >= parse(first))
@@ -154,7 +154,7 @@ class NamesSince:
 
 
 def at(value: T | Since[T], version: Version | None) -> T:
-    """The value at a version, of a `Since` or of a value that never changes."""
+    """Return the value at a version, of a `Since` or of a value that never changes."""
     return value.at(version) if isinstance(value, Since) else value
 
 
@@ -182,7 +182,7 @@ class Versions:
         return parse(list(self.lines)[-1])
 
     def requested(self, environ: Mapping[str, Any]) -> str | None:
-        """The version that the request's headers ask for, or None. The last entry for this service wins."""
+        """Return the version that the request's headers ask for, or None. The last entry for this service wins."""
         found: str | None = None
         for part in str(environ.get("HTTP_OPENSTACK_API_VERSION", "")).split(","):
             words = part.split()
@@ -241,7 +241,7 @@ class Negotiator:
         return Negotiated(version, headers)
 
     def headers(self, version: Version) -> tuple[tuple[str, str], ...]:
-        """The response headers that name the version, and a Vary header for each."""
+        """Return the response headers that name the version, and a Vary header for each."""
         text = show(version)
         names = [("OpenStack-API-Version", f"{self.versions.service} {text}")]
         if self.versions.legacy_header:
@@ -251,7 +251,7 @@ class Negotiator:
 
 
 def negotiation(versions: Versions | None, *, legacy: bool = False) -> Callable[[Mapping[str, Any]], Negotiated]:
-    """The function that chooses a request's version. legacy: always the lowest, and headers are ignored."""
+    """Return the function that chooses a request's version. legacy: always the lowest, and headers are ignored."""
     if versions is not None and not legacy:
         return Negotiator(versions).negotiate
     fixed = Negotiated(versions.minimum if versions is not None else None, ())

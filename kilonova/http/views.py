@@ -21,13 +21,13 @@ Getter = Callable[[Any, Any], Any]
 
 
 def attr(name: str) -> Getter:
-    """A getter for an attribute of the object; `name` may have dots."""
+    """Return a getter for an attribute of the object; `name` may have dots."""
     get = attrgetter(name)
     return lambda obj, req: get(obj)
 
 
 def item(name: str) -> Getter:
-    """A getter for an item of a mapping."""
+    """Return a getter for an item of a mapping."""
     get = itemgetter(name)
     return lambda obj, req: get(obj)
 
@@ -52,7 +52,7 @@ class Out:
     optional: bool = False
 
     def range(self, shape: str) -> Span | None:
-        """The versions in which a shape has the key; None if it never has."""
+        """Return the versions in which a shape has the key; None if it never has."""
         if self.at is not None:
             return span(self.at[shape]) if shape in self.at else None
         return span(self.when) if self.when else between(self.since, self.until)
@@ -73,7 +73,7 @@ class Shape:
     more: tuple[Field, ...] = ()
 
     def schema(self, version: Version | None) -> Schema:
-        """The JSON schema of the representation."""
+        """Return the JSON schema of the representation."""
         rows = self.view.at(version, self.name)
         members = [Field(row.key, row.type, required=row.gate is None and not row.optional) for row in rows]
         return Obj(*members, *self.more).schema(version)
@@ -90,7 +90,7 @@ class View:
         self._plans: dict[tuple[Version | None, str], Plan] = {}
 
     def at(self, version: Version | None, shape: str) -> list[Out]:
-        """The rows that a shape has at a version."""
+        """Return the rows that a shape has at a version."""
         return [
             row
             for row in self.rows
@@ -98,7 +98,7 @@ class View:
         ]
 
     def type(self, shape: str = "show", *more: Field) -> Shape:
-        """The type of this representation, with members that the handler adds."""
+        """Return the type of this representation, with members that the handler adds."""
         return Shape(self, shape, more)
 
     def plan(self, version: Version | None, shape: str) -> Plan:
@@ -110,15 +110,15 @@ class View:
         return found
 
     def keys(self, version: Version | None, shape: str) -> frozenset[str]:
-        """The keys that a shape has at a version, including those behind a gate."""
+        """Return the keys that a shape has at a version, including those behind a gate."""
         return frozenset(key for key, _, _ in self.plan(version, shape))
 
     def one(self, obj: Any, req: Any, shape: str = "show", target: Any = None) -> dict[str, Any]:
-        """The representation of one object. target: the object of the gates' policy checks."""
+        """Return the representation of one object. target: the object of the gates' policy checks."""
         return _render(self._open(req, shape, target), obj, req)
 
     def many(self, objects: Iterable[Any], req: Any, shape: str = "detail") -> list[dict[str, Any]]:
-        """The representations of a list of objects. Gates are checked once, for the caller's own project."""
+        """Return the representations of a list of objects. Gates are checked once, for the caller's own project."""
         plan = self._open(req, shape, None)
         return [_render(plan, obj, req) for obj in objects]
 

@@ -96,7 +96,7 @@ class WorkerPool:
             loop.call_later(self._patience, self._watch, loop)
 
     def _not_long(self) -> int:
-        """The number of threads that no long function occupies."""
+        """Return the number of threads that no long function occupies."""
         long_ago = clock.monotonic() - self._patience
         return self._threads - sum(since < long_ago for since in list(self._busy_since.values()))
 
@@ -121,7 +121,7 @@ class WorkerPool:
             self._threads -= 1
 
     def _replaced(self) -> bool:
-        """Whether this thread is superfluous. If so, it is no longer counted, and ends."""
+        """Return whether this thread is superfluous. If so, it is no longer counted, and ends."""
         with self._lock:
             enough = self._not_long() > self._at_once
             self._threads -= enough

@@ -42,7 +42,7 @@ def make_app(lab: LabContext, *, auth_uri: str, behind: Callable[[WsgiApp], Wsgi
 
 @cache
 def openapi_document() -> bytes:
-    """The OpenAPI 3.1 document of the newest version."""
+    """Return the OpenAPI 3.1 document of the newest version."""
     return json.dumps(
         openapi.document("Kilonova Laboratory", ".", OPS, VERSIONS, VERSIONS.maximum, fault=COMPUTE_FAULT)
     )

@@ -87,7 +87,7 @@ class StateFiles:
         self._directory, self._snapshots, self._durable = directory, directory / "snapshots", durable
 
     def starts(self) -> Starts:
-        """The record of earlier starts, or a new one."""
+        """Return the record of earlier starts, or a new one."""
         try:
             return msgspec.json.decode((self._directory / _STARTS).read_bytes(), type=Starts)
         except (OSError, msgspec.DecodeError):
@@ -108,7 +108,7 @@ class StateFiles:
     # -- snapshots
 
     def snapshots(self) -> list[Snapshot]:
-        """The snapshots, oldest first."""
+        """Return the snapshots, oldest first."""
         found = []
         for path in self._snapshots.glob("*"):
             with suppress(NoSuchSnapshot, SnapshotUnusable):

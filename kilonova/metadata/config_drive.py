@@ -28,7 +28,7 @@ def handlers(api: ApiContext, settings: MetadataSettings) -> dict[str, Handler]:
 
 
 def files(reading: Reading) -> dict[str, bytes]:
-    """The files by their paths. What the guest itself sets, its password, is no part of them."""
+    """Return the files by their paths. What the guest itself sets, its password, is no part of them."""
     found = {f"ec2/{LATEST}/meta-data.json": json.dumps(ec2.document(reading))}
     if reading.data.user_data is not None:
         found[f"ec2/{LATEST}/user-data"] = reading.data.user_data

@@ -12,7 +12,7 @@ _NO_ADDRESS = {"bus": "none", "address": "none"}
 
 
 def devices(reading: Reading, version: str) -> list[Doc]:
-    """The devices as a version of the format has them."""
+    """Return the devices as a version of the format has them."""
     found = [
         {"type": "nic", **_address(reading, vif["id"]), **_interface(vif, version)}
         for vif in reading.server.network_info
@@ -43,6 +43,6 @@ def _interface(vif: Doc, version: str) -> Doc:
 
 
 def _vlan(vif: Doc, version: str) -> Doc:
-    """The VLAN of an SR-IOV port, which the guest may have to set itself."""
+    """Return the VLAN of an SR-IOV port, which the guest may have to set itself."""
     vlan = int((vif.get("details") or {}).get("vlan") or 0)
     return {"vlan": vlan} if vlan and version >= "2017-02-22" else {}

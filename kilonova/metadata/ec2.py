@@ -38,7 +38,7 @@ class Row:
 
 
 def _identifier(prefix: str, uuid: str) -> str:
-    """A UUID in the form of EC2's long ids: a prefix and 17 hexadecimal digits."""
+    """Return a UUID in the form of EC2's long ids: a prefix and 17 hexadecimal digits."""
     return f"{prefix}-{uuid.replace('-', '')[:17]}" if uuid else ""
 
 
@@ -93,7 +93,10 @@ ROWS = (
 
 
 def read(reading: Reading, segments: Sequence[str]) -> bytes | None:
-    """The content of a file or a list of a directory; None for an unknown path. segments: the path with the version."""
+    """Return the content of a file or a list of a directory; None for an unknown path.
+
+    segments: the path with the version.
+    """
     version = VERSIONS[-1] if segments[0] == LATEST else segments[0]
     if version not in VERSIONS:
         return None
@@ -107,7 +110,7 @@ def read(reading: Reading, segments: Sequence[str]) -> bytes | None:
 
 
 def document(reading: Reading) -> dict[str, Any]:
-    """The newest `meta-data/` as one document: directories are maps, files texts."""
+    """Return the newest `meta-data/` as one document: directories are maps, files texts."""
     return _document(_meta_data(reading, VERSIONS[-1]))
 
 

@@ -39,7 +39,7 @@ class Finder:
         self._cache: dict[str, tuple[float, Reading]] = {}
 
     def find(self, environ: dict[str, Any]) -> Reading:
-        """The data of the server that sent the request.
+        """Return the data of the server that sent the request.
 
         Raises HeaderMissing, SignatureWrong, ServerNotFound and AddressNotFound.
         """
@@ -58,7 +58,7 @@ class Finder:
             self._cache = {key: kept for key, kept in self._cache.items() if kept[1].server.uuid != uuid}
 
     def _signed_headers(self, environ: dict[str, Any]) -> tuple[str, str]:
-        """The server and the project in the headers of Neutron's proxy, after a check of the signature."""
+        """Return the server and the project in the headers of Neutron's proxy, after a check of the signature."""
         values = []
         for name in ("X-Instance-ID", "X-Tenant-ID", "X-Instance-ID-Signature"):
             value = environ.get("HTTP_" + name.upper().replace("-", "_"))
@@ -88,5 +88,5 @@ class Finder:
 
 
 def sign(secret: str, server: str) -> str:
-    """The signature of a server id: HMAC-SHA256 in hexadecimal digits."""
+    """Return the signature of a server id: HMAC-SHA256 in hexadecimal digits."""
     return hmac.new(secret.encode(), server.encode("utf-8", "replace"), hashlib.sha256).hexdigest()

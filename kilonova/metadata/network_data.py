@@ -15,7 +15,7 @@ _LINKS = frozenset(("bridge", "dvs", "hw_veb", "hyperv", "ovs", "tap", "vhostuse
 
 
 def network_data(vifs: Sequence[Doc], subnets: Mapping[str, Doc]) -> Doc:
-    """The document. vifs: from the server's network_info. subnets: by id; VIFs may refer to deleted ones."""
+    """Return the document. vifs: from the server's network_info. subnets: by id; VIFs may refer to deleted ones."""
     networks: list[Doc] = []
     for vif in vifs:
         dynamic: set[str] = set()

@@ -111,17 +111,17 @@ FILES = (
 
 
 def waits_for_others(path: str) -> bool:
-    """Whether a request for a path may wait for the operator's vendor data services."""
+    """Return whether a request for a path may wait for the operator's vendor data services."""
     return path.endswith(f"/{VENDOR_DATA2}")
 
 
 def is_password(segments: Sequence[str]) -> bool:
-    """Whether a path below `openstack` is that of the password, which guests may write."""
+    """Return whether a path below `openstack` is that of the password, which guests may write."""
     return len(segments) == 2 and segments[1] == PASSWORD and _version(segments[0]) >= "2013-04-04"
 
 
 def read(reading: Reading, segments: Sequence[str]) -> bytes | None:
-    """A file or a list of a directory; None for an unknown path. segments: below `openstack`."""
+    """Return a file or a list of a directory; None for an unknown path. segments: below `openstack`."""
     if not segments:
         return listing([*VERSIONS, LATEST])
     if segments[0] == CONTENT:
@@ -135,13 +135,13 @@ def read(reading: Reading, segments: Sequence[str]) -> bytes | None:
 
 
 def names(reading: Reading, version: str) -> list[str]:
-    """The files in the directory of a version."""
+    """Return the files in the directory of a version."""
     files = [file for file in FILES if file.since <= _version(version)]
     return [file.name for file in files if file.name != "user_data" or reading.data.user_data is not None]
 
 
 def _version(name: str) -> str:
-    """The version for a path segment, empty if it is not a version."""
+    """Return the version for a path segment, empty if it is not a version."""
     if name == LATEST:
         return VERSIONS[-1]
     return name if name in VERSIONS else ""

@@ -64,7 +64,10 @@ class Reading:
         return self._once("vendor_data", lambda: self.settings.vendor_services.ask(about))
 
     def _once(self, name: str, ask: Callable[[], dict[str, Any]]) -> dict[str, Any]:
-        """The answer of another service, asked for once. A `cached_property` would let all guests wait for one."""
+        """Return the answer of another service, asked for once.
+
+        A `cached_property` would let all guests wait for one.
+        """
         with self._lock:
             if name not in self._answers:
                 self._answers[name] = ask()
@@ -82,10 +85,10 @@ class Reading:
         return f"{self.server.hostname}.{domain}" if domain else self.server.hostname
 
     def addresses(self, kind: str) -> list[dict[str, Any]]:
-        """The `fixed_ips` or the `floating_ips` of all interfaces."""
+        """Return the `fixed_ips` or the `floating_ips` of all interfaces."""
         return [entry for vif in self.server.network_info for entry in vif[kind]]
 
 
 def listing(names: list[str]) -> bytes:
-    """A directory as text: one name per line."""
+    """Return a directory as text: one name per line."""
     return "\n".join(names).encode()

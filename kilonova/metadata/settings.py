@@ -35,7 +35,7 @@ class MetadataSettings:
 
 
 def from_conf(conf: Any) -> MetadataSettings:
-    """The settings of a loaded configuration. Raises ConfigError, CredentialsUnusable."""
+    """Return the settings of a loaded configuration. Raises ConfigError, CredentialsUnusable."""
     providers = conf.api.vendordata_providers
     for name in providers:
         if name not in (_STATIC, _DYNAMIC):

@@ -96,7 +96,10 @@ class VendorServices:
     fatal: bool = False
 
     def ask(self, server: Mapping[str, Any]) -> dict[str, Any]:
-        """The answers about a server by the names of the services. Raises VendorServiceFailed if that is fatal."""
+        """Return the answers about a server by the names of the services.
+
+        Raises VendorServiceFailed if that is fatal.
+        """
         found: dict[str, Any] = {}
         for service in self.services:
             try:
@@ -110,7 +113,7 @@ class VendorServices:
 
 
 def from_conf(conf: Any) -> VendorServices:
-    """The services that `[api] vendordata_dynamic_targets` names. Raises ConfigError, CredentialsUnusable."""
+    """Return the services that `[api] vendordata_dynamic_targets` names. Raises ConfigError, CredentialsUnusable."""
     targets = [_target(text) for text in conf.api.vendordata_dynamic_targets]
     if not targets:
         return VendorServices()

@@ -61,7 +61,7 @@ class Finding:
 
 
 def audit(state: CloudState) -> list[Finding]:
-    """All problems, ordered by kind."""
+    """Return all problems, ordered by kind."""
     checks: tuple[Callable[[CloudState], Iterable[Finding]], ...] = (
         _unread_properties,
         _hosts_without_aggregate,
@@ -72,7 +72,7 @@ def audit(state: CloudState) -> list[Finding]:
 
 
 def wanted_traits(aggregates: Iterable[Aggregate]) -> set[str]:
-    """The traits that aggregates require (metadata `trait:…`)."""
+    """Return the traits that aggregates require (metadata `trait:…`)."""
     return {key.removeprefix(_TRAIT) for row in aggregates for key in row.metadata if key.startswith(_TRAIT)}
 
 
@@ -84,7 +84,7 @@ def _enabled_filters(state: CloudState) -> frozenset[str]:
 
 
 def _readers(state: CloudState, key: str) -> list[tuple[str, bool]]:
-    """The scheduler plug-ins that use a metadata key, each with whether it is enabled."""
+    """Return the scheduler plug-ins that use a metadata key, each with whether it is enabled."""
     settings, active = state.settings, _enabled_filters(state)
     found: list[tuple[str, bool]] = []
     if key == _ZONE:
@@ -119,7 +119,7 @@ def _image_property(settings: SchedulerSettings, key: str) -> bool:
 
 
 def _flavors_requesting(state: CloudState, key: str) -> list[str]:
-    """The flavors whose extra specs require the key in an aggregate."""
+    """Return the flavors whose extra specs require the key in an aggregate."""
     return sorted(
         name for name, specs in state.flavors.items() if f"{_SCOPE}{key}" in specs or (key in specs and ":" not in key)
     )
@@ -151,7 +151,7 @@ def _hosts_without_aggregate(state: CloudState) -> Iterator[Finding]:
 
 
 def _intended_key(key: str) -> str:
-    """The correct key, if a number was appended to one that supports none; otherwise an empty string."""
+    """Return the correct key, if a number was appended to one that supports none; otherwise an empty string."""
     match = _NUMBERED.match(key)
     intended = match["key"].rstrip("_-") if match else ""
     return (

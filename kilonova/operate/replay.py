@@ -188,5 +188,5 @@ def _failure_reason(trace: Trace) -> str:
 
 
 def moved(one: Result, other: Result) -> int:
-    """The number of servers that were placed in both runs, but on different hosts."""
+    """Return the number of servers that were placed in both runs, but on different hosts."""
     return sum(other.placements[key] != host for key, host in one.placements.items() if key in other.placements)

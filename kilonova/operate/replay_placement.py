@@ -44,7 +44,7 @@ class ReplayPlacement:
         self._allocations: dict[str, dict[str, Any]] = {}
 
     def allocation_candidates(self, query: str, version: str = "1.36") -> Candidates | None:
-        """The hosts with enough free resources, in the order of the recording."""
+        """Return the hosts with enough free resources, in the order of the recording."""
         parameters = parse_qsl(query)
         wanted = _amounts(parameters)
         limit = next((int(value) for name, value in parameters if name == "limit"), len(self.capacity))
@@ -115,7 +115,7 @@ class ReplayPlacement:
             allocated.append(consumer)
 
     def allocations(self, consumer: str) -> dict[str, Any]:
-        """The allocations of a server."""
+        """Return the allocations of a server."""
         return {"allocations": self._allocations.get(consumer, {}).get("allocations", {})}
 
     def put_allocations(
@@ -155,7 +155,7 @@ class ReplayPlacement:
 
 
 def _amounts(parameters: list[tuple[str, str]]) -> dict[str, int]:
-    """The requested amounts by class, summed over all request groups."""
+    """Return the requested amounts by class, summed over all request groups."""
     found: dict[str, int] = {}
     for name, value in parameters:
         if name.startswith("resources"):

@@ -121,7 +121,7 @@ class Cloud:
                 yield from (again for again in _mismatches(server, one.allocations) if again.check == one.check)
 
     def can_repair(self, suspect: Suspect) -> bool:
-        """Whether `repair` supports this problem."""
+        """Return whether `repair` supports this problem."""
         return suspect.check in (ORPHAN, MISSING) and suspect.ended not in _FAILED
 
     def repair(self, suspect: Suspect) -> str:
@@ -161,7 +161,7 @@ class Cloud:
             )
 
     def _unchanged(self, allocations: ConsumerAllocations) -> bool:
-        """Whether Placement's API returns the allocations that were read from the database.
+        """Return whether Placement's API returns the allocations that were read from the database.
 
         If not, they have changed, or the API uses another database.
         """

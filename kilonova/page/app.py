@@ -75,7 +75,7 @@ _OPERATION_PATHS: Final = frozenset(f"/page{op.path}" for op in OPS)
 
 
 def make_app(page: PageContext, apis: WsgiApp, settings: middleware.MiddlewareSettings) -> WsgiApp:
-    """The application that serves the page, and passes all other requests to `apis`."""
+    """Return the application that serves the page, and passes all other requests to `apis`."""
     service = HttpService("page", OPS, page, ComputeErrorFormat(media_types=("application/json",)))
     operations = mount({"page": middleware.pipeline(App(service), service="page", settings=settings)}, apis)
 

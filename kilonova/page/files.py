@@ -39,7 +39,7 @@ class _File:
 
 @cache
 def names() -> frozenset[str]:
-    """The names of all files that are served."""
+    """Return the names of all files that are served."""
     return frozenset(path.relative_to(_FOLDER).as_posix() for path in _FOLDER.rglob("*") if path.suffix in _TYPES)
 
 
@@ -51,7 +51,7 @@ def _read(name: str) -> _File:
 
 
 def accepted(header: str) -> set[str]:
-    """The values that an Accept or Accept-Encoding header allows, without their parameters."""
+    """Return the values that an Accept or Accept-Encoding header allows, without their parameters."""
     return {part.partition(";")[0].strip() for part in header.lower().split(",") if not _REFUSED.search(part)}
 
 

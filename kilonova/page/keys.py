@@ -20,7 +20,7 @@ _LIFETIME: Final = 24 * 3600  # seconds
 
 
 def is_loopback(host: str | None) -> bool:
-    """Whether a name or an address can only mean this machine. No DNS server is asked, because it may lie."""
+    """Return whether a name or an address can only mean this machine. No DNS server is asked, because it may lie."""
     try:
         return host == "localhost" or ipaddress.ip_address(host or "").is_loopback
     except ValueError:
@@ -37,12 +37,15 @@ def issue(state_dir: Path) -> str:
 
 
 def page_url(state_dir: Path, base_url: str) -> str:
-    """The address of the page with a new key. Browsers do not send the fragment, so the key is in no access log."""
+    """Return the address of the page with a new key.
+
+    Browsers do not send the fragment, so the key is in no access log.
+    """
     return f"{base_url}/#key={issue(state_dir)}"
 
 
 def is_valid(state_dir: Path, key: str) -> bool:
-    """Whether a key was issued, and is neither used nor expired."""
+    """Return whether a key was issued, and is neither used nor expired."""
     _remove_expired(state_dir)
     return _file(state_dir, key).exists()
 

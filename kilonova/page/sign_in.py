@@ -57,7 +57,7 @@ class PageContext:
 
 
 def by_password(page: PageContext, client: str, user: str, password: str, project: str, domain: str = "Default") -> Doc:
-    """The session of a user in a project. client: the browser's address. Raises SignInRefused."""
+    """Return the session of a user in a project. client: the browser's address. Raises SignInRefused."""
     if user.strip().casefold() == page.service_user.casefold():  # wrong passwords from here would lock this process out
         raise SignInRefused(reason=_WRONG)
     within = {"domain": {"name": domain}}
@@ -66,7 +66,7 @@ def by_password(page: PageContext, client: str, user: str, password: str, projec
 
 
 def by_credential(page: PageContext, client: str, credential: Doc) -> Doc:
-    """The session of an application credential, given by its id and secret. Raises SignInRefused."""
+    """Return the session of an application credential, given by its id and secret. Raises SignInRefused."""
     identity = {"methods": ["application_credential"], "application_credential": credential}
     return _session(page, client, {"identity": identity})
 

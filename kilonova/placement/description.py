@@ -21,7 +21,7 @@ _IN_PATH = {"uuid": _UUID, "consumer": _UUID, "resource_class": _CLASS, "name": 
 
 
 def description(ops: Iterable[PlacementOp]) -> PlacementOp:
-    """The operation that serves the document of `ops`, without authentication."""
+    """Return the operation that serves the document of `ops`, without authentication."""
     rows = tuple(ops)
 
     @cache

@@ -109,7 +109,7 @@ _PREFIXES: tuple[tuple[type[KilonovaError], str], ...] = (
 
 
 def _placement_text(text: str, environ: Mapping[str, Any], error: KilonovaError | None) -> str:
-    """The text that clients of OpenStack's Placement know for errors that `kilonova.http` raises."""
+    """Return the text that clients of OpenStack's Placement know for errors that `kilonova.http` raises."""
     if isinstance(error, BodyInvalid) and environ.get("CONTENT_LENGTH") in (None, "", "0"):
         return "Malformed JSON: there is no body"
     if isinstance(error, WrongMediaType):
@@ -129,7 +129,10 @@ def _has_codes(environ: Mapping[str, Any]) -> bool:
 
 
 def preferred(accept: str) -> str:
-    """The media type that an Accept header prefers among JSON, HTML and plain text. An empty header means JSON."""
+    """Return the media type that an Accept header prefers among JSON, HTML and plain text.
+
+    An empty header means JSON.
+    """
     if not accept.strip():
         return "application/json"
     best, best_quality = "text/plain", 0.0
@@ -141,12 +144,12 @@ def preferred(accept: str) -> str:
 
 
 def accepts_json(accept: str) -> bool:
-    """Whether an Accept header allows JSON."""
+    """Return whether an Accept header allows JSON."""
     return not accept.strip() or _quality(accept, "application/json") > 0
 
 
 def _quality(accept: str, kind: str) -> float:
-    """The quality of a media type in an Accept header; its most specific entry counts."""
+    """Return the quality of a media type in an Accept header; its most specific entry counts."""
     found: tuple[int, float] = (-1, 0.0)
     for part in accept.split(","):
         name, *parameters = (piece.strip() for piece in part.split(";"))

@@ -87,5 +87,5 @@ _KINDS: tuple[tuple[type[Conflict], str], ...] = (
 
 
 def conflict_kind(error: Conflict) -> str:
-    """The value of the label `kind` of CONFLICTS for an error."""
+    """Return the value of the label `kind` of CONFLICTS for an error."""
     return next((kind for known, kind in _KINDS if isinstance(error, known)), "other")

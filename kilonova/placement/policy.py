@@ -34,7 +34,7 @@ _COMMON_RULES = (
 
 
 def rules(ops: Iterable[AnyOp]) -> tuple[Rule, ...]:
-    """The rules of the operations, and the common rules to which they refer."""
+    """Return the rules of the operations, and the common rules to which they refer."""
     named: dict[str, list[str]] = {}
     for op in ops:
         if op.policy:

@@ -73,7 +73,7 @@ def value_at(state: HostState, path: Sequence[str]) -> Any:
 
 
 def metrics_of(state: HostState) -> dict[str, float]:
-    """The host's metrics by name, without those whose value is not a number."""
+    """Return the host's metrics by name, without those whose value is not a number."""
     rows = state.row.metrics if isinstance(state.row.metrics, list) else ()
     found = {}
     for row in rows:

@@ -39,7 +39,7 @@ Columns = Sequence[tuple[Column, Sequence[str]]]
 
 
 def columns_of(snapshot: Snapshot, names: Sequence[str] | None) -> tuple[Columns, int]:
-    """The named aggregates, or the first ones, then the hosts in none; and the number of aggregates left out.
+    """Return the named aggregates, or the first ones, then the hosts in none; and the number of aggregates left out.
 
     Raises UnknownAggregate.
     """
@@ -65,7 +65,7 @@ class BoardRows:
     def compute(
         self, subjects: Sequence[Subject], columns: Columns, check: Callable[[RequestSpec], Rejected]
     ) -> tuple[Row, ...]:
-        """The rows for which there is time, at least one. Raises BoardBusy."""
+        """Return the rows for which there is time, at least one. Raises BoardBusy."""
         if not self._busy.acquire(blocking=False):
             raise BoardBusy
         try:

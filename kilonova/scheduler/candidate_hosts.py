@@ -32,7 +32,10 @@ LOG = logging.getLogger(__name__)
 def candidate_hosts(
     pipeline: Pipeline, request: Request, activity: HostActivity, trace: Trace
 ) -> tuple[Request, Candidates, list[HostState]]:
-    """The stages before the filters. Returns the request with a current snapshot, the candidates and their states."""
+    """Return the stages before the filters.
+
+    Returns the request with a current snapshot, the candidates and their states.
+    """
     if _queries_devices(request):
         request = replace(request, spec=with_devices(request.spec))
     group_policies.check(request.group, plugin_names(pipeline))
@@ -91,7 +94,10 @@ def _candidates(pipeline: Pipeline, request: Request, additions: Additions, trac
 
 
 def _read(pipeline: Pipeline, request: Request, answer: Answer | None, trace: Trace) -> tuple[Request, Candidates]:
-    """The candidates of a whole answer, and the request with a snapshot that includes their hosts. NoValidHost."""
+    """Return the candidates of a whole answer, and the request with a snapshot that includes their hosts.
+
+    NoValidHost.
+    """
     if answer is None:
         raise no_valid_host(trace, 1, 0)
     if not answer.allocation_requests:
@@ -115,7 +121,7 @@ def _parsed(request: Request, answer: Answer, trace: Trace) -> Candidates:
 
 
 def _with_hosts(pipeline: Pipeline, request: Request, usages: Mapping[str, object]) -> Request:
-    """The request with a snapshot that has the hosts of these providers, as far as they are compute nodes."""
+    """Return the request with a snapshot that has the hosts of these providers, as far as they are compute nodes."""
     if usages.keys() <= request.snapshot.hosts.keys():
         return request
     unknown = [uuid for uuid in usages if uuid not in request.snapshot.hosts]
@@ -123,7 +129,7 @@ def _with_hosts(pipeline: Pipeline, request: Request, usages: Mapping[str, objec
 
 
 def _queries_devices(request: Request) -> bool:
-    """Whether the allocation candidates query includes the request's PCI devices."""
+    """Return whether the allocation candidates query includes the request's PCI devices."""
     return request.settings.pci_in_placement and bool(request.spec.pci_requests)
 
 
@@ -171,7 +177,7 @@ def _changes(lists: HostLists, since: int | None, trace: Trace) -> Answer | None
 def _updated(
     pipeline: Pipeline, known: HostList, request: Request, activity: HostActivity, answer: Answer, trace: Trace
 ) -> tuple[Request, HostList | None]:
-    """The list after the changes in the answer; None if it has to be made anew."""
+    """Return the list after the changes in the answer; None if it has to be made anew."""
     with trace.timed("host states"):
         candidates = _parsed(request, answer, trace)
         request = _with_hosts(pipeline, request, candidates.usages)
@@ -193,7 +199,7 @@ def _updated(
 def _made(
     pipeline: Pipeline, request: Request, activity: HostActivity, answer: Answer | None, trace: Trace
 ) -> tuple[Request, HostList]:
-    """A new list of all hosts in a whole answer. NoValidHost when it has no candidates."""
+    """Return a new list of all hosts in a whole answer. NoValidHost when it has no candidates."""
     with trace.timed("candidates"):
         request, candidates = _read(pipeline, request, answer, trace)
     with trace.timed("host states"):

@@ -73,11 +73,11 @@ class Candidates:
         return {} if summary is None else summary.resources
 
     def __contains__(self, provider: str) -> bool:
-        """Whether some allocation request allocates from this provider."""
+        """Return whether some allocation request allocates from this provider."""
         return provider in self._first
 
     def request(self, provider: str, number: int = 0) -> str:
-        """The provider's allocation request with this number, as JSON. KeyError without one."""
+        """Return the provider's allocation request with this number, as JSON. KeyError without one."""
         return bytes(self._all[provider][number] if number else self._first[provider]).decode()
 
     def mappings(self, provider: str) -> list[Mapping[str, list[str]]]:

@@ -44,12 +44,12 @@ class _HostCapacity:
 
 
 def with_all_hosts(request: Request) -> Request:
-    """The request for an imagined server, without a limit on the number of allocation candidates."""
+    """Return the request for an imagined server, without a limit on the number of allocation candidates."""
     return replace(request, settings=replace(request.settings, max_placement_results=_CANDIDATES), server=_SERVER)
 
 
 def measure(live: Pipeline, request: Request, activity: HostActivity) -> Capacity:
-    """The capacity for servers like the request's. Nothing is claimed."""
+    """Return the capacity for servers like the request's. Nothing is claimed."""
     placement = DryRunPlacement(live.client)
     request = with_all_hosts(request)
     trace = Trace(None, (_SERVER,), request.spec)

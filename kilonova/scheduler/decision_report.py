@@ -19,7 +19,7 @@ _MAX_QUERY, _MAX_TEXT = 4000, 1000  # characters
 
 
 def decision_of(trace: Trace, at: datetime, scheduler: str = "") -> Decision:
-    """The decision of a trace. scheduler: name of the scheduler that decided."""
+    """Return the decision of a trace. scheduler: name of the scheduler that decided."""
     spec = trace.spec if isinstance(trace.spec, RequestSpec) else None
     return Decision(
         at=at,
@@ -59,18 +59,18 @@ def decision_of(trace: Trace, at: datetime, scheduler: str = "") -> Decision:
 
 
 def filtered(result: FilterResult) -> Filtered:
-    """One filter's numbers of hosts, with the reasons of its refusals."""
+    """Return one filter's numbers of hosts, with the reasons of its refusals."""
     first = tuple(Refusal(host, shortened(str(verdict))) for host, verdict in result.reasons)
     return Filtered(result.name, result.before, result.after, reasons_of(result), first)
 
 
 def reasons_of(result: FilterResult) -> tuple[Reason, ...]:
-    """The refusals of a filter, grouped by reason."""
+    """Return the refusals of a filter, grouped by reason."""
     return grouped(verdict for _, verdict in result.verdicts)
 
 
 def _rounds(trace: Trace) -> tuple[Round, ...]:
-    """The filter results of the first server, and of the last one if the decision failed at it."""
+    """Return the filter results of the first server, and of the last one if the decision failed at it."""
     last = Round(trace.server, tuple(map(filtered, trace.filters)), bytes(trace.dropped_by))
     if trace.first is None:
         return (last,)

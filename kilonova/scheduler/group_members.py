@@ -47,15 +47,15 @@ class PlacedMembers(frozenset[tuple[str, str]]):
         return member[1] if isinstance(member, PlacedMember) else self._host_of[member]
 
     def get(self, member: str | PlacedMember, default: str | None = None) -> str | None:
-        """The host of a member, or `default` if it has none."""
+        """Return the host of a member, or `default` if it has none."""
         return member[1] if isinstance(member, PlacedMember) else self._host_of.get(member, default)
 
     def keys(self) -> KeysView[str]:
-        """The members that have a host."""
+        """Return the members that have a host."""
         return self._host_of.keys()
 
     def values(self) -> ValuesView[str]:
-        """One host for each member."""
+        """Return one host for each member."""
         return self._host_of.values()
 
     def items(self) -> ItemsView[str, str]:

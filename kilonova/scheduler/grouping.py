@@ -21,7 +21,7 @@ _PLAIN = frozenset({int, str, datetime, type(None)})
 
 
 def grouped(verdicts: Iterable[Verdict]) -> tuple[Reason, ...]:
-    """The groups, largest first; the last one sums up all groups after the first `GROUPS`."""
+    """Return the groups, largest first; the last one sums up all groups after the first `GROUPS`."""
     numbers: dict[str, list[tuple[Any, ...]]] = {}
     for verdict in verdicts:
         numbers.setdefault(verdict.reason, []).append(verdict.numbers)
@@ -39,12 +39,12 @@ def sentence(template: str, rows: Sequence[tuple[Any, ...]]) -> str:
 
 
 def shortened(text: str, longest: int = LONGEST) -> str:
-    """The text, cut to `longest` characters."""
+    """Return the text, cut to `longest` characters."""
     return text if len(text) <= longest else f"{text[: longest - 1]}…"
 
 
 def nearest(refused: Sequence[tuple[str, Verdict]]) -> tuple[str, str] | None:
-    """The refused host that came nearest to passing, with its reason; None without refusals.
+    """Return the refused host that came nearest to passing, with its reason; None without refusals.
 
     It is the one whose verdict has two numbers with the least relative difference, else the first host.
     """

@@ -30,7 +30,7 @@ NOTHING = Need()
 
 
 def setting(spec: RequestSpec, key: str) -> str | None:
-    """The flavor's extra spec `family:name`, else the image's property `family_name`, as lower-case text."""
+    """Return the flavor's extra spec `family:name`, else the image's property `family_name`, as lower-case text."""
     value = spec.flavor.extra_specs.get(key)
     if value is None:
         value = spec.image.properties.get(key.replace(":", "_", 1))
@@ -38,28 +38,28 @@ def setting(spec: RequestSpec, key: str) -> str | None:
 
 
 def is_enabled(spec: RequestSpec, key: str) -> bool:
-    """Whether the extra spec or image property is set to a true value."""
+    """Return whether the extra spec or image property is set to a true value."""
     return is_true(setting(spec, key))
 
 
 def is_true(value: object) -> bool:
-    """Whether a setting means true: 1, t, true, on, y or yes."""
+    """Return whether a setting means true: 1, t, true, on, y or yes."""
     return str(value).strip().lower() in _TRUE
 
 
 def requires(*traits: str) -> Need:
-    """A need for these traits alone."""
+    """Return a need for these traits alone."""
     return Need(required=frozenset(traits))
 
 
 def needs(spec: RequestSpec, *, pinned: bool = True) -> list[Need]:
-    """The needs of the request's features. pinned: False leaves out those of pinned CPUs."""
+    """Return the needs of the request's features. pinned: False leaves out those of pinned CPUs."""
     features = (*_PINNING, *_FEATURES) if pinned else _FEATURES
     return [need for feature in features if (need := feature(spec)) is not NOTHING]
 
 
 def pins_all_cpus(spec: RequestSpec) -> bool:
-    """Whether each virtual CPU has a host CPU of its own."""
+    """Return whether each virtual CPU has a host CPU of its own."""
     return setting(spec, "hw:cpu_policy") == "dedicated"
 
 

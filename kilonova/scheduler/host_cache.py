@@ -101,7 +101,7 @@ class HostCache:
                     cell.loaded = float("-inf")
 
     def snapshot(self) -> Snapshot:
-        """The current snapshot; refreshes the cache first if that is due."""
+        """Return the current snapshot; refreshes the cache first if that is due."""
         with self._lock:
             changed, self._interrupted = self._interrupted, True
             changed = self._refresh_aggregates() or changed
@@ -280,5 +280,5 @@ def skip_unreadable_cell(cell: str) -> Iterator[None]:
 
 
 def _counts(mark: queries.Mark) -> tuple[object, ...]:
-    """The numbers of rows in a mark of `queries.host_mark`: every third value."""
+    """Return the numbers of rows in a mark of `queries.host_mark`: every third value."""
     return tuple(mark[::3])

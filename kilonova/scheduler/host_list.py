@@ -95,7 +95,7 @@ class HostList:
         answer: placement.Candidates,
         candidates: Candidates,
     ) -> HostList | None:
-        """The list as of now, or None if it has to be made anew.
+        """Return the list as of now, or None if it has to be made anew.
 
         answer: Placement's changes since `position`. candidates: those of the answer.
         """
@@ -125,7 +125,7 @@ class HostList:
     def _renewed(
         self, filters: Sequence[Filter], weighers: Sequence[Weigher], request: Request, changed: Iterable[str]
     ) -> HostList | None:
-        """The list after these providers were looked at again; None if it has to be made anew."""
+        """Return the list after these providers were looked at again; None if it has to be made anew."""
         usages = {uuid: usage for uuid in changed if (usage := self.candidates.usages.get(uuid)) is not None}
         now = {state.uuid: state for state in build_states(self.snapshot, usages, self.activity)}
         states, refusals, ranking = list(self.states), dict(self.refusals), self.ranking.copy()
@@ -155,7 +155,7 @@ class HostList:
     def _with_more(
         self, weighers: Sequence[Weigher], request: Request, checks: Checks, more: Sequence[HostState]
     ) -> HostList | None:
-        """The list with these hosts added; None if other weighers apply to them."""
+        """Return the list with these hosts added; None if other weighers apply to them."""
         first, ranking = len(self.states), Ranking(weighers, request, more)
         if ranking.weighers != self.ranking.weighers:
             return None
@@ -180,7 +180,7 @@ Checks = list[tuple[str, Check | None]]
 
 
 def prepare(filters: Iterable[Filter], request: Request) -> Checks:
-    """The name of each filter and its check for this request; None for a filter that every host passes."""
+    """Return the name of each filter and its check for this request; None for a filter that every host passes."""
     found: Checks = []
     for row in filters:
         with as_no_valid_host("Filter", row.name):
@@ -189,7 +189,7 @@ def prepare(filters: Iterable[Filter], request: Request) -> Checks:
 
 
 def first_refusal(checks: Checks, state: HostState) -> Refusal | None:
-    """The first filter that drops the host, and why; None if it passes all of them."""
+    """Return the first filter that drops the host, and why; None if it passes all of them."""
     for number, (name, check) in enumerate(checks):
         if check is not None:
             with as_no_valid_host("Filter", name):
@@ -208,7 +208,7 @@ class PresentState:
         self._results: dict[int, bool] = {}
 
     def passes(self, index: int, state: HostState) -> bool:
-        """Whether the host still passes. A refusal is recorded in the trace."""
+        """Return whether the host still passes. A refusal is recorded in the trace."""
         found = self._results.get(index)
         if found is None:
             refusal = first_refusal(self._checks, change(state, alive=self._is_alive(state.row)))
@@ -278,13 +278,13 @@ def _dropped(dropped_by: bytearray, number: int) -> Iterable[int]:
 
 
 def _with_other_claims(before: HostActivity, now: HostActivity) -> Iterable[str]:
-    """The providers whose unreported claims differ."""
+    """Return the providers whose unreported claims differ."""
     old, new = before.unreported, now.unreported
     return [uuid for uuid in {**old, **new} if old.get(uuid) is not new.get(uuid)]
 
 
 def _with_other_rows(states: Iterable[HostState], snapshot: Snapshot, activity: HostActivity) -> Iterable[str]:
-    """The hosts whose row was replaced or deleted, or whose compute service went up or down."""
+    """Return the hosts whose row was replaced or deleted, or whose compute service went up or down."""
     rows, is_alive = snapshot.hosts, liveness(snapshot, activity)
     return [
         state.row.uuid

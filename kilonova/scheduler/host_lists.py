@@ -66,7 +66,7 @@ class HostLists:
         self._lists: OrderedDict[Kind, HostList] = OrderedDict()
 
     def kind(self, query: str, request: Request) -> Kind:
-        """The kind of a request. query: the one to Placement."""
+        """Return the kind of a request. query: the one to Placement."""
         spec, around = request.spec, request.around
         if self._built_in:
             image = ImageSpec(id=spec.image.id if self._by_image else None, properties=spec.image.properties)
@@ -75,7 +75,7 @@ class HostLists:
         return query, _encode(spec), around.project_tags, around.compute_zones
 
     def get(self, kind: Kind) -> HostList | None:
-        """The newest list of this kind, unless it is too old."""
+        """Return the newest list of this kind, unless it is too old."""
         with self._lock:
             found = self._lists.get(kind)
             if found is None or clock.age(found.made_at) >= LASTS:
@@ -97,7 +97,7 @@ class HostLists:
 
 
 def has_list(request: Request) -> bool:
-    """Whether a request can begin with a list. All of its conditions must be in its kind."""
+    """Return whether a request can begin with a list. All of its conditions must be in its kind."""
     spec, hints = request.spec, request.spec.scheduler_hints
     return not (
         spec.group
@@ -114,7 +114,7 @@ def has_list(request: Request) -> bool:
 
 
 def _needs_hardware(spec: RequestSpec) -> bool:
-    """Whether the servers have a NUMA topology or PCI devices, be it an invalid one."""
+    """Return whether the servers have a NUMA topology or PCI devices, be it an invalid one."""
     try:
         return bool(requested_hardware(spec))
     except KilonovaError:

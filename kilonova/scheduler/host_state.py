@@ -79,11 +79,11 @@ class HostState(msgspec.Struct, frozen=True, gc=False):
         return read_room(self.row.numa_topology, self.row.pci_stats)
 
     def metadata(self, key: str) -> set[str]:
-        """The distinct values that the host's aggregates have under a metadata key."""
+        """Return the distinct values that the host's aggregates have under a metadata key."""
         return {row.metadata[key] for row in self.aggregates if key in row.metadata}
 
     def merged_metadata(self, key: str) -> set[str]:
-        """The same, with each value split on commas and trimmed."""
+        """Return the same, with each value split on commas and trimmed."""
         return {part.strip() for value in self.metadata(key) for part in value.split(",")}
 
 
@@ -91,7 +91,7 @@ _NO_ROOM = Room()
 
 
 def read_room(topology: str | None, pools: str | None) -> Room:
-    """The free cells and devices from the columns `numa_topology` and `pci_stats` of a compute node."""
+    """Return the free cells and devices from the columns `numa_topology` and `pci_stats` of a compute node."""
     if topology is None and pools is None:
         return _NO_ROOM
     return Room(None if topology is None else read_host(topology), () if pools is None else read_pools(pools))
@@ -111,7 +111,7 @@ class UnreportedClaims(msgspec.Struct, frozen=True):
     guests: tuple[HardwareRequest, ...] = ()
 
     def plus(self, flavor: FlavorSpec, at: datetime, guest: HardwareRequest = NO_HARDWARE) -> UnreportedClaims:
-        """The sums with one more server of this flavor."""
+        """Return the sums with one more server of this flavor."""
         return UnreportedClaims(
             at,
             self.servers + 1,
@@ -178,11 +178,11 @@ class Snapshot:
         return found
 
     def heard_from(self, row: HostRow) -> datetime | None:
-        """The time of the last heartbeat of a host's compute service, or of the agent that serves the host."""
+        """Return the time of the last heartbeat of a host's compute service, or of the agent that serves the host."""
         return self.seen.get(row.agent, row.last_seen_up) if row.agent is not None else row.last_seen_up
 
     def nodes(self, host: str | None, node: str | None, cell: str | None = None) -> list[HostRow]:
-        """The hypervisors with this host name (in any case), node name and cell, as far as they are given."""
+        """Return the hypervisors with this host name (in any case), node name and cell, as far as they are given."""
         if host:
             found = [row for row in self._by_name.get(host.lower(), ()) if not node or row.node == node]
         else:
@@ -212,7 +212,7 @@ def build_states(
 
 
 def liveness(snapshot: Snapshot, activity: HostActivity) -> Callable[[HostRow], bool]:
-    """A function that says whether a host's compute service is up. It looks at each time of a heartbeat once."""
+    """Return a function that says whether a host's compute service is up. It looks at each time of a heartbeat once."""
     heard_from, is_fresh = snapshot.heard_from, activity.is_fresh
     fresh: dict[datetime | None, bool] = {}
 
@@ -229,7 +229,10 @@ def liveness(snapshot: Snapshot, activity: HostActivity) -> Callable[[HostRow], 
 def _state(
     row: HostRow, usage: Mapping[str, ProviderUsage], aggregates: tuple[AggregateRow, ...], alive: bool
 ) -> HostState:
-    """The state from the compute node's row and Placement's usage. Runs for thousands of hosts, so it avoids calls."""
+    """Return the state from the compute node's row and Placement's usage.
+
+    Runs for thousands of hosts, so it avoids calls.
+    """
     stats = row.stats
     servers, io_ops, failed = row.running_vms, row.current_workload, row.failed_builds
     if stats:
@@ -272,12 +275,12 @@ def _subtract_claims(state: HostState, usage: Mapping[str, ProviderUsage], unrep
 
 
 def _count(stat: object, default: int) -> int:
-    """A number from the driver's free-form `stats`; `default` when it is not a whole number."""
+    """Return a number from the driver's free-form `stats`; `default` when it is not a whole number."""
     return int(stat) if isinstance(stat, int) or (isinstance(stat, str) and stat.isdecimal()) else default
 
 
 def _free(usage: ProviderUsage, ratio: float) -> int:
-    """The free amount of the physical capacity: without the allocation ratio, and less the usage."""
+    """Return the free amount of the physical capacity: without the allocation ratio, and less the usage."""
     if ratio == 1.0 or ratio <= 0:
         return usage.capacity - usage.used
     return int(usage.capacity / ratio) - usage.used
@@ -319,7 +322,7 @@ def fit_guest(
 
 
 def add_servers(state: HostState, flavor: FlavorSpec, servers: int) -> HostState:
-    """The state with this many more servers of the flavor; a negative number removes them."""
+    """Return the state with this many more servers of the flavor; a negative number removes them."""
     return replace(
         state,
         free_ram_mb=state.free_ram_mb - servers * flavor.memory_mb,

@@ -65,7 +65,7 @@ def plan(
 
 
 def _after(moved: Mapping[str, str], request: Request) -> Request:
-    """The request with the members of its group, and the servers of its hints, on their planned hosts."""
+    """Return the request with the members of its group, and the servers of its hints, on their planned hosts."""
     placed = [(member, moved.get(member, host)) for member, host in (request.group.placed if request.group else ())]
     hinted = {server: moved.get(server, host) for server, host in request.hosts_of.items()}
     return dataclasses.replace(request, group=group_of(request.spec, placed), hosts_of=hinted)

@@ -43,7 +43,7 @@ class DecisionNotifications:
 
 
 def payload(spec: RequestSpec, server: str) -> dict[str, Any]:
-    """The versioned payload. server: uuid of the request's first server."""
+    """Return the versioned payload. server: uuid of the request's first server."""
     group = spec.group
     return versioned(
         "RequestSpecPayload",
@@ -103,7 +103,7 @@ def payload(spec: RequestSpec, server: str) -> dict[str, Any]:
 
 
 def unversioned_payload(spec: RequestSpec, server: str) -> dict[str, Any]:
-    """The payload in the older, unversioned format."""
+    """Return the payload in the older, unversioned format."""
     flavor = spec.flavor
     return {
         "request_spec": {
@@ -127,7 +127,7 @@ def unversioned_payload(spec: RequestSpec, server: str) -> dict[str, Any]:
 
 
 def _image(image: ImageSpec) -> dict[str, Any]:
-    """The image's fields. Those that request specs do not keep are empty."""
+    """Return the image's fields. Those that request specs do not keep are empty."""
     return {name: getattr(image, name) for name in _IMAGE_FIELDS} | dict.fromkeys(_EMPTY_IMAGE_FIELDS) | {"tags": []}
 
 
@@ -160,7 +160,10 @@ def _destination(destination: Destination | None) -> Mapping[str, Any] | None:
 
 
 def _topology(spec: RequestSpec) -> GuestTopology | None:
-    """The guest's NUMA topology. None also for invalid extra specs: the decision itself fails because of them."""
+    """Return the guest's NUMA topology.
+
+    None also for invalid extra specs: the decision itself fails because of them.
+    """
     try:
         return requested_hardware(spec).topology
     except KilonovaError:

@@ -39,7 +39,7 @@ _COMPARE: dict[str, Callable[[str, str], bool]] = {
 
 
 def compile_requirement(requirement: str) -> Test:
-    """A function that tests a host's value, given as text, against the requirement."""
+    """Return a function that tests a host's value, given as text, against the requirement."""
     words = requirement.split()
     operator = words[0] if words else ""
     operands = words[1:]
@@ -57,5 +57,5 @@ def compile_requirement(requirement: str) -> Test:
 
 
 def satisfies(value: str | None, requirement: str) -> bool:
-    """Whether `value` satisfies `requirement`; None never does."""
+    """Return whether `value` satisfies `requirement`; None never does."""
     return value is not None and compile_requirement(requirement)(value)

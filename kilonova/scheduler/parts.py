@@ -44,7 +44,10 @@ def build(
     take_group_hosts: TakeGroupHosts = ignore_group_hosts,
     lists: HostLists | None = None,
 ) -> Pipeline:
-    """The pipeline with the plug-ins that the settings enable. Raises UnknownPlugin for a name that does not exist."""
+    """Return the pipeline with the plug-ins that the settings enable.
+
+    Raises UnknownPlugin for a name that does not exist.
+    """
     return Pipeline(
         registry.enabled_request_filters(settings),
         registry.enabled_filters(settings),
@@ -57,5 +60,5 @@ def build(
 
 
 def plugin_names(pipeline: Pipeline) -> frozenset[str]:
-    """The names of the enabled filters and weighers."""
+    """Return the names of the enabled filters and weighers."""
     return frozenset(row.name for row in pipeline.filters) | frozenset(row.name for row in pipeline.weighers)

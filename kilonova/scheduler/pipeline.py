@@ -77,7 +77,7 @@ def select_destinations(
 def check_rebuild(
     pipeline: Pipeline, request: Request, server: str, activity: HostActivity, trace: Trace
 ) -> Selections:
-    """The server's present host, if the filters with `on_rebuild` accept it for the new image; else NoValidHost.
+    """Return the server's present host, if the filters with `on_rebuild` accept it for the new image; else NoValidHost.
 
     Placement is not queried and nothing is claimed.
     """

@@ -132,7 +132,7 @@ class Placing:
         return None
 
     def _refused_last(self, order: list[int]) -> list[int]:
-        """The hosts with those last on which a claim for an equal server was refused before."""
+        """Return the hosts with those last on which a claim for an equal server was refused before."""
         return sorted(order, key=self._refused.__contains__) if self._refused else order
 
     def _apply_changes(self, changes: Sequence[Change]) -> bool:
@@ -193,7 +193,7 @@ class Placing:
         return True
 
     def _filter(self, request: Request) -> list[int]:
-        """The hosts that pass the filters. After the first server, only filters with `once=False` run again."""
+        """Return the hosts that pass the filters. After the first server, only filters with `once=False` run again."""
         if self._start is not None and not self._winners:
             self._start.note(self._trace)
             alive = self._start.filtered.passing
@@ -274,7 +274,7 @@ class Placing:
         return tuple(found)
 
     def _order_for_alternates(self, last: str) -> list[int]:
-        """The hosts, best first; after several servers they are filtered and weighed once more."""
+        """Return the hosts, best first; after several servers they are filtered and weighed once more."""
         if len(self._winners) == 1:
             return self._order
         self._trace.next_round(last)
@@ -291,7 +291,10 @@ class Placing:
                 yield index
 
     def _selection(self, index: int, claimed: str = "") -> Selection:
-        """The host as returned to the caller. claimed: its allocation request; for an alternate it is looked up."""
+        """Return the host as returned to the caller.
+
+        claimed: its allocation request; for an alternate it is looked up.
+        """
         state = self._states[index]
         zones = state.metadata("availability_zone")
         return Selection(

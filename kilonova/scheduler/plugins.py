@@ -23,7 +23,7 @@ class Prepare(Protocol):
     """A filter's function. It runs once per request."""
 
     def __call__(self, request: Request, /) -> Check | None:
-        """The check that runs for each host; None when every host passes.
+        """Return the check that runs for each host; None when every host passes.
 
         Work that does not depend on the host is done here, before the check. Raises NoValidHost when no host can pass,
         for example because a scheduler hint is malformed.
@@ -35,7 +35,7 @@ class Weigh(Protocol):
     """A weigher's function. It runs once per request, and again for each host that got a server of the request."""
 
     def __call__(self, request: Request, states: Sequence[HostState], /) -> Sequence[float] | None:
-        """One raw weight per host, in the order of `states`; larger is better. None when it does not apply.
+        """Return one raw weight per host, in the order of `states`; larger is better. None when it does not apply.
 
         A weight may depend on its host and the request only. The pipeline scales the weights to 0…1 and multiplies
         them.

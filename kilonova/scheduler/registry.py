@@ -135,7 +135,7 @@ Row = TypeVar("Row", Filter, Weigher, RequestFilter)
 
 
 def enabled_filters(settings: SchedulerSettings) -> tuple[Filter, ...]:
-    """The filters of the option `enabled_filters`, in that order.
+    """Return the filters of the option `enabled_filters`, in that order.
 
     UnknownPlugin for a name that does not exist or that `available_filters` does not include.
     """
@@ -150,14 +150,14 @@ def enabled_filters(settings: SchedulerSettings) -> tuple[Filter, ...]:
 
 
 def enabled_request_filters(settings: SchedulerSettings) -> tuple[RequestFilter, ...]:
-    """The built-in request filters, then those of other packages that `request_filters` names. UnknownPlugin."""
+    """Return the built-in request filters, then those of other packages that `request_filters` names. UnknownPlugin."""
     group = public_api.REQUEST_FILTERS
     others = (_lookup(name, {}, group, "request_filters", RequestFilter) for name in settings.request_filters)
     return (*REQUEST_FILTERS, *others)
 
 
 def enabled_weighers(settings: SchedulerSettings) -> tuple[Weigher, ...]:
-    """The weighers of `weight_classes`, where `all_weighers` means all built-in ones. UnknownPlugin."""
+    """Return the weighers of `weight_classes`, where `all_weighers` means all built-in ones. UnknownPlugin."""
     found: dict[str, Weigher] = {}
     for name in settings.weight_classes:
         rows = (

@@ -46,11 +46,11 @@ class GroupState:
         object.__setattr__(self, "placed", PlacedMembers(self.placed))
 
     def hosts_of(self, member: str) -> set[str]:
-        """The hosts of a member: none before it is placed, and two while it is moving."""
+        """Return the hosts of a member: none before it is placed, and two while it is moving."""
         return {host for server, host in frozenset.__iter__(self.placed) if server == member}  # plain pairs are faster
 
     def members_on(self, host: str) -> int:
-        """The number of members on a host."""
+        """Return the number of members on a host."""
         return self.count.get(host, 0)
 
 
@@ -89,7 +89,7 @@ class Request:
     around: SchedulingContext = SchedulingContext()
 
     def image_property(self, name: str) -> Any:
-        """An image property, also if the image sets it under its former name; None when it is not set."""
+        """Return an image property, also if the image sets it under its former name; None when it is not set."""
         properties = self.spec.image.properties
         value = properties.get(name)
         if value is None and name in _OLD_NAMES:
@@ -97,18 +97,18 @@ class Request:
         return value
 
     def placing(self, server: str) -> Request:
-        """The same request for another one of its servers."""
+        """Return the same request for another one of its servers."""
         return replace(self, server=server)
 
     def placed(self, server: str, host: str) -> Request:
-        """The request after this server got a host: the server counts as a placed member of the group."""
+        """Return the request after this server got a host: the server counts as a placed member of the group."""
         if self.group is None:
             return self
         return replace(self, group=group_of(self.spec, self.group.placed | {(server, host)}))
 
 
 def group_of(spec: RequestSpec, placed: Iterable[tuple[str, str]] | Mapping[str, str]) -> GroupState | None:
-    """The state of the spec's server group, None without one. placed: pairs of member and host, or a mapping."""
+    """Return the state of the spec's server group, None without one. placed: pairs of member and host, or a mapping."""
     if spec.group is None:
         return None
     pairs = frozenset(placed.items() if isinstance(placed, Mapping) else placed)

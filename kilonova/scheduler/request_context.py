@@ -151,7 +151,7 @@ class ContextLoader:
 
 
 def _segments(network: Network, entry: Mapping[str, Any]) -> list[str]:
-    """The segment of the port's first address if it has one, else all segments of the network."""
+    """Return the segment of the port's first address if it has one, else all segments of the network."""
     subnets = network.list_subnets(network_id=entry["network"]["id"])
     if entry.get("port"):
         addresses = network.show_port(entry["port"]).get("fixed_ips") or []

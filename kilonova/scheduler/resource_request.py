@@ -51,7 +51,7 @@ def to_query(
     limit: int | None = None,
     pinned: bool = True,
 ) -> str:
-    """The query string of `GET /allocation_candidates`, URL-encoded and sorted by name and value.
+    """Return the query string of `GET /allocation_candidates`, URL-encoded and sorted by name and value.
 
     in_tree: uuid of the only provider tree to search. limit: maximum number of candidates. pinned: False requests VCPU
     in the place of PCPU, for hosts that do not report PCPU yet.
@@ -74,7 +74,7 @@ def to_query(
 
 
 def resource_amounts(spec: RequestSpec) -> dict[str, int]:
-    """The amounts that a server needs, by resource class, over all request groups."""
+    """Return the amounts that a server needs, by resource class, over all request groups."""
     found: Counter[str] = Counter()
     for group in _groups(spec)[0].values():
         found.update(group.resources)
@@ -82,7 +82,7 @@ def resource_amounts(spec: RequestSpec) -> dict[str, int]:
 
 
 def requested_traits(spec: RequestSpec) -> set[str]:
-    """All traits that the request requires, over all request groups."""
+    """Return all traits that the request requires, over all request groups."""
     return {trait for group in _groups(spec)[0].values() for trait in group.required}
 
 

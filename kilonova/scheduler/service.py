@@ -182,21 +182,21 @@ class Scheduler:
         return HostActivity(self._hosts.unreported(), partial(liveness.is_up, now=clock.utcnow(), down_time=self._down))
 
     def _switched(self, filters: Mapping[str, bool]) -> tuple[parts.Pipeline, ContextLoader]:
-        """The pipeline of a dry run with these filters on or off, and the loader of the data that it needs."""
+        """Return the pipeline of a dry run with these filters on or off, and the loader of the data that it needs."""
         if not filters:
             return self._pipeline, self._context
         changed, settings = switches.switched(self._pipeline, self._settings, filters)
         return changed, ContextLoader(self._databases, self._services, settings, parts.plugin_names(changed))
 
     def simulate(self, ctx: Context, message: Simulate) -> Simulated:
-        """A dry run: the decision that these servers would get now. Nothing is claimed or stored."""
+        """Return a dry run: the decision that these servers would get now. Nothing is claimed or stored."""
         trace = Trace(ctx.request_id, tuple(f"server-{number + 1}" for number in range(message.count)), message.spec)
         dry, loader = self._switched(message.filters)
         simulation.simulate(dry, lambda: self._request(ctx, message.spec, loader), self._activity, trace)
         return Simulated(decision_of(trace, clock.utcnow()))
 
     def plan_moves(self, ctx: Context, message: PlanMoves) -> PlannedMoves:
-        """A dry run for servers that move one after the other."""
+        """Return a dry run for servers that move one after the other."""
         return move_plan.plan(self._pipeline, message.specs, partial(self._request, ctx), self._activity())
 
     def capacity(self, ctx: Context, message: MeasureCapacity) -> Capacity:
@@ -218,7 +218,7 @@ class Scheduler:
         return Board(tuple(column for column, _ in columns), rows, switches.positions(dry, loader.settings), omitted)
 
     def filters(self, _ctx: Context, _message: ListFilters) -> FilterList:
-        """The filters and request filters that a dry run can switch."""
+        """Return the filters and request filters that a dry run can switch."""
         return FilterList(switches.positions(self._pipeline, self._settings))
 
     def reload(self) -> None:
@@ -234,5 +234,5 @@ class Scheduler:
 
 
 def _hinted_servers(spec: RequestSpec) -> list[str]:
-    """The servers that the hints `different_host` and `same_host` name."""
+    """Return the servers that the hints `different_host` and `same_host` name."""
     return [server for hint in (AWAY, TOGETHER) for server in spec.scheduler_hints.get(hint, ())]

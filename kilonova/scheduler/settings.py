@@ -114,7 +114,7 @@ _RATIOS = ("image_props_weight_setting", "metrics_weight_setting")
 
 
 def from_conf(conf: Any) -> SchedulerSettings:
-    """The settings in an oslo.config object."""
+    """Return the settings in an oslo.config object."""
     values: dict[str, Any] = {}
     for field in fields(SchedulerSettings):
         group, name = _GROUPS.get(field.name, "filter_scheduler"), field.name
@@ -128,7 +128,7 @@ def from_conf(conf: Any) -> SchedulerSettings:
 
 
 def ratios(option: str, parts: Sequence[str]) -> tuple[tuple[str, float], ...]:
-    """Parses a list of `name=number`. Invalid items are logged and left out."""
+    """Parse a list of `name=number`. Invalid items are logged and left out."""
     found: list[tuple[str, float]] = []
     for part in parts:
         name, _, number = part.partition("=")

@@ -38,7 +38,7 @@ CLAIMED: Final = "the room in its last report is claimed or reserved"
 
 
 def lacks_room(verdict: Verdict) -> bool:
-    """Whether the host lacks CPUs, memory or disk."""
+    """Return whether the host lacks CPUs, memory or disk."""
     return verdict.reason in AMOUNTS or verdict.reason == CLAIMED
 
 
@@ -71,7 +71,7 @@ class _Query:
 
 
 def shortage(query: str, snapshot: Snapshot) -> FilterResult:
-    """The probable reason for each known host, in the form of a filter's result."""
+    """Return the probable reason for each known host, in the form of a filter's result."""
     wanted = _Query(query)
     result = FilterResult(NAME, len(snapshot.hosts), 0)
     for row in snapshot.hosts.values():

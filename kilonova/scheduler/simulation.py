@@ -96,13 +96,13 @@ class DryRunPlacement:
         return True
 
     def exhausted(self, wanted: Mapping[tuple[str, str], int]) -> list[str]:
-        """The resource classes with less free than these amounts, the scarcest first."""
+        """Return the resource classes with less free than these amounts, the scarcest first."""
         short = [key for key, amount in wanted.items() if self._free.get(key, 0) < amount]
         return [name for _, name in sorted(short, key=lambda key: self._free.get(key, 0) / wanted[key])]
 
 
 def amounts(allocation_request: dict[str, Any]) -> dict[tuple[str, str], int]:
-    """The amounts of an allocation request by provider and resource class."""
+    """Return the amounts of an allocation request by provider and resource class."""
     return {
         (uuid, name): amount
         for uuid, part in allocation_request["allocations"].items()

@@ -34,13 +34,13 @@ def requested_host(spec: RequestSpec) -> tuple[str | None, str | None, str | Non
 
 
 def destination_cell(spec: RequestSpec) -> str | None:
-    """The cell to which the request is restricted; None without a restriction."""
+    """Return the cell to which the request is restricted; None without a restriction."""
     destination = spec.requested_destination
     return None if destination is None or destination.allow_cross_cell_move else destination.cell
 
 
 def target_nodes(spec: RequestSpec, snapshot: Snapshot) -> list[HostRow]:
-    """The hypervisors that the request names; empty when it names none. NoValidHost when they do not exist."""
+    """Return the hypervisors that the request names; empty when it names none. NoValidHost when they do not exist."""
     host, node, cell = requested_host(spec)
     if host is None and node is None:
         return []
@@ -51,7 +51,7 @@ def target_nodes(spec: RequestSpec, snapshot: Snapshot) -> list[HostRow]:
 
 
 def pin_destination(spec: RequestSpec, node: HostRow) -> RequestSpec:
-    """The spec with the exact host and node names of this hypervisor in its destination, if it has one."""
+    """Return the spec with the exact host and node names of this hypervisor in its destination, if it has one."""
     destination = spec.requested_destination
     if destination is None or not (destination.host or destination.node):
         return spec
@@ -125,7 +125,10 @@ def _record_restriction(
 def run_filters(
     filters: Sequence[Filter], request: Request, states: Sequence[HostState], alive: list[int], trace: Trace
 ) -> list[int]:
-    """The hosts that pass every filter, in the order given. The first filter that leaves none is the last to run."""
+    """Return the hosts that pass every filter, in the order given.
+
+    The first filter that leaves none is the last to run.
+    """
     if not alive:
         return alive
     start = len(trace.filters)
@@ -181,7 +184,7 @@ def _run_filter(
 
 
 def pick_order(alive: list[int], scores: Floats, settings: SchedulerSettings) -> list[int]:
-    """The hosts in the order in which they are tried: by score, best first.
+    """Return the hosts in the order in which they are tried: by score, best first.
 
     With `shuffle_best_same_weighed_hosts`, hosts that share the best score are shuffled. With a `host_subset_size`
     above one, a random host among the first so many is moved to the front.
@@ -199,7 +202,10 @@ def pick_order(alive: list[int], scores: Floats, settings: SchedulerSettings) ->
 
 
 def no_valid_host(trace: Trace, wanted: int, got: int) -> NoValidHost:
-    """The error for `wanted` servers of which `got` found a host. Its detail `explanation` is for administrators."""
+    """Return the error for `wanted` servers of which `got` found a host.
+
+    Its detail `explanation` is for administrators.
+    """
     cause, for_owner = cause_of(trace, wanted, got)
     reason = f"There are not enough hosts available. Reason: {for_owner}."
     return NoValidHost(reason=reason, explanation=explanation(trace, wanted, got), cause=cause, owner_cause=for_owner)

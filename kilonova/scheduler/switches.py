@@ -21,7 +21,7 @@ _OPTIONS: Final = {
 
 
 def positions(pipeline: Pipeline, settings: SchedulerSettings) -> tuple[FilterSwitch, ...]:
-    """All request filters, and the built-in and configured filters, each with whether the pipeline runs it."""
+    """Return all request filters, and the built-in and configured filters, each with whether the pipeline runs it."""
     return (
         *(FilterSwitch(row.name, "request filter", row.enabled(settings)) for row in pipeline.request_filters),
         *(FilterSwitch(name, "filter", row in pipeline.filters) for name, row in sorted(_filters(pipeline).items())),
@@ -31,7 +31,7 @@ def positions(pipeline: Pipeline, settings: SchedulerSettings) -> tuple[FilterSw
 def switched(
     pipeline: Pipeline, settings: SchedulerSettings, switches: Mapping[str, bool]
 ) -> tuple[Pipeline, SchedulerSettings]:
-    """A pipeline and settings with these filters on or off. Added filters run last. Raises UnknownPlugin."""
+    """Return a pipeline and settings with these filters on or off. Added filters run last. Raises UnknownPlugin."""
     enabled = {row.name: row.enabled for row in positions(pipeline, settings)}
     if unknown := switches.keys() - enabled.keys():
         raise UnknownPlugin(option="The request", name=min(unknown), known=", ".join(enabled))
@@ -46,7 +46,7 @@ def switched(
 
 
 def _filters(pipeline: Pipeline) -> dict[str, Filter]:
-    """The pipeline's filters in their order, then the other built-in ones."""
+    """Return the pipeline's filters in their order, then the other built-in ones."""
     configured = {row.name: row for row in pipeline.filters}
     return {**configured, **registry.FILTERS, **configured}
 

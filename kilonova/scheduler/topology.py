@@ -15,17 +15,17 @@ from kilonova.scheduler.host_state import HostState, fit_guest
 
 
 def requested_hardware(spec: RequestSpec) -> HardwareRequest:
-    """The NUMA topology and PCI requests of the server; false when it has neither. TopologyInvalid."""
+    """Return the NUMA topology and PCI requests of the server; false when it has neither. TopologyInvalid."""
     return hardware_request(spec.flavor, spec.image.properties, spec.pci_requests)
 
 
 def with_devices(spec: RequestSpec) -> RequestSpec:
-    """The spec with a Placement request group for each of its PCI devices. AliasAmbiguous."""
+    """Return the spec with a Placement request group for each of its PCI devices. AliasAmbiguous."""
     return replace(spec, requested_resources=(*spec.requested_resources, *groups(spec.pci_requests)))
 
 
 def with_offers(states: Sequence[HostState], spec: RequestSpec, candidates: Candidates) -> list[HostState]:
-    """The states with `offers`: the device providers of each of their allocation candidates."""
+    """Return the states with `offers`: the device providers of each of their allocation candidates."""
     return [
         replace(state, offers=tuple(providers_of(spec.pci_requests, row) for row in candidates.mappings(state.uuid)))
         for state in states
@@ -33,12 +33,12 @@ def with_offers(states: Sequence[HostState], spec: RequestSpec, candidates: Cand
 
 
 def offer_of(state: HostState, guest: HardwareRequest) -> int:
-    """The number of the host's allocation candidate whose devices fit the guest."""
+    """Return the number of the host's allocation candidate whose devices fit the guest."""
     return fit_guest(state, guest)[1] if state.offers else 0
 
 
 def limits_for(state: HostState, guest: HardwareRequest) -> dict[str, float]:
-    """The allocation ratios that the agent's claim must respect; empty for a guest without a NUMA topology."""
+    """Return the allocation ratios that the agent's claim must respect; empty for a guest without a NUMA topology."""
     if guest.topology is None:
         return {}
     return {

@@ -119,7 +119,7 @@ class Trace:
             self.seconds[stage] = self.seconds.get(stage, 0.0) + clock.monotonic() - started
 
     def why(self) -> list[str]:
-        """One line per filter that dropped hosts, with the first reasons."""
+        """Return one line per filter that dropped hosts, with the first reasons."""
         return [
             f"{row.name}: {row.before} → {row.after}" + "".join(f"; {host}: {verdict}" for host, verdict in row.reasons)
             for row in self.filters
@@ -169,9 +169,9 @@ class RecentTraces:
         self._traces.append(trace)
 
     def newest(self) -> list[Trace]:
-        """All traces, newest first."""
+        """Return all traces, newest first."""
         return list(reversed(self._traces))
 
     def of(self, server: str) -> Trace | None:
-        """The newest trace for a server."""
+        """Return the newest trace for a server."""
         return next((trace for trace in self.newest() if server in trace.servers), None)

@@ -22,5 +22,5 @@ PASS = Verdict(True)
 
 
 def fail(reason: str, *numbers: Any) -> Verdict:
-    """The verdict that drops a host. reason: a sentence with `{}` for each number."""
+    """Return the verdict that drops a host. reason: a sentence with `{}` for each number."""
     return Verdict(False, reason, numbers)

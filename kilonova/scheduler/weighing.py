@@ -32,7 +32,7 @@ def normalise(raw: Floats, minimum: Floats, maximum: Floats) -> Floats:
 
 
 def _span(raw: Floats, minimum: Floats, maximum: Floats) -> tuple[Floats, Floats]:
-    """The minimum and maximum between which each row is scaled."""
+    """Return the minimum and maximum between which each row is scaled."""
     low = np.where(np.isnan(minimum), np.fmin(raw.min(axis=1), maximum), minimum)
     high = np.where(np.isnan(maximum), np.fmax(raw.max(axis=1), minimum), maximum)
     return low, high
@@ -75,13 +75,13 @@ class Ranking:
         self._changed: set[int] = set()  # hosts that are not scaled yet
 
     def copy(self) -> Ranking:
-        """An independent copy, for a decision that changes it."""
+        """Return an independent copy, for a decision that changes it."""
         other = copy(self)
         other.raw, other._weighted, other._changed = self.raw.copy(), self._weighted.copy(), set(self._changed)
         return other
 
     def followed_by(self, more: Ranking) -> Ranking:
-        """The weights of these hosts and then of those of another ranking for an equal request."""
+        """Return the weights of these hosts and then of those of another ranking for an equal request."""
         other = copy(self)
         other.raw = np.concatenate([self.raw, more.raw], axis=1)
         if self.multipliers.shape[1] > 1 or more.multipliers.shape[1] > 1:
@@ -127,7 +127,7 @@ class Ranking:
 
 
 def ordered(alive: Sequence[int], scores: Floats) -> list[int]:
-    """The indices, best score first; equal scores keep their order."""
+    """Return the indices, best score first; equal scores keep their order."""
     return [alive[position] for position in np.argsort(-scores, kind="stable").tolist()]
 
 
@@ -136,7 +136,7 @@ def _nan_for_none(values: Sequence[float | None]) -> Floats:
 
 
 def _multipliers(weighers: Sequence[Weigher], request: Request, states: Sequence[HostState]) -> Floats:
-    """The multipliers as one column for all hosts or, if some aggregate overrides one, a column per host."""
+    """Return the multipliers as one column for all hosts or, if some aggregate overrides one, a column per host."""
     configured = [row.sign * _configured(row, request.settings) for row in weighers]
     column = np.array(configured, dtype=np.float64).reshape(len(weighers), 1)
     overridden = [row.metadata_key in request.snapshot.aggregates.keys for row in weighers]
@@ -151,7 +151,7 @@ def _multipliers(weighers: Sequence[Weigher], request: Request, states: Sequence
 
 
 def _overridden(key: str, default: float, states: Sequence[HostState]) -> list[float]:
-    """The multiplier per host. It is read once for all hosts in the same aggregates, which share one tuple."""
+    """Return the multiplier per host. It is read once for all hosts in the same aggregates, which share one tuple."""
     keys = [id(state.aggregates) for state in states]
     example = dict(zip(keys, states, strict=True))
     multipliers = {aggregates: aggregate_override(state, key, default) for aggregates, state in example.items()}

@@ -79,12 +79,12 @@ def _prepare_threshold(url: URL) -> int | None:
 
 
 def masked(url: URL) -> str:
-    """The URL as text without its password, for messages and logs."""
+    """Return the URL as text without its password, for messages and logs."""
     return masked_database(url.render_as_string(hide_password=False))
 
 
 def sibling(text: str, ending: str) -> str:
-    """The URL of another database on the same server, whose name has `ending` appended (cell0's is derived so).
+    """Return the URL of another database on the same server, whose name has `ending` appended (cell0's is derived so).
 
     For SQLite the ending goes before the file's suffix: `nova.sqlite` becomes `nova_cell0.sqlite`.
     """

@@ -45,15 +45,15 @@ class Result:
         return iter(self._rows)
 
     def all(self) -> list[Any]:
-        """All rows."""
+        """Return all rows."""
         return self._rows
 
     def first(self) -> Any:
-        """The first row, or None."""
+        """Return the first row, or None."""
         return self._rows[0] if self._rows else None
 
     def one(self) -> Any:
-        """The only row. Raises NoResultFound and MultipleResultsFound."""
+        """Return the only row. Raises NoResultFound and MultipleResultsFound."""
         if len(self._rows) == 1:
             return self._rows[0]
         if self._rows:
@@ -61,19 +61,19 @@ class Result:
         raise sa.exc.NoResultFound("no row was found, one was expected")
 
     def scalar(self) -> Any:
-        """The first value of the first row, or None."""
+        """Return the first value of the first row, or None."""
         return self._rows[0][0] if self._rows else None
 
     def scalar_one(self) -> Any:
-        """The first value of the only row. Raises as `one` does."""
+        """Return the first value of the only row. Raises as `one` does."""
         return self.one()[0]
 
     def scalars(self) -> list[Any]:
-        """The first value of each row."""
+        """Return the first value of each row."""
         return [row[0] for row in self._rows]
 
     def mappings(self) -> list[dict[str, Any]]:
-        """The rows as dictionaries."""
+        """Return the rows as dictionaries."""
         return [row._mapping for row in self._rows]
 
     @property
@@ -220,7 +220,7 @@ class Connection:
 
 
 def connect(engine: sa.Engine, observer: Observer | None = None) -> Connection:
-    """A connection from the engine's pool. Raises SQLAlchemy's errors."""
+    """Return a connection from the engine's pool. Raises SQLAlchemy's errors."""
     dialect = engine.dialect
     try:
         return Connection(engine.raw_connection(), dialect, observer)

@@ -77,7 +77,7 @@ def why_unreachable(database: Database) -> str | None:
 
 
 def reason(error: BaseException) -> str:
-    """The driver's message as one line, without the address that psycopg puts before it."""
+    """Return the driver's message as one line, without the address that psycopg puts before it."""
     cause = getattr(error, "orig", None) or error
     message = cause.args[-1] if cause.args and isinstance(cause.args[-1], str) else str(cause)
     lines = [line.strip() for line in message.splitlines() if line.strip()] or [type(cause).__name__]
@@ -86,7 +86,7 @@ def reason(error: BaseException) -> str:
 
 
 def is_database_error(error: BaseException) -> bool:
-    """Whether SQLAlchemy or the SQLite driver raised the error."""
+    """Return whether SQLAlchemy or the SQLite driver raised the error."""
     return isinstance(error, sa.exc.SQLAlchemyError | sqlite3.Error)
 
 

@@ -29,7 +29,7 @@ _effects = _Effects()
 
 
 def is_deadlock(error: BaseException) -> bool:
-    """Whether the error says that the whole transaction was rolled back, and may succeed if it is run again."""
+    """Return whether the error says that the whole transaction was rolled back, and may succeed if it is run again."""
     if not isinstance(error, sa.exc.DBAPIError) or error.orig is None:
         return False
     return getattr(error.orig, "sqlstate", None) in _SQLSTATES or error.orig.args[:1] == (_MARIADB_DEADLOCK,)
@@ -41,7 +41,7 @@ def note_effect() -> None:
 
 
 def repeated(work: Callable[[], T]) -> T:
-    """The result of `work`. Raises the deadlock if it comes after an effect, or in each of several attempts."""
+    """Return the result of `work`. Raises the deadlock if it comes after an effect, or in each of several attempts."""
     before, attempt = _effects.count, 0
     while True:
         try:

@@ -34,7 +34,7 @@ _open = threading.local()
 
 
 def transaction_open() -> bool:
-    """Whether this thread is inside a write transaction; it must not make remote calls then."""
+    """Return whether this thread is inside a write transaction; it must not make remote calls then."""
     return bool(getattr(_open, "depth", 0))
 
 
@@ -84,7 +84,7 @@ class Database:
         synchronous: str = "normal",
         small: bool = False,
     ) -> None:
-        """Opens no connection yet. Raises AddressUnusable.
+        """Open no connection yet. Raises AddressUnusable.
 
         pool_size: connections that stay open. max_overflow: additional ones under load. pool_timeout: seconds to wait
         for a free one. synchronous: SQLite's PRAGMA, `normal` or `full`. small: for an SQLite file, use little memory

@@ -55,7 +55,7 @@ def _engine(url: URL) -> sa.Engine:
 
 
 def _sqlite(url: URL) -> sa.Engine:
-    """Opens the file read-only: a missing file is not created, and the journal mode does not change."""
+    """Open the file read-only: a missing file is not created, and the journal mode does not change."""
     path = f"file:{quote(url.database or '')}?mode=ro"
 
     def connect() -> sqlite3.Connection:

@@ -81,6 +81,6 @@ def set_cloud_id(paths: Iterable[Path], cloud: int) -> None:
 
 
 def _has_wal(path: Path) -> bool:
-    """Whether the file has a write-ahead log that is not empty."""
+    """Return whether the file has a write-ahead log that is not empty."""
     log = path.with_name(f"{path.name}-wal")
     return log.exists() and os.path.getsize(log) > 0

@@ -107,7 +107,10 @@ def prepare(
 
 
 def template(metadata: sa.MetaData, scripts: str, seed: Callable[[own.Connection], None] | None = None) -> bytes:
-    """The content of an SQLite file as `prepare` creates it. To write it is much faster than to create the tables."""
+    """Return the content of an SQLite file as `prepare` creates it.
+
+    To write it is much faster than to create the tables.
+    """
     engine = sa.create_engine("sqlite://", poolclass=StaticPool, **JSON_CODEC)
     try:
         with engine.connect() as connection:
@@ -148,7 +151,7 @@ def require(database: Database, scripts: str) -> None:
 
 
 def stamp(database: Database) -> str | None:
-    """The revision in a database's version table; None if it has no such table."""
+    """Return the revision in a database's version table; None if it has no such table."""
     if database.dialect == "sqlite":  # ten times as fast as SQLAlchemy's inspection
         with database.read() as reader:
             return reader.execute(_read_stamp).scalar() if reader.execute(_has_version_table).first() else None
@@ -157,7 +160,7 @@ def stamp(database: Database) -> str | None:
 
 
 def revisions(scripts: str) -> list[str]:
-    """The ids of a package's revisions, oldest first."""
+    """Return the ids of a package's revisions, oldest first."""
     names = fnmatch.filter(os.listdir(_folder(scripts) / "versions"), "[0-9]*_*.py")
     return sorted(name.split("_")[0] for name in names)
 
@@ -216,7 +219,7 @@ def _upgrade(connection: Connection, scripts: str, to: str = "head") -> None:
 
 
 def _engine(database: Database) -> sa.Engine:
-    """An engine without a pool, for DDL.
+    """Return an engine without a pool, for DDL.
 
     On SQLite it does not enforce foreign keys: alembic alters a table by copying and dropping it, and the drop would
     delete the rows that refer to it. The transaction holds the file's write lock from the start.
@@ -263,12 +266,12 @@ def _stamp(connection: Connection) -> str | None:
 
 
 def _masked(connection: Connection) -> str:
-    """The database's address without its password."""
+    """Return the database's address without its password."""
     return connection.engine.url.render_as_string(hide_password=True)
 
 
 def _folder(scripts: str) -> Path:
-    """The folder of a package, found without importing it."""
+    """Return the folder of a package, found without importing it."""
     spec = importlib.util.find_spec(scripts)
     if spec is None or spec.origin is None:
         raise ModuleNotFoundError(f"There is no package {scripts}", name=scripts)

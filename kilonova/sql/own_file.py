@@ -91,7 +91,7 @@ class OwnFile:
 
 
 def _stored_format(db: sqlite3.Connection) -> int:
-    """The format that a file states; 0 if it states none."""
+    """Return the format that a file states; 0 if it states none."""
     if db.execute("SELECT 1 FROM sqlite_master WHERE name = 'file_format'").fetchone() is None:
         return 0
     return int(db.execute("SELECT coalesce(max(version), 0) FROM file_format").fetchone()[0])

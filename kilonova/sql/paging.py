@@ -18,7 +18,7 @@ _PLUS: custom_op[Any] = custom_op("+")
 
 
 def unindexed(column: sa.Column[Any]) -> sa.ColumnElement[Any]:
-    """The column's value, for which SQLite uses no index of the column."""
+    """Return the column's value, for which SQLite uses no index of the column."""
     return sa.UnaryExpression(column, operator=_PLUS, type_=column.type)
 
 
@@ -36,7 +36,7 @@ def ordered(statement: sa.Select[Any], columns: Any, keys: Keys, *, never_null: 
 def after(
     columns: Any, keys: Keys, marker: Sequence[Any], *, including: bool = False, never_null: str = ""
 ) -> sa.ColumnElement[bool]:
-    """The condition for rows that sort after the marker, which has one value for each key; None stands for NULL.
+    """Return the condition for rows that sort after the marker, which has one value for each key; None stands for NULL.
 
     including: also select the row with the marker's values. never_null: see `ordered`.
     """
@@ -66,7 +66,7 @@ def after(
 def from_values(
     columns: Sequence[sa.ColumnElement[Any]], values: Sequence[Any], *, descending: bool, dialect: str
 ) -> sa.ColumnElement[bool]:
-    """The condition for rows from these values on, without NULLs, in an index of these columns.
+    """Return the condition for rows from these values on, without NULLs, in an index of these columns.
 
     MariaDB and MySQL find no range of an index for a comparison of rows, but for the same condition with OR they do.
     """

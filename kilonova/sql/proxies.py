@@ -16,7 +16,7 @@ _BACKEND: Final = sa.text("SELECT pg_backend_pid()")
 
 
 def galera_nodes(url: URL) -> list[str]:
-    """The names of the nodes that several new connections reach; empty if the server is not Galera."""
+    """Return the names of the nodes that several new connections reach; empty if the server is not Galera."""
     if url.get_backend_name() not in ("mysql", "mariadb"):
         return []
     engine, nodes = make_engine(url, poolclass=sa.NullPool), set()
@@ -30,7 +30,7 @@ def galera_nodes(url: URL) -> list[str]:
 
 
 def prepares_through_pooler(database: Database) -> bool:
-    """Whether psycopg uses prepared statements although it does not talk to PostgreSQL itself."""
+    """Return whether psycopg uses prepared statements although it does not talk to PostgreSQL itself."""
     if database.url.get_driver_name() != "psycopg" or "prepare_threshold" in database.url.query:
         return False
     with database.read() as connection:  # a pooler makes up the process id that it announces

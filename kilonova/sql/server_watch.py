@@ -135,7 +135,7 @@ class ServerWatch:
 
 
 def _timed_out(began: float) -> bool:
-    """Whether an attempt to connect failed because there was no answer. A refusal comes earlier."""
+    """Return whether an attempt to connect failed because there was no answer. A refusal comes earlier."""
     return clock.monotonic() - began > 0.9 * CONNECT_TIMEOUT
 
 

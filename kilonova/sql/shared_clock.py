@@ -55,11 +55,11 @@ class SharedClock:
             self._previous = None
 
     def utcnow(self) -> datetime:
-        """The database's time."""
+        """Return the database's time."""
         return self._base + timedelta(seconds=self.monotonic())
 
     def monotonic(self) -> float:
-        """The host's monotonic clock."""
+        """Return the host's monotonic clock."""
         return (self._previous or _HOST).monotonic()
 
     def sleep(self, seconds: float) -> None:
@@ -89,7 +89,7 @@ class SharedClock:
 
 
 def database_time(database: Database) -> datetime:
-    """The time of a database's clock."""
+    """Return the time of a database's clock."""
     with database.read() as connection:
         return _EPOCH + timedelta(milliseconds=connection.execute(sa.select(database.now())).scalar_one())
 

@@ -32,7 +32,7 @@ class Shortage(TryAgain):
 
 
 def shortage(error: BaseException) -> TryAgain | None:
-    """The TryAgain to raise in place of an error that a temporary fault caused; None for any other error."""
+    """Return the TryAgain to raise in place of an error that a temporary fault caused; None for any other error."""
     if isinstance(error, TryAgain):
         return error
     what = _describe(error)
@@ -40,7 +40,7 @@ def shortage(error: BaseException) -> TryAgain | None:
 
 
 def is_local(error: BaseException) -> bool:
-    """Whether the error is a temporary fault of this host, and not of a remote server."""
+    """Return whether the error is a temporary fault of this host, and not of a remote server."""
     if isinstance(error, sa.exc.DBAPIError):
         return isinstance(error.orig, sqlite3.Error) and unreachable(error)
     return not isinstance(error, sa.exc.SQLAlchemyError | TryAgain) and shortage(error) is not None

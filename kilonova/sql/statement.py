@@ -66,7 +66,7 @@ class Prepared:
         self._row_type: Any = None
 
     def bind(self, parameters: Parameters) -> tuple[str, list[Any]]:
-        """The text and the positional parameters. Raises StatementError when a parameter is missing."""
+        """Return the text and the positional parameters. Raises StatementError when a parameter is missing."""
         values: Parameters = {**self._constants, **parameters} if self._constants else parameters
         if self._callables:
             values = {**{name: make(None) for name, make in self._callables}, **values}
@@ -85,7 +85,7 @@ class Prepared:
         return self.text, found
 
     def rows(self, description: Sequence[Sequence[Any]], found: Sequence[Sequence[Any]]) -> list[Any]:
-        """The driver's rows as named tuples with Python's types. description: the cursor's."""
+        """Return the driver's rows as named tuples with Python's types. description: the cursor's."""
         if self._row_type is None:
             self._row_processors = [
                 (index, process)
@@ -119,7 +119,7 @@ class Prepared:
         return text, found
 
     def _layout(self, lists: Mapping[str, Sequence[Any]]) -> tuple[str, tuple[str, ...]]:
-        """The text for lists of these lengths, and the names of the parameters in the text's order."""
+        """Return the text for lists of these lengths, and the names of the parameters in the text's order."""
         values = dict.fromkeys(self._names) | {name: list(one) for name, one in lists.items()}
         state = self._compiled.construct_expanded_state(values)
         list_of = {item: name for name, items in state.parameter_expansion.items() for item in items}
@@ -144,7 +144,7 @@ class PreparedStatements:
         self._get = lru_cache(maxsize=_KEPT)(prepare)
 
     def get(self, statement: Any, names: tuple[str, ...] | None, many: bool) -> Prepared:
-        """The prepared form of a statement. names: of the parameters, where they decide about its columns."""
+        """Return the prepared form of a statement. names: of the parameters, where they decide about its columns."""
         return self._get(statement, names, many)
 
     @property
@@ -159,7 +159,7 @@ def _of_dialect(dialect: _Dialect) -> PreparedStatements:
 
 
 def prepared_statements(dialect: sa.Dialect) -> PreparedStatements:
-    """The prepared statements for a dialect. All databases of one kind and version share them."""
+    """Return the prepared statements for a dialect. All databases of one kind and version share them."""
     return _of_dialect(_Dialect(dialect))
 
 
@@ -185,7 +185,7 @@ def _filled_up(values: Any) -> list[Any]:
 
 
 def _defaults(compiled: Any) -> list[tuple[Any, Any]]:
-    """The columns that the statement fills from their defaults, with these."""
+    """Return the columns that the statement fills from their defaults, with these."""
     if compiled.isinsert:
         return [(column, column.default) for column in compiled.insert_prefetch]
     if compiled.isupdate:
@@ -200,7 +200,7 @@ def _result_columns(statement: Any, compiled: Any) -> Sequence[Any]:
 
 
 def _row_type(names: tuple[str, ...]) -> Any:
-    """A named tuple, whose `_mapping` is the row as a dictionary."""
+    """Return a named tuple, whose `_mapping` is the row as a dictionary."""
     plain: Any = namedtuple("Row", names, rename=True)  # type: ignore[misc]  # the fields are known at run time only
     mapping = property(lambda row: dict(zip(names, row, strict=True)))
     return type("Row", (plain,), {"__slots__": (), "_mapping": mapping})

@@ -48,12 +48,12 @@ def only_on(index: sa.Index, dialects: tuple[str, ...]) -> None:
 
 
 def is_made(item: Any, dialect: str) -> bool:
-    """Whether a part of a table definition exists on databases of this kind. See `only_on`."""
+    """Return whether a part of a table definition exists on databases of this kind. See `only_on`."""
     return not isinstance(item, sa.Index) or dialect in item.info.get("dialects", (dialect,))
 
 
 def new_metadata() -> sa.MetaData:
-    """A MetaData that names all constraints, because a migration can only change named ones."""
+    """Return a MetaData that names all constraints, because a migration can only change named ones."""
     return sa.MetaData(
         naming_convention={
             "ix": "ix_%(column_0_label)s",

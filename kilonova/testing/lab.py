@@ -39,7 +39,7 @@ class Lab:
     _token_until: float = field(default=float("-inf"), init=False, repr=False)
 
     def connect(self, user: str = "demo", **options: Any) -> Connection:
-        """A new openstacksdk connection. It ignores clouds.yaml, the OS_* variables and proxies."""
+        """Return a new openstacksdk connection. It ignores clouds.yaml, the OS_* variables and proxies."""
         try:
             import openstack
         except ModuleNotFoundError as error:
@@ -106,7 +106,7 @@ class Lab:
 
 
 def _send(method: str, url: str, body: Any, headers: dict[str, str]) -> tuple[Any, Any]:
-    """The headers and the body of the response. Raises LabError."""
+    """Return the headers and the body of the response. Raises LabError."""
     data = None if body is None else json.dumps(body).encode()
     request = Request(url, data, headers | {"Content-Type": "application/json"}, method=method)
     try:

@@ -41,7 +41,7 @@ def running(directory: Path, config_files: Iterable[Path] = ()) -> Iterator[Lab]
 
 
 def main_cloud(state_dir: Path) -> Lab:
-    """The cloud that runs in a state directory."""
+    """Return the cloud that runs in a state directory."""
     url = json.loads((state_dir / "process.json").read_bytes())["url"]
     secrets = Secrets(**json.loads((state_dir / "secrets.json").read_bytes()))
     return Lab(url, client_entries(url, secrets, None))

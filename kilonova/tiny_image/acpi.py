@@ -19,7 +19,7 @@ _CHECKSUM: Final = 9
 
 
 def table() -> bytes:
-    """The table in ACPI's machine language."""
+    """Return the table in ACPI's machine language."""
     branch = _NOT + _EXISTS + b"\\PICF" + _NO_TARGET + _COPY + _ROUTES + _ROUTES
     code = _IF + bytes([1 + len(branch)]) + branch
     whole = bytearray(_HEADER.pack(b"SSDT", _HEADER.size + len(code), 1, 0, b"TINY", b"ROUTES", 1, b"TINY", 1) + code)

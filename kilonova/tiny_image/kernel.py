@@ -35,12 +35,12 @@ MODULES: Final = (
 
 
 def file(packages: Packages) -> Path:
-    """The kernel itself."""
+    """Return the kernel itself."""
     return max(packages.files.glob("boot/vmlinuz-*"))
 
 
 def options(packages: Packages) -> str:
-    """The kernel's command line."""
+    """Return the kernel's command line."""
     skipped = [f"initcall_blacklist={','.join(_SKIPPED)}"] if _SKIPPING.match(file(packages).name) else []
     return " ".join([*_OPTIONS, *skipped])
 

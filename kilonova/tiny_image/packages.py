@@ -75,14 +75,14 @@ class Packages:
         self._apt("apt-get", "download", *sorted(wanted))
 
     def program(self, name: str) -> Path:
-        """The file of a program."""
+        """Return the file of a program."""
         found = shutil.which(name, path=f"{self.files}/bin:{self.files}/sbin:{self.files}/lib/openssh")
         if found is None:
             raise ImageNotBuilt(reason=f"the packages have no program {name} that may run in {self.files}")
         return Path(found)
 
     def libraries(self, name: str) -> list[Path]:
-        """The shared libraries that a program needs."""
+        """Return the shared libraries that a program needs."""
         listing = run(*self._loader(), "--list", self.program(name))
         return [Path(path) for path in re.findall(r"^\s*lib\S+ => (.+) \(0x", listing, re.M)]
 

@@ -101,7 +101,7 @@ class Bench:
         return need(self.driver, Lifecycle)
 
     def started(self, **changes: Any) -> GuestSpec:
-        """A new guest that runs."""
+        """Return a new guest that runs."""
         spec = msgspec.structs.replace(self.guest(), **changes)
         reached = self.lifecycle.start(self.host, spec)
         assert reached.power_state == states.RUNNING, f"the started guest is {reached}"

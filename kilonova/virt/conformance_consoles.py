@@ -35,7 +35,7 @@ def a_running_guest_has_a_console_that_listens(bench: Bench) -> None:
 
 
 def _connect(address: ConsoleAddress) -> socket.socket:
-    """A connection to a console. Raises OSError if it does not listen."""
+    """Return a connection to a console. Raises OSError if it does not listen."""
     if not address.host.startswith("/"):
         return socket.create_connection((address.host, address.port or address.tls_port or 0), _SECONDS)
     made = socket.socket(socket.AF_UNIX)
@@ -45,7 +45,7 @@ def _connect(address: ConsoleAddress) -> socket.socket:
 
 
 def _error(consoles: RemoteConsoles, host: str, server: str) -> type[KilonovaError] | None:
-    """The error of the first kind that the driver offers."""
+    """Return the error of the first kind that the driver offers."""
     for kind in sorted(set(CONSOLE_TYPES.values())):
         try:
             consoles.console_address(host, server, kind)

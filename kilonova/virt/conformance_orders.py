@@ -34,7 +34,7 @@ def _only_while_it_runs(bench: Bench, order: Callable[[str], object]) -> None:
 
 
 def refused(call: Callable[[], object], error: type[Exception]) -> bool:
-    """Whether the call raises the error."""
+    """Return whether the call raises the error."""
     try:
         call()
     except error:

@@ -112,7 +112,10 @@ class Sources(Protocol):
         ...
 
     def config_drive(self, guest: GuestSpec) -> Mapping[str, bytes]:
-        """The files of the guest's config drive by their paths, for a volume with the label `config-2`. Unavailable."""
+        """Return the files of the guest's config drive by their paths, for a volume with the label `config-2`.
+
+        Unavailable.
+        """
         ...
 
 
@@ -162,7 +165,10 @@ class Health(Protocol):
     """Hypervisors that can die or hang while their agent runs. Their hosts are disabled for that time."""
 
     def silent_hosts(self) -> Collection[str]:
-        """The hosts whose hypervisor does not answer. Does not wait. `Inventory` gives its last answers for them."""
+        """Return the hosts whose hypervisor does not answer.
+
+        Does not wait. `Inventory` gives its last answers for them.
+        """
         ...
 
 
@@ -199,7 +205,7 @@ class Lifecycle(Protocol):
         ...
 
     def guest(self, host: str, server: str) -> GuestState:
-        """The guest as it is. GuestNotFound."""
+        """Return the guest as it is. GuestNotFound."""
         ...
 
     def guests(self, host: str) -> Sequence[GuestState]:
@@ -342,7 +348,7 @@ class ImageCache(Protocol):
         ...
 
     def cached_images(self, host: str) -> Collection[str]:
-        """The ids of the images that the host has."""
+        """Return the ids of the images that the host has."""
         ...
 
 
@@ -413,7 +419,7 @@ class Console(Protocol):
     """What a guest wrote on its serial console."""
 
     def console_output(self, host: str, server: str) -> str:
-        """All of it. GuestNotFound."""
+        """Return all of it. GuestNotFound."""
         ...
 
 
@@ -439,19 +445,19 @@ class Insight(Protocol):
 
 
 def need(driver: Driver, protocol: Callable[..., T]) -> T:
-    """The driver as one of the protocols of this file. NotInDriver when it does not implement it."""
+    """Return the driver as one of the protocols of this file. NotInDriver when it does not implement it."""
     if _implements(type(driver), protocol):
         return driver  # type: ignore[return-value]  # just checked; a protocol class is no type[T] to mypy
     raise NotInDriver(driver=driver.name, protocol=getattr(protocol, "__name__", "that").lower())
 
 
 def offers(driver: Driver, protocol: Callable[..., object]) -> bool:
-    """Whether the driver implements a protocol, for what can be done without."""
+    """Return whether the driver implements a protocol, for what can be done without."""
     return _implements(type(driver), protocol)
 
 
 def silent_hosts(driver: Driver) -> frozenset[str]:
-    """The hosts whose hypervisor does not answer; none for a driver without `Health`."""
+    """Return the hosts whose hypervisor does not answer; none for a driver without `Health`."""
     return frozenset(need(driver, Health).silent_hosts() if offers(driver, Health) else ())
 
 

@@ -68,7 +68,7 @@ def _user_lines(guest: GuestSpec) -> Iterator[str]:
 
 
 def _sectors(guest: GuestSpec, disk: Disk) -> int:
-    """The size in sectors of 512 bytes."""
+    """Return the size in sectors of 512 bytes."""
     if disk.format == "swap":
         return (disk.size or guest.swap_mb) * 2048
     return (disk.size or guest.root_gb) * 2097152

@@ -60,11 +60,11 @@ class ConsoleServer:
         self._connections = 0
 
     def path(self, host: str, server: str, kind: ConsoleKind) -> str:
-        """The path of a console in the request with which a connection begins."""
+        """Return the path of a console in the request with which a connection begins."""
         return f"/{self._secret}/{kind}/{host}/{server}"
 
     def port(self) -> int:
-        """The port on which the consoles listen; the first call opens it. Raises OSError."""
+        """Return the port on which the consoles listen; the first call opens it. Raises OSError."""
         with self._lock:
             if self._socket is None:
                 family = socket.AF_INET6 if ":" in self._address else socket.AF_INET

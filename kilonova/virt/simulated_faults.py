@@ -38,7 +38,7 @@ class InjectedFault:
 
 
 def parse(text: str) -> InjectedFault:
-    """One fault as written in the configuration. FaultInvalid."""
+    """Return one fault as written in the configuration. FaultInvalid."""
     found = _FORM.fullmatch(text.strip())
     if found is None or found["command"] not in COMMANDS:
         raise FaultInvalid(text=text)

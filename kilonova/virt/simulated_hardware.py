@@ -78,7 +78,7 @@ def _pair(option: str, text: str) -> tuple[int, int]:
 
 
 def cells(hardware: Hardware, cpus: int, memory_mb: int) -> tuple[CellFacts, ...]:
-    """The NUMA nodes of a host of so many CPUs and MiB. HardwareInvalid when they cannot be dealt evenly."""
+    """Return the NUMA nodes of a host of so many CPUs and MiB. HardwareInvalid when they cannot be dealt evenly."""
     count = hardware.cells
     if not count:
         return ()
@@ -114,7 +114,7 @@ def _cores(cell: int, cores: int, cells_: int, threads: int) -> Iterable[list[in
 
 
 def devices(hardware: Hardware) -> tuple[PciDevice, ...]:
-    """The devices, each card at a bus of its own."""
+    """Return the devices, each card at a bus of its own."""
     found: list[PciDevice] = []
     cards = [name for name, number in hardware.devices for _ in range(number)]
     for number, name in enumerate(cards):

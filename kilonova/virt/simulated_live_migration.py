@@ -68,7 +68,7 @@ class SimulatedMigrations:
         self._store, self._link, self._fault = store, link, fault
 
     def offer(self, host: str, migration: str, guest: GuestSpec) -> DriverData:
-        """The waiting guest has no power state. It replaces the remains of an earlier stay."""
+        """Return the waiting guest has no power state. It replaces the remains of an earlier stay."""
         known = self._store.get(host, guest.uuid)
         if known is not None and known.power_state in _ON:
             raise CannotMigrate(reason="the destination already runs a guest of this server")
@@ -130,7 +130,7 @@ class SimulatedMigrations:
         return None
 
     def outgoing(self, host: str) -> dict[str, Phase]:
-        """The phases by migration."""
+        """Return the phases by migration."""
         records = map(_decode, self._store.migrations(host).values())
         return {job.migration: job.phase for job in records if isinstance(job, _Outgoing)}
 
@@ -158,7 +158,7 @@ class SimulatedMigrations:
         return guest
 
     def withdraw(self, host: str, server: str, migration: str) -> bool:
-        """A guest that is there for another reason than this migration stays."""
+        """Return a guest that is there for another reason than this migration stays."""
         record = self._record(host, server, migration)
         if record is None:
             return True
@@ -189,7 +189,10 @@ def _local_disks(spec: GuestSpec) -> tuple[int, ...]:
 
 
 def _copied(before: Amounts, seconds: float, link: MigrationLink, *, running: bool) -> Amounts:
-    """The amounts after so many more seconds. Disks go first. Of memory, a running guest dirties a part again."""
+    """Return the amounts after so many more seconds.
+
+    Disks go first. Of memory, a running guest dirties a part again.
+    """
     sent = int(seconds * link.speed * _MIB) if link.speed else before.disk_remaining + before.memory_remaining
     disk = min(sent, before.disk_remaining)
     clean = max(0.0, 1 - link.dirty_rate / link.speed) if running and link.speed else 1.0

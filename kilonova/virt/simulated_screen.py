@@ -41,11 +41,11 @@ class PixelFormat:
         return cls(bits, bool(big_endian), (red, green, blue), (shifts[0], shifts[1], shifts[2]))
 
     def pack(self) -> bytes:
-        """The 16 bytes of the protocol."""
+        """Return the 16 bytes of the protocol."""
         return self._PACKED.pack(self.bits, min(self.bits, 24), self.big_endian, True, *self.maxima, *self.shifts)
 
     def pixel(self, colour: tuple[int, int, int]) -> bytes:
-        """A colour as the bytes of a pixel."""
+        """Return a colour as the bytes of a pixel."""
         parts = zip(colour, self.maxima, self.shifts, strict=True)
         value = sum((part * most // 255) << shift for part, most, shift in parts) & ((1 << self.bits) - 1)
         return value.to_bytes(self.bits // 8, "big" if self.big_endian else "little")
@@ -92,7 +92,7 @@ class Screen:
         return "\n".join("".join(line).rstrip() for line in self._lines)
 
     def pixels(self, line: int, form: PixelFormat) -> bytes:
-        """The pixels of one line of text, from left to right and top to bottom."""
+        """Return the pixels of one line of text, from left to right and top to bottom."""
         ink, paper = form.pixel(_TEXT), form.pixel(_BACKGROUND)
         cells = {
             dots: paper + b"".join(ink if dots >> bit & 1 else paper for bit in reversed(range(font.WIDTH))) + 2 * paper

@@ -42,7 +42,7 @@ def boots_in(sources: Sources | None, image: Image) -> int:
 
 
 def is_frozen(store: GuestStore, guest: Guest) -> bool:
-    """Whether the file systems of a guest are frozen, as its console says."""
+    """Return whether the file systems of a guest are frozen, as its console says."""
     said = [line for line in store.written_lines(guest.host, guest.spec.uuid) if line in (_FROZEN, _THAWED)]
     return said[-1:] == [_FROZEN]
 

@@ -93,14 +93,14 @@ class GuestStore:
         return self._file
 
     def get(self, host: str, server: str) -> Guest | None:
-        """The guest, if it is there."""
+        """Return the guest, if it is there."""
         sql = f"SELECT {_COLUMNS} FROM guests WHERE server = ? AND host = ?"
         with self._file.connection() as db:
             row = db.execute(sql, (server, host)).fetchone()
         return None if row is None else _guest(row)
 
     def on(self, host: str) -> list[Guest]:
-        """The guests of a host, ordered by id."""
+        """Return the guests of a host, ordered by id."""
         sql = f"SELECT {_COLUMNS} FROM guests WHERE host = ? ORDER BY server"
         with self._file.connection() as db:
             rows = db.execute(sql, (host,)).fetchall()
@@ -157,7 +157,7 @@ class GuestStore:
         return 0 if row is None else int(row[0])
 
     def rescue_image(self, host: str, server: str) -> str | None:
-        """The image that a guest is rescued with; None for one that is not in rescue."""
+        """Return the image that a guest is rescued with; None for one that is not in rescue."""
         with self._file.connection() as db:
             row = db.execute("SELECT image FROM rescues WHERE host = ? AND server = ?", (host, server)).fetchone()
         return None if row is None else str(row[0])
@@ -168,7 +168,7 @@ class GuestStore:
             db.execute("INSERT INTO console_lines (host, server, line) VALUES (?, ?, ?)", (host, server, line))
 
     def written_lines(self, host: str, server: str) -> list[str]:
-        """The lines of `write_line`, oldest first."""
+        """Return the lines of `write_line`, oldest first."""
         sql = "SELECT line FROM console_lines WHERE host = ? AND server = ? ORDER BY number"
         with self._file.connection() as db:
             return [row[0] for row in db.execute(sql, (host, server))]
@@ -184,7 +184,7 @@ class GuestStore:
             db.execute("DELETE FROM mounts WHERE host = ? AND server = ? AND share = ?", (host, server, share))
 
     def mounted(self, host: str, server: str) -> set[str]:
-        """The shares that are mounted for a guest."""
+        """Return the shares that are mounted for a guest."""
         with self._file.connection() as db:
             sql = "SELECT share FROM mounts WHERE host = ? AND server = ?"
             return {row[0] for row in db.execute(sql, (host, server))}
@@ -195,12 +195,12 @@ class GuestStore:
             db.execute("INSERT OR IGNORE INTO cached_images VALUES (?, ?)", (host, image))
 
     def images_on(self, host: str) -> list[str]:
-        """The images in the cache of a host."""
+        """Return the images in the cache of a host."""
         with self._file.connection() as db:
             return [row[0] for row in db.execute("SELECT image FROM cached_images WHERE host = ?", (host,))]
 
     def migrations(self, host: str) -> dict[str, bytes]:
-        """The records of the last live migration of a host's guests, by server."""
+        """Return the records of the last live migration of a host's guests, by server."""
         with self._file.connection() as db:
             return dict(db.execute("SELECT server, record FROM live_migrations WHERE host = ?", (host,)))
 
@@ -213,7 +213,7 @@ class GuestStore:
                 db.execute("INSERT OR REPLACE INTO live_migrations VALUES (?, ?, ?)", (host, server, record))
 
     def hosts_of(self, server: str) -> list[str]:
-        """The hosts with a guest of this server."""
+        """Return the hosts with a guest of this server."""
         with self._file.connection() as db:
             return [row[0] for row in db.execute("SELECT host FROM guests WHERE server = ?", (server,))]
 

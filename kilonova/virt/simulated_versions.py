@@ -59,7 +59,7 @@ def discard(store: GuestStore, host: str, server: str, migration: str, version: 
 
 
 def _key(db: sqlite3.Connection, host: str, server: str, migration: str, version: Version) -> str | None:
-    """The id under which the store has a version; None if the host does not have it."""
+    """Return the id under which the store has a version; None if the host does not have it."""
     sql = "SELECT server FROM versions WHERE host = ? AND server IN (?, ?) AND migration = ? AND version = ?"
     row = db.execute(sql, (host, server, server + ASIDE, migration, version)).fetchone()
     return None if row is None else str(row[0])

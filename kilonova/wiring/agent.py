@@ -18,7 +18,7 @@ from kilonova.wiring.service_users import ServiceUsers
 
 
 def agent(conf: Any) -> Cloud:
-    """An agent with the configured driver. It calls its cell's bus, Placement and the image service."""
+    """Return an agent with the configured driver. It calls its cell's bus, Placement and the image service."""
     directory = Path(conf.state_path)
     directory.mkdir(parents=True, exist_ok=True)
     bus = open_bus(conf)

@@ -27,7 +27,7 @@ LOG = logging.getLogger(__name__)
 
 
 def api(conf: Any, host: str, port: int) -> Cloud:
-    """The process of the Compute API."""
+    """Return the process of the Compute API."""
     shared = region(conf, for_clients=True)
     try:
         shared.bus.connect()  # before the first request, which may need it
@@ -43,7 +43,7 @@ def api(conf: Any, host: str, port: int) -> Cloud:
 
 
 def api_app(conf: Any, shared: Region | None = None) -> WsgiApp:
-    """The WSGI application: the Compute API at `/` and `/compute`, the scheduler's API at `/scheduler`."""
+    """Return the WSGI application: the Compute API at `/` and `/compute`, the scheduler's API at `/scheduler`."""
     shared = shared or region(conf, for_clients=True)
     derived.correct_at_start(derived_tables.of_region(shared.cells))
     policy, scheduler_policy = Policy(compute_rules(), conf), make_policy(scheduler_api.OPS, conf)

@@ -95,7 +95,7 @@ def conductor(conf: Any, instance: int = 1) -> Cloud:
 
 
 def _process(conf: Any, instance: int, parts: list[Any], shared: Region, process_meters: Meters) -> Cloud:
-    """The process, with an HTTP server for `/metrics` if `[prometheus] conductor_port` is set."""
+    """Return the process, with an HTTP server for `/metrics` if `[prometheus] conductor_port` is set."""
     if conf.prometheus.conductor_port is None or not process_meters.on:
         return process(parts, shared.databases)
     host, port = conf.prometheus.conductor_host, conf.prometheus.conductor_port + instance - 1
@@ -107,7 +107,7 @@ def _process(conf: Any, instance: int, parts: list[Any], shared: Region, process
 
 
 def _region_journals(shared: Region) -> list[str]:
-    """The API database and cell0, after a check that cell0 has its tables."""
+    """Return the API database and cell0, after a check that cell0 has its tables."""
     cell0 = next((cell for cell in shared.cells.every() if cell.uuid == CELL0), None)
     if cell0 is None:
         raise CellZeroMissing

@@ -20,7 +20,7 @@ OWN_PATH = "/console"
 
 
 def consoleproxy(conf: Any, host: str, port: int) -> Cloud:
-    """The process of the console proxy."""
+    """Return the process of the console proxy."""
     shared = region(conf, for_clients=True)
     try:
         proxy = console_proxy(conf, shared.api())
@@ -38,12 +38,12 @@ def consoleproxy(conf: Any, host: str, port: int) -> Cloud:
 
 
 def console_proxy(conf: Any, api: ApiContext) -> ConsoleProxy:
-    """The ASGI application."""
+    """Return the ASGI application."""
     return ConsoleProxy(partial(remote_consoles.find_console, api), from_conf(conf))
 
 
 def own_proxy_options(base_url: str) -> dict[str, str]:
-    """The options that lead all consoles to the proxy of the cloud in one process at this URL."""
+    """Return the options that lead all consoles to the proxy of the cloud in one process at this URL."""
     return {
         "vnc.novncproxy_base_url": f"{base_url}{OWN_PATH}/vnc_auto.html",
         "spice.html5proxy_base_url": f"{base_url}{OWN_PATH}/spice_auto.html",

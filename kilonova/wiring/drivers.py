@@ -33,7 +33,7 @@ def _simulated(conf: Any, directory: Path, sources: Sources) -> Driver:
 
 
 def _libvirt(conf: Any, _directory: Path, sources: Sources) -> Driver:
-    """The driver for the system's libvirt on this host."""
+    """Return the driver for the system's libvirt on this host."""
     from kilonova.virt.libvirt import binding
     from kilonova.virt.libvirt.connection import Connection
     from kilonova.virt.libvirt.driver import LibvirtDriver
@@ -68,7 +68,7 @@ OURS: Final[Mapping[str, Factory]] = {"simulated": _simulated, "libvirt.LibvirtD
 
 
 def open_driver(conf: Any, directory: Path, sources: Sources) -> Driver:
-    """The configured driver. ConfigError when there is none of that name, or it cannot be loaded or opened."""
+    """Return the configured driver. ConfigError when there is none of that name, or it cannot be loaded or opened."""
     name = conf.compute_driver or "simulated"
     factory = _factory(name)
     try:

@@ -95,7 +95,7 @@ class EmbeddedSettings:
 
 @cache
 def streamed_operations(*prefixes: str) -> Router:
-    """The operations that read their request body as a stream, by their whole path below each prefix."""
+    """Return the operations that read their request body as a stream, by their whole path below each prefix."""
     services: dict[str, tuple[AnyOp, ...]] = {"image": images.OPS, "lab": comparisons.OPS}
     rows = [(f"/{name}{op.path}", op) for name, ops in services.items() for op in ops if op.stream]
     return Router(replace(op, path=prefix + path) for prefix in prefixes for path, op in rows)
@@ -199,7 +199,7 @@ class Embedded:
         return clients_over(ServiceUsers(self._conf, self._route, self.tokens("nova")).rest)
 
     def behind(self, service: str, policy: Policy | None = None) -> Callable[[WsgiApp], WsgiApp]:
-        """A function that puts middleware before a service.
+        """Return a function that puts middleware before a service.
 
         policy: decides who is an administrator; default: compute's.
         """
@@ -209,7 +209,7 @@ class Embedded:
         )
 
     def build(self, clients: Clients, compute_url: str) -> tuple[dict[str, WsgiApp], list[Any]]:
-        """The applications by prefix, and parts that need to be started.
+        """Return the applications by prefix, and parts that need to be started.
 
         clients: images reads project limits from identity, volumes reads images. compute_url: where network and volumes
         send events. Raises RemoteUnavailable if an external Keystone does not answer.

@@ -32,7 +32,7 @@ HEADER: Final = "X-Kilonova-Embedded"
 
 
 def embedded(conf: Any) -> Cloud:
-    """The process of the embedded services."""
+    """Return the process of the embedded services."""
     options = conf.embedded
     if not options.services:
         raise NeedsSetting(group="embedded", name="services")

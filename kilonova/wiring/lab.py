@@ -44,7 +44,7 @@ _OPERATIONS: Final[Operations] = {
 def laboratory(
     settings: AllInOne, api: ApiContext, agent: Agent, directory: AgentDirectory, controls: Controls
 ) -> LabContext | None:
-    """The laboratory of a cloud that has not started yet; None if other machines can reach the cloud."""
+    """Return the laboratory of a cloud that has not started yet; None if other machines can reach the cloud."""
     if not is_loopback(settings.host):
         return None
     return LabContext(
@@ -56,7 +56,7 @@ def laboratory(
 
 
 def _replay(settings: AllInOne, recording: Recording) -> Replay:
-    """A replay calls the cloud through its socket, so that faults and seeds treat it as any other client."""
+    """Return a replay calls the cloud through its socket, so that faults and seeds treat it as any other client."""
     authority, secrets = settings.certificate.authority if settings.certificate else None, settings.secrets
     passwords = {"admin": secrets.admin_password, "demo": secrets.demo_password, "alt_demo": secrets.alt_demo_password}
     transport = SocketTransport(cafile=str(authority) if authority else None)
@@ -64,7 +64,7 @@ def _replay(settings: AllInOne, recording: Recording) -> Replay:
 
 
 def lab_apps(lab: LabContext | None, embedded: Embedded) -> dict[str, WsgiApp]:
-    """The laboratory's API under its prefix, if there is a laboratory."""
+    """Return the laboratory's API under its prefix, if there is a laboratory."""
     if lab is None:
         return {}
     return {"lab": make_app(lab, auth_uri=embedded.settings.identity_url, behind=embedded.behind("lab"))}

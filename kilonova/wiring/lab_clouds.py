@@ -88,7 +88,7 @@ class LabClouds:
                 self.delete(cloud.id)
 
     def create(self, hosts: int, seed: int | None) -> LabCloud:
-        """A new cloud that runs. Raises TooManyClouds and CloudNotRunning."""
+        """Return a new cloud that runs. Raises TooManyClouds and CloudNotRunning."""
         usual = (hosts, seed) == (DEFAULT_HOSTS, None)
         self._take_place()
         try:
@@ -105,15 +105,15 @@ class LabClouds:
         return cloud
 
     def all(self) -> list[LabCloud]:
-        """The clouds, oldest first."""
+        """Return the clouds, oldest first."""
         return [running.cloud for running in list(self._running.values())]
 
     def get(self, cloud_id: str) -> LabCloud:
-        """The description of a cloud. Raises NoSuchCloud."""
+        """Return the description of a cloud. Raises NoSuchCloud."""
         return self._find(cloud_id).cloud
 
     def serving(self, cloud_id: str) -> ReplaceableCloud:
-        """The application of a cloud. Raises NoSuchCloud."""
+        """Return the application of a cloud. Raises NoSuchCloud."""
         return self._find(cloud_id).app
 
     def delete(self, cloud_id: str) -> None:

@@ -19,7 +19,7 @@ LOG = logging.getLogger(__name__)
 
 
 def metadata(conf: Any, host: str, port: int) -> Cloud:
-    """The process of the metadata service."""
+    """Return the process of the metadata service."""
     shared = region(conf, for_clients=True)
     try:
         app = metadata_app(conf, shared)
@@ -35,7 +35,7 @@ def metadata(conf: Any, host: str, port: int) -> Cloud:
 
 
 def metadata_app(conf: Any, shared: Region | None = None) -> WsgiApp:
-    """The WSGI application, at `/` and `/metadata`."""
+    """Return the WSGI application, at `/` and `/metadata`."""
     settings = metadata_settings.from_conf(conf)
     if settings.proxy and not settings.secret:
         LOG.warning(

@@ -19,7 +19,7 @@ TABLES: Final = {
 
 
 def meters(conf: Any) -> Meters:
-    """The meters of a process, enabled by `[prometheus]`. Raises MetricsDirectoryMissing."""
+    """Return the meters of a process, enabled by `[prometheus]`. Raises MetricsDirectoryMissing."""
     made = Meters((row for rows in TABLES.values() for row in rows), on=conf.prometheus.enabled)
     made.watch(process_metrics.read)
     return made

@@ -244,7 +244,7 @@ def _control_plane(
     conductor: Conductor,
     process_meters: Meters,
 ) -> list[Any]:
-    """The scheduler and the conductor of the only cell, and then `used`, the parts that workflows call."""
+    """Return the scheduler and the conductor of the only cell, and then `used`, the parts that workflows call."""
     cells, bus = api.cells, api.bus
     others = ExternalServices(api.identity, api.network, api.placement)
     scheduling = make_scheduler(conf, cells, api.placement, others, conf.host)
@@ -287,7 +287,7 @@ def _real_hosts(conf: Any, settings: AllInOne, api: ApiContext, embedded: Embedd
 
 
 def _hypervisors(conf: Any, settings: AllInOne, api: ApiContext, real: RealHosts | None) -> tuple[Agent, Part]:
-    """An agent for the hypervisors, and the part that runs it."""
+    """Return an agent for the hypervisors, and the part that runs it."""
     directory, all_hosts = settings.state_dir, settings.seed is not None or settings.temporary or real is not None
     driver = real.driver if real else open_driver(conf, directory, AgentSources(api.bus, api.images))
     if settings.temporary and isinstance(driver, SimulatedDriver):

@@ -85,12 +85,12 @@ class Databases:
             database.retire()
 
     def elsewhere(self) -> list[str]:
-        """The addresses of the databases that are not files in the cloud's own directory of databases."""
+        """Return the addresses of the databases that are not files in the cloud's own directory of databases."""
         own = set(self._settings.database_dir.absolute().glob("*.db"))
         return [masked(one.url) for one in self.opened if Path(one.url.database or "") not in own]
 
     def _files(self) -> list[Path]:
-        """All SQLite files of the cloud. The last one is that which a first start creates last."""
+        """Return all SQLite files of the cloud. The last one is that which a first start creates last."""
         conf, directory = self.conf, self._settings.state_dir
         urls = [
             databases.address(conf, "api_database"),

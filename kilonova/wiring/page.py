@@ -48,7 +48,7 @@ def with_page_beside_keystone(apis: WsgiApp, services: Iterable[str], conf: Any,
 
 
 def _as_client(apis: WsgiApp, address: str) -> WsgiTransport:
-    """A transport whose requests count as the client's. The process's own have no limit on wrong passwords."""
+    """Return a transport whose requests count as the client's. The process's own have no limit on wrong passwords."""
     return WsgiTransport(lambda environ, start: apis(environ | {IN_PROCESS: False, "REMOTE_ADDR": address}, start))
 
 

@@ -110,7 +110,7 @@ class Part:
 
 
 def process(parts: list[Any], databases: list[Database], reload: Callable[[], None] | None = None) -> Cloud:
-    """A process without an HTTP server."""
+    """Return a process without an HTTP server."""
     made = Cloud("", parts, databases, None)
     made.reload = reload
     return made
@@ -142,7 +142,7 @@ class ComputeForEmbedded:
         self._compute.swap_volume(server, old, new)
 
     def attachment_of(self, server: str, volume: str) -> str | None:
-        """The id of the attachment by which a server has a volume; None if it does not have it."""
+        """Return the id of the attachment by which a server has a volume; None if it does not have it."""
         return self._compute.attachment_of(server, volume)
 
 
@@ -153,7 +153,7 @@ def mounted(
     meters: Meters = OFF,
     base_url: str | None = None,
 ) -> WsgiApp:
-    """One WSGI application for several, each below its name, with `/healthz` and, if enabled, `/metrics`.
+    """Return one WSGI application for several, each below its name, with `/healthz` and, if enabled, `/metrics`.
 
     otherwise: handles all other paths. base_url: for links in responses; None for that of the request.
     """
@@ -201,7 +201,7 @@ def below(prefix: str, app: WsgiApp) -> WsgiApp:
 
 
 def refuse(start_response: Callable[..., Any], error: KilonovaError) -> Iterable[bytes]:
-    """The response to a request that reaches no service."""
+    """Return the response to a request that reaches no service."""
     shown = {"code": error.status, "title": REASONS[error.status], "message": error.text}
     return answer(start_response, f"{error.status} {shown['title']}", {"error": shown})
 

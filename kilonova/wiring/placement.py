@@ -26,7 +26,7 @@ from kilonova.wiring.www_authenticate import auth_uri
 
 
 def placement_app(conf: Any, database: Database | None = None) -> WsgiApp:
-    """The WSGI application, at `/` and `/placement`. conf: options of the application `placement`.
+    """Return the WSGI application, at `/` and `/placement`. conf: options of the application `placement`.
 
     database: Placement's, with its tables. Without it, the configured one is opened, and the process takes over its
     clock.
@@ -46,7 +46,7 @@ def placement_app(conf: Any, database: Database | None = None) -> WsgiApp:
 
 
 def placement_service(conf: Any, host: str, port: int) -> Cloud:
-    """The process of Placement. Raises NeedsSetting and NoAuthElsewhere."""
+    """Return the process of Placement. Raises NeedsSetting and NoAuthElsewhere."""
     if not conf.placement_database.connection:
         raise NeedsSetting(group="placement_database", name="connection")
     if conf.api.auth_strategy == NOAUTH and not is_loopback(host):

@@ -56,11 +56,11 @@ class RealHosts:
         return [wires, Part(self.resume_guests, lambda: None)]
 
     def is_migrating(self) -> bool:
-        """Whether a live migration is in progress."""
+        """Return whether a live migration is in progress."""
         return any(map(whole_host.is_migrating, self._hosts))
 
     def memory_in_use(self) -> int:
-        """The bytes that `save_guests` writes at most."""
+        """Return the bytes that `save_guests` writes at most."""
         return sum(map(whole_host.memory_in_use, self._hosts))
 
     def save_guests(self) -> None:

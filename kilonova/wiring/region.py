@@ -70,7 +70,7 @@ class Region:
         return notifications.from_conf(self.conf)
 
     def api(self, journals: Sequence[str] | None = None) -> ApiContext:
-        """The context of use cases and workflows. journals: the databases whose workflows this process runs."""
+        """Return the context of use cases and workflows. journals: the databases whose workflows this process runs."""
         clients = self.clients
         return ApiContext(
             cells=self.cells,
@@ -198,7 +198,7 @@ class _TransportUrls:
         self._known: dict[str, str] = {}
 
     def of(self, database: str) -> str | None:
-        """The transport URL for a cell or `api`; None if it is that of this process."""
+        """Return the transport URL for a cell or `api`; None if it is that of this process."""
         if database == API:
             return self._region
         if database not in self._known:
@@ -209,7 +209,7 @@ class _TransportUrls:
         return None if place(address) == self._own else address
 
     def cell_of_agent(self, cells: Cells) -> Callable[[str], str | None]:
-        """A function that finds the cell of an agent by its id. It remembers each for a minute."""
+        """Return a function that finds the cell of an agent by its id. It remembers each for a minute."""
         known: dict[str, tuple[str, float]] = {}
 
         def find(agent: str) -> str | None:
@@ -225,7 +225,7 @@ class _TransportUrls:
 
 
 def own_cell(conf: Any, cells: Cells) -> str | None:
-    """The cell whose database the configuration names; None if it names none.
+    """Return the cell whose database the configuration names; None if it names none.
 
     Raises CellNotMapped, and the errors of `region` if the cell's tables are not those of this version.
     """

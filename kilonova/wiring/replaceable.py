@@ -130,7 +130,7 @@ class ReplaceableCloud:
         LOG.info("The cloud at %s was restored from the snapshot %s", self._settings.base_url, name)
 
     def snapshots(self) -> list[Snapshot]:
-        """The snapshots, oldest first."""
+        """Return the snapshots, oldest first."""
         return self._files.snapshots()
 
     def save(self, name: str, *, replace: bool) -> Snapshot:
@@ -166,7 +166,7 @@ class ReplaceableCloud:
             self._gate.enter()
 
     def _save_with_guests(self, hosts: RealHosts, name: str, replace: bool) -> Snapshot:
-        """The next start resumes the guests: after this save, after a crash in it, and after a restore."""
+        """Return the next start resumes the guests: after this save, after a crash in it, and after a restore."""
         self._files.check_name(name, replace=replace)
         self._require_ready()
         _refuse_migration(hosts)
@@ -260,5 +260,5 @@ def _refuse_migration(hosts: RealHosts) -> None:
 
 
 def not_running(error: Exception) -> CloudNotRunning:
-    """The error for the client of a cloud that could not start."""
+    """Return the error for the client of a cloud that could not start."""
     return CloudNotRunning(reason=(error.text if isinstance(error, KilonovaError) else reason(error)).rstrip("."))

@@ -19,7 +19,7 @@ from kilonova.wiring.scheduler_core import make_scheduler
 
 
 def scheduler(conf: Any, instance: int = 1) -> Cloud:
-    """The process of a scheduler. Any number of them can share the work."""
+    """Return the process of a scheduler. Any number of them can share the work."""
     shared = region(conf)
     first = next(iter(shared.cells), None)
     try:

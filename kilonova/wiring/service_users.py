@@ -35,15 +35,15 @@ class ServiceUsers:
             LOG.warning("[service_user] send_service_user_token = false has no effect: a service token is always sent.")
 
     def credentials_of(self, group: str) -> str | None:
-        """The group whose credentials apply to a group; None if none has any."""
+        """Return the group whose credentials apply to a group; None if none has any."""
         return next((name for name in (group, *CREDENTIALS) if has_credentials(self._conf, name)), None)
 
     def transport(self, group: str) -> Transport:
-        """A transport with the TLS options and the timeout of a group."""
+        """Return a transport with the TLS options and the timeout of a group."""
         return self._route(socket_transport(connection_options(self._conf, group)))
 
     def tokens(self, group: str = CREDENTIALS[0]) -> ServiceTokens:
-        """The tokens of the credentials that apply to a group. Raises CredentialsUnusable."""
+        """Return the tokens of the credentials that apply to a group. Raises CredentialsUnusable."""
         owner = self.credentials_of(group) or group
         if owner not in self._tokens:
             groups = tuple(dict.fromkeys((owner, *CREDENTIALS)))
@@ -51,7 +51,10 @@ class ServiceUsers:
         return self._tokens[owner]
 
     def rest(self, group: str) -> RestClient:
-        """A client of the service that a group describes. It sends a service token. Raises CredentialsUnusable."""
+        """Return a client of the service that a group describes.
+
+        It sends a service token. Raises CredentialsUnusable.
+        """
         if self._default is not None:
             service = self._default
             # Without a file there are no credentials, and the start does not need to import keystoneauth.

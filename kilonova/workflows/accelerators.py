@@ -70,7 +70,10 @@ def release(api: ApiContext, run: AnyRun, profile: str) -> Outcome[Any]:
 
 
 def describe_bound(api: ApiContext, server: str) -> list[dict[str, Any]]:
-    """The ARQs that are bound to a server, as hypervisors get them. Raises AcceleratorsMissing if there are none."""
+    """Return the ARQs that are bound to a server, as hypervisors get them.
+
+    Raises AcceleratorsMissing if there are none.
+    """
     found = api.accelerators.list_requests(server)
     if not found:
         raise AcceleratorsMissing(server=server)
@@ -176,7 +179,7 @@ def _event_status(run: AnyRun, arq: str) -> str | None:
 
 
 def _description(arq: Doc) -> dict[str, Any]:
-    """The fields of a bound ARQ that hypervisors need."""
+    """Return the fields of a bound ARQ that hypervisors need."""
     return {
         key: arq.get(key)
         for key in ("uuid", "device_profile_group_id", "device_rp_uuid", "attach_handle_type", "attach_handle_info")

@@ -94,7 +94,7 @@ def _call_step(services: Services, run: ActiveRun, step: Step[Any, Any]) -> bool
 
 
 def start_failed(run: ActiveRun, error: Exception) -> Checkpoint:
-    """The checkpoint of a new workflow for which the recorder could not record the start."""
+    """Return the checkpoint of a new workflow for which the recorder could not record the start."""
     step = run.plan.steps[0]
     return machine.step_failed(run.plan, machine.started(run.checkpoint, now_ms()), _to_failure(error, step), now_ms())
 
@@ -121,7 +121,7 @@ def _handle_outcome(services: Services, run: ActiveRun, step: Step[Any, Any], ou
 
 
 def _done_at_once(services: Services, run: ActiveRun, step: Step[Any, Any], checkpoint: Checkpoint) -> Done[Any] | None:
-    """The outcome of the step that begins with this checkpoint, if it does nothing outside the databases."""
+    """Return the outcome of the step that begins with this checkpoint, if it does nothing outside the databases."""
     if step.at_once is None:
         return None
     before = run.checkpoint
@@ -319,7 +319,7 @@ def _raise_if_engine_retries(run: ActiveRun, error: Exception) -> None:
 
 
 def engine_retries(error: Exception, failures: int) -> bool:
-    """Whether the engine repeats a call after this error, without counting it as a failure of the step.
+    """Return whether the engine repeats a call after this error, without counting it as a failure of the step.
 
     It does so for as long as the machine lacks disk space, memory or its database, and up to WRITE_TRIES times after
     other lost connections and deadlocks. failures: the number of such errors in a row so far.

@@ -24,7 +24,7 @@ _LONGEST_CREATION_S = 6 * 3600
 
 @declare
 def delete_volumes() -> Workflow[DeleteVolumes, NoState]:
-    """Gives back the volumes of a server that was not built. If it was deleted, delete_on_termination applies."""
+    """Give back the volumes of a server that was not built. If it was deleted, delete_on_termination applies."""
     return Workflow(
         "delete_volumes",
         DeleteVolumes,
@@ -47,7 +47,7 @@ def mirror_aggregates() -> Workflow[MirrorAggregates, NoState]:
 
 @declare
 def forget_host() -> Workflow[ForgetHost, NoState]:
-    """Removes a deleted host from Placement and from the API database."""
+    """Remove a deleted host from Placement and from the API database."""
     return Workflow(
         "forget_host",
         ForgetHost,

@@ -14,7 +14,7 @@ class RequestLost(StepFailed):
 
 
 def if_answered(act: StepFunction[Any, Any]) -> StepFunction[Any, Any]:
-    """The step function `act`. It raises RequestLost, to undo the workflow, when the request got no answer."""
+    """Return the step function `act`. It raises RequestLost, to undo the workflow, when the request got no answer."""
 
     def do(api: Any, run: AnyRun) -> Outcome[Any]:
         if not run.order.answered:

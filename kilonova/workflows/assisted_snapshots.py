@@ -43,7 +43,7 @@ SnapshotRun = Run[AssistedSnapshot, SnapshotState]
 
 @declare
 def assisted_snapshot() -> Workflow[AssistedSnapshot, SnapshotState]:
-    """Takes or merges a snapshot of an attached volume that is a file, for the volume service."""
+    """Take or merges a snapshot of an attached volume that is a file, for the volume service."""
     return Workflow(
         "assisted_snapshot",
         AssistedSnapshot,

@@ -160,7 +160,7 @@ def _release_claims(api: ApiContext, uuids: Collection[str]) -> None:
 
 
 def _with_hosts(api: ApiContext, group: GroupSpec) -> GroupSpec:
-    """The group with the hosts of its members."""
+    """Return the group with the hosts of its members."""
     hosts = {host for _, host in group_hosts.held(api.cells, group.uuid)}
     return msgspec.structs.replace(group, hosts=tuple(sorted(hosts)))
 
@@ -190,7 +190,7 @@ def _cell_of(selections: tuple[Selection, ...] | None) -> str:
 
 
 def build_id(run_id: str, server: str) -> str:
-    """The id of a server's workflow `build`. It is the same in every try, so that only one is inserted."""
+    """Return the id of a server's workflow `build`. It is the same in every try, so that only one is inserted."""
     return ids.derived_uuid(run_id, server)
 
 
@@ -257,7 +257,7 @@ def _new_build(
     *,
     has_volumes: bool,
 ) -> NewWorkflow:
-    """The workflow that builds a server on its selected hosts."""
+    """Return the workflow that builds a server on its selected hosts."""
     profile = profile_of(spec.flavor.extra_specs)
     params = Build(
         selections,
@@ -281,7 +281,10 @@ def _new_build(
 
 
 def _sealed_password(api: ApiContext, run: BootRun) -> str | None:
-    """The encrypted password for the guests. One that release 0.1.0 has journaled in plain text is encrypted here."""
+    """Return the encrypted password for the guests.
+
+    One that release 0.1.0 has journaled in plain text is encrypted here.
+    """
     plain = run.params.password
     if plain and api.passwords:
         return api.passwords.seal(plain)
@@ -390,7 +393,7 @@ def failed(api: ApiContext, run: BootRun, failure: Any) -> None:
 
 
 def _cells_of(api: ApiContext, uuids: Sequence[str]) -> dict[str, str]:
-    """The cells of those servers that were handed over to the cell of a host."""
+    """Return the cells of those servers that were handed over to the cell of a host."""
     with api.cells.api.read() as connection:
         known = requests.mappings(connection, uuids)
     return {uuid: row.cell_uuid for uuid, row in known.items() if row.cell_uuid and row.cell_uuid != CELL0}

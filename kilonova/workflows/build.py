@@ -223,7 +223,7 @@ def _destroy(_api: ApiContext, run: BuildRun, ticket: Ticket) -> Destroy:
 
 
 def _password(api: ApiContext, run: BuildRun) -> str | None:
-    """The guest's administrator password, decrypted. Raises PasswordUnreadable."""
+    """Return the guest's administrator password, decrypted. Raises PasswordUnreadable."""
     sealed = run.params.sealed_password
     return api.passwords.open(sealed) if sealed else run.params.password
 
@@ -300,10 +300,10 @@ def failed(api: ApiContext, run: BuildRun, failure: Failure) -> Write:
 
 
 def next_candidate(api: ApiContext, run: BuildRun) -> bool:
-    """Whether the scheduler selected another alternate."""
+    """Return whether the scheduler selected another alternate."""
     return run.attempt < len(run.params.selections)
 
 
 def retriable(failure: Failure) -> bool:
-    """Whether the build may be tried on another host after this failure."""
+    """Return whether the build may be tried on another host after this failure."""
     return failure.retriable and failure.code != "cancelled"

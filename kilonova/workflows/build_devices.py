@@ -33,7 +33,7 @@ class NoUserToken(KilonovaError):
 
 
 def local_disks(api: ApiContext, run: BuildRun) -> Done[BuildState] | None:
-    """The disks of a server without volumes."""
+    """Return the disks of a server without volumes."""
     if run.params.has_volumes:
         return None
     mapped = block_devices.of(api.cells.database(run.database), run.subject)
@@ -74,7 +74,10 @@ def devices(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
 def _volume_of(
     api: ApiContext, run: BuildRun, server: Server, device: BlockDevice, *, may_exist: bool
 ) -> dict[str, Any]:
-    """The volume of a device, created if there is none. may_exist: the request or an earlier call may have done so."""
+    """Return the volume of a device, created if there is none.
+
+    may_exist: the request or an earlier call may have done so.
+    """
     if device.volume_id:
         return api.volumes.show(run.ctx, device.volume_id)
     if may_exist and (found := device_volumes.created_for(api, run.ctx, device)) is not None:

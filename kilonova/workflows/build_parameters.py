@@ -61,5 +61,5 @@ def server_of(api: ApiContext, run: BuildRun) -> Server:
 
 
 def is_repeated(run: BuildRun) -> bool:
-    """Whether an earlier call of the step may have created something in another service."""
+    """Return whether an earlier call of the step may have created something in another service."""
     return run.epoch > 1 or run.tries > 0

@@ -136,7 +136,7 @@ class CommandOutbox:
         return len(lost)
 
     def open_counts(self, agent: str) -> tuple[int, int]:
-        """The numbers of sent and of queued commands of an agent."""
+        """Return the numbers of sent and of queued commands of an agent."""
         with self._lock:
             waiting = [*self._queued.get((agent, True), ()), *self._queued.get((agent, False), ())]
             return len(self._sent.get(agent, ())), sum(command.id in self._commands for command in waiting)

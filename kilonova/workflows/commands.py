@@ -30,7 +30,7 @@ def command(
     seconds: float = 3600.0,
     done: Callable[[Any, AnyRun, dict[str, Any]], Done[Any]] | None = None,
 ) -> StepFunction[Any, Any]:
-    """A step function that sends one command to the agent of `host(run)` and waits for its report.
+    """Return a step function that sends one command to the agent of `host(run)` and waits for its report.
 
     build(api, run, ticket) makes the request. It is called again after a restart or an adoption, and must then return
     an equal request but for the ticket's epoch. done(api, run, result) turns the agent's result into the step's.
@@ -66,7 +66,7 @@ def command(
 
 
 def payload_of(report: CommandReport) -> dict[str, Any]:
-    """The payload of the event that carries an agent's report."""
+    """Return the payload of the event that carries an agent's report."""
     return {
         "ok": report.ok,
         "result": report.result,
@@ -78,7 +78,7 @@ def payload_of(report: CommandReport) -> dict[str, Any]:
 
 
 def _result(report: Delivered) -> dict[str, Any]:
-    """The result of a successful command. Raises CommandFailed for any other."""
+    """Return the result of a successful command. Raises CommandFailed for any other."""
     if report.payload["ok"]:
         return dict(report.payload["result"])
     code = report.payload["error_code"] or CommandFailed.code

@@ -50,7 +50,7 @@ DeleteRun = Run[NoParams, DeleteState]
 
 @declare
 def delete() -> Workflow[NoParams, DeleteState]:
-    """Waits for the server's other workflows to end, then deletes the guest and releases its resources."""
+    """Wait for the server's other workflows to end, then deletes the guest and releases its resources."""
     return Workflow(
         "delete",
         NoParams,

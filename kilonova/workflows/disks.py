@@ -100,7 +100,7 @@ def connect(api: ApiContext, ctx: Context, server: Server, attachment: str, devi
 
 
 def _connector(api: ApiContext, ctx: Context, server: Server, device: str | None) -> dict[str, Any] | None:
-    """The volume connector of the server's host. Raises HostSilent."""
+    """Return the volume connector of the server's host. Raises HostSilent."""
     if server.host is None:
         return None
     connector = connector_of(api, ctx, server.host).properties
@@ -133,7 +133,10 @@ def release(api: ApiContext, ctx: Context, server: str, devices: list[BlockDevic
 
 
 def disk_of(device: BlockDevice, attachment: dict[str, Any] | None = None) -> Disk:
-    """The disk that a hypervisor gets for a device. Without an attachment it has the connection stored in the row."""
+    """Return the disk that a hypervisor gets for a device.
+
+    Without an attachment it has the connection stored in the row.
+    """
     known = json.loads(device.connection_info) if device.connection_info else None
     return Disk(
         source=device.source_type if device.destination_type == "local" else "volume",
@@ -150,5 +153,5 @@ def disk_of(device: BlockDevice, attachment: dict[str, Any] | None = None) -> Di
 
 
 def connection_text(attachment: dict[str, Any]) -> str:
-    """The connection_info of an attachment, as JSON for the table."""
+    """Return the connection_info of an attachment, as JSON for the table."""
     return json.dump_str(attachment.get("connection_info") or {})

@@ -169,7 +169,7 @@ class Engine:
         return len(self._entries)
 
     def journal(self, name: str) -> sql.Journal:
-        """The journal of a database. KeyError for an unknown one."""
+        """Return the journal of a database. KeyError for an unknown one."""
         found = self._journals.get(name)
         if found is None:
             database, tables = self._api.database(name)
@@ -455,7 +455,10 @@ class Engine:
             raise CommandFailed("no_agent", "No agent serves the host of the server.", retriable=True)
 
     def _owned_run(self, entry: Entry) -> ActiveRun | None:
-        """The run of a workflow that this conductor owns, else None. After a lapse of the lease it is claimed again."""
+        """Return the run of a workflow that this conductor owns, else None.
+
+        After a lapse of the lease it is claimed again.
+        """
         if clock.monotonic() > self._lease_ends.get(entry.database, -1.0):
             self._renew_lease(entry.database)
         lapses = self._lease_lapses.get(entry.database, 0)

@@ -31,11 +31,11 @@ class EngineContext(Protocol):
         ...
 
     def database(self, name: str) -> tuple[Database, JournalTables]:
-        """A database and the tables of its journal. KeyError for an unknown name."""
+        """Return a database and the tables of its journal. KeyError for an unknown name."""
         ...
 
     def agent_of(self, host: str) -> AgentAddress | None:
-        """The agent that serves a host; None when there never was one."""
+        """Return the agent that serves a host; None when there never was one."""
         ...
 
 

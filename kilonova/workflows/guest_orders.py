@@ -88,10 +88,10 @@ def record(_api: ApiContext, run: Run[PasswordChange, NoState]) -> None:
 
 
 def ended(api: ApiContext, run: AnyRun) -> Write:
-    """The server is free for the next action."""
+    """Return the server is free for the next action."""
     return change_unless_overridden(api, run, {"task_state": None})
 
 
 def failed(api: ApiContext, run: AnyRun, _failure: Failure) -> Write:
-    """The same after a refusal."""
+    """Return the same after a refusal."""
     return ended(api, run)

@@ -28,7 +28,7 @@ def find(api: ApiContext, run: AnyRun) -> None:
 
 
 def found(run: AnyRun) -> tuple[Share, ...]:
-    """The shares that `find` has found."""
+    """Return the shares that `find` has found."""
     return msgspec.convert(run.notes.get(_NOTE, ()), tuple[Share, ...])
 
 
@@ -38,12 +38,12 @@ def set_status(run: AnyRun, connection: Connection, status: str) -> None:
 
 
 def describe(share: ServerShare) -> Share:
-    """A share as hypervisors know it, without its key."""
+    """Return a share as hypervisors know it, without its key."""
     return Share(share.share_id, share.tag, share.share_proto, share.export_location)
 
 
 def with_key(api: ApiContext, share: ServerShare) -> Share:
-    """A share with all that its host needs to mount it."""
+    """Return a share with all that its host needs to mount it."""
     described = describe(share)
     if share.share_proto != "CEPHFS" or share.access_to is None:
         return described

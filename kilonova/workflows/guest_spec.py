@@ -22,7 +22,7 @@ _NOTE = "connections"
 
 
 def server_of(api: ApiContext, run: AnyRun) -> Server:
-    """The server. Raises ServerNotFound."""
+    """Return the server. Raises ServerNotFound."""
     server = servers.get(api.cells.database(run.database), run.subject)
     if server is None:
         raise ServerNotFound(server=run.subject)
@@ -36,7 +36,7 @@ def guest_of(
     disks: Sequence[Disk],
     password: str | None = None,
 ) -> GuestSpec:
-    """The guest of a server with these interfaces and disks. vifs: as `workflows.ports` describes them."""
+    """Return the guest of a server with these interfaces and disks. vifs: as `workflows.ports` describes them."""
     return GuestSpec(
         uuid=server.uuid,
         name=server.display_name,
@@ -62,7 +62,7 @@ def guest_of(
 
 
 def with_root_image(guest: GuestSpec, image: Image) -> GuestSpec:
-    """The guest with a root disk that is made from another image."""
+    """Return the guest with a root disk that is made from another image."""
     changed = (
         msgspec.structs.replace(disk, image_id=image.id) if disk.boot_index == 0 and disk.source == "image" else disk
         for disk in guest.disks
@@ -99,18 +99,18 @@ def refresh_connections(api: ApiContext, run: AnyRun) -> None:
 
 
 def connections_refreshed(run: AnyRun) -> bool:
-    """Whether this workflow has called `refresh_connections`."""
+    """Return whether this workflow has called `refresh_connections`."""
     return _NOTE in run.notes
 
 
 def current_vifs(run: AnyRun) -> list[dict[str, Any]]:
-    """The interfaces that `refresh_connections` has read."""
+    """Return the interfaces that `refresh_connections` has read."""
     found: list[dict[str, Any]] = run.notes[_NOTE]["vifs"]
     return found
 
 
 def current_guest(api: ApiContext, run: AnyRun, password: str | None = None) -> GuestSpec:
-    """The guest with the connections that `refresh_connections` has read."""
+    """Return the guest with the connections that `refresh_connections` has read."""
     database = api.cells.database(run.database)
     server = server_of(api, run)
     extra = servers.extras(database, [run.subject]).get(run.subject, ServerExtra())
@@ -122,7 +122,10 @@ def current_guest(api: ApiContext, run: AnyRun, password: str | None = None) -> 
 
 
 def guest_on_record(api: ApiContext, run: AnyRun) -> GuestSpec:
-    """The guest with the connections of its last start. It can start again while other services do not answer."""
+    """Return the guest with the connections of its last start.
+
+    It can start again while other services do not answer.
+    """
     server = server_of(api, run)
     extra = servers.extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
     guest_shares.find(api, run)
@@ -131,7 +134,7 @@ def guest_on_record(api: ApiContext, run: AnyRun) -> GuestSpec:
 
 
 def disks_on_record(api: ApiContext, run: AnyRun) -> tuple[Disk, ...]:
-    """The disks of the guest with the connections of its last start, which its removal needs."""
+    """Return the disks of the guest with the connections of its last start, which its removal needs."""
     mapped = block_devices.of(api.cells.database(run.database), run.subject)
     return tuple(disks.disk_of(device) for device in mapped)
 

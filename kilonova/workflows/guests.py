@@ -34,7 +34,7 @@ Host = Callable[[AnyRun], str | None]
 def while_agent_up(
     act: StepFunction[Any, Any], host: Host, on_agent_down: Callable[[AnyRun, str], Outcome[Any]]
 ) -> StepFunction[Any, Any]:
-    """A step function that calls `act`, a command to the agent of `host(run)`.
+    """Return a step function that calls `act`, a command to the agent of `host(run)`.
 
     When that agent stays down, the outcome of `on_agent_down(run, host)` ends the step.
     """
@@ -92,18 +92,18 @@ def send_once(api: ApiContext, run: AnyRun, row: Call[Any, Any], build: Build, h
 
 
 def try_another_host(run: AnyRun, host: str) -> Outcome[Any]:
-    """An `on_agent_down` that fails the step, so that the build is tried on the next host."""
+    """Return an `on_agent_down` that fails the step, so that the build is tried on the next host."""
     LOG.warning("The agent of host %s is down: server %s is tried on another host", host, run.subject)
     raise CommandFailed("agent_down", "The agent of the chosen host is down.", retriable=True)
 
 
 def fail(_run: AnyRun, _host: str) -> Outcome[Any]:
-    """An `on_agent_down` that fails the step, for work that no other host can do."""
+    """Return an `on_agent_down` that fails the step, for work that no other host can do."""
     raise CommandFailed("agent_down", "The compute service on the server's host is down.", retriable=False)
 
 
 def leave_guest(run: AnyRun, host: str) -> Outcome[Any]:
-    """An `on_agent_down` that ends the step and leaves the guest on its host until the agent returns."""
+    """Return an `on_agent_down` that ends the step and leaves the guest on its host until the agent returns."""
     LOG.warning("The guest of server %s stays on host %s until the agent there returns", run.subject, host)
     return Done()
 

@@ -46,7 +46,7 @@ InterfaceRun = AttachRun | DetachRun
 
 @declare
 def attach_interface() -> Workflow[AttachInterface, NoState]:
-    """Gives a guest a network interface. After a failure the port is deleted, or free again if the user provided it."""
+    """Give a guest a network interface. After a failure the port is deleted, or free again if the user provided it."""
     return Workflow(
         "attach_interface",
         AttachInterface,
@@ -65,7 +65,7 @@ def attach_interface() -> Workflow[AttachInterface, NoState]:
 
 @declare
 def detach_interface() -> Workflow[DetachInterface, NoState]:
-    """Takes a network interface from a guest. After a failure the server keeps it."""
+    """Take a network interface from a guest. After a failure the server keeps it."""
     return Workflow(
         "detach_interface",
         DetachInterface,
@@ -124,7 +124,7 @@ _UNPLUG = guests.while_agent_up(
 
 
 def _if_possible(change: StepFunction[Any, NoState], api: ApiContext, run: InterfaceRun) -> Outcome[NoState]:
-    """An undo that leaves a guest alone that is gone or out of reach."""
+    """Return an undo that leaves a guest alone that is gone or out of reach."""
     try:
         return change(api, run)
     except CommandFailed:
@@ -167,7 +167,7 @@ def _unbind(api: ApiContext, run: InterfaceRun) -> None:
 
 
 def _attached_anew(api: ApiContext, run: DetachRun) -> bool:
-    """Whether the user has attached the port again, after its first attachment had failed."""
+    """Return whether the user has attached the port again, after its first attachment had failed."""
     server = servers.get(api.cells.database(run.database), run.subject)
     vifs = server.network_info if server is not None else []
     return any(vif["id"] == run.params.vif["id"] and not is_detaching(vif) for vif in vifs)
@@ -207,7 +207,7 @@ def detached(_api: ApiContext, run: DetachRun) -> Write:
 
 
 def detached_late(api: ApiContext, run: DetachRun, _failure: Failure) -> Write:
-    """The guest has lost the interface: try once more to release the port, else leave that to a reconciler."""
+    """Return the guest has lost the interface: try once more to release the port, else leave that to a reconciler."""
     with suppress(KilonovaError):
         release(api, run)
         return detached(api, run)
@@ -220,7 +220,7 @@ def detached_late(api: ApiContext, run: DetachRun, _failure: Failure) -> Write:
 
 
 def not_detached(_api: ApiContext, run: DetachRun, _failure: Failure) -> Write:
-    """The guest has kept the interface: remove the mark."""
+    """Return the guest has kept the interface: remove the mark."""
     port = run.params.vif["id"]
 
     def write(connection: Connection) -> None:

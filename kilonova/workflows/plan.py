@@ -101,7 +101,7 @@ class Plan:
         return step in self.group
 
     def past_last_return(self, step: int) -> bool:
-        """Whether a failure of this step ends the workflow without undoing anything."""
+        """Return whether a failure of this step ends the workflow without undoing anything."""
         return step > self.last_return
 
 
@@ -137,12 +137,12 @@ def flatten(workflow: Workflow[Any, Any]) -> Plan:
 
 
 def started(checkpoint: Checkpoint, now: int) -> Checkpoint:
-    """The first step starts."""
+    """Return the first step starts."""
     return Checkpoint("running", 0, msgspec.structs.replace(checkpoint.log, since=now))
 
 
 def adopted(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoint:
-    """A conductor has adopted the workflow. The step's time starts anew, as nobody worked on it before."""
+    """Return a conductor has adopted the workflow. The step's time starts anew, as nobody worked on it before."""
     log = checkpoint.log
     if 0 <= checkpoint.step < len(plan.steps) and log.since <= now:
         log = _with_period(log, period(log, plan.steps[checkpoint.step].name, "interrupted", now))
@@ -150,7 +150,10 @@ def adopted(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoint:
 
 
 def step_done(plan: Plan, checkpoint: Checkpoint, state: Any, now: int) -> Checkpoint:
-    """The current step is done and has set these fields of the workflow's state. The next step starts, if any."""
+    """Return the current step is done and has set these fields of the workflow's state.
+
+    The next step starts, if any.
+    """
     step = plan.steps[checkpoint.step]
     last = checkpoint.step + 1 == len(plan.steps)
     log = _next_log(
@@ -164,7 +167,7 @@ def step_done(plan: Plan, checkpoint: Checkpoint, state: Any, now: int) -> Check
 
 
 def step_failed(plan: Plan, checkpoint: Checkpoint, failure: Failure, now: int) -> Checkpoint:
-    """The current step failed. Its undo comes next, or the closing hook when the step is past the last return.
+    """Return the current step failed. Its undo comes next, or the closing hook when the step is past the last return.
 
     After a retriable failure inside `Alternates` only the steps there are undone.
     """
@@ -181,14 +184,14 @@ def step_failed(plan: Plan, checkpoint: Checkpoint, failure: Failure, now: int) 
 
 
 def step_undone(plan: Plan, checkpoint: Checkpoint, now: int, *, abandoned: bool = False) -> Checkpoint:
-    """The undo of the current step is done, or was given up."""
+    """Return the undo of the current step is done, or was given up."""
     name = plan.steps[checkpoint.step].name
     log = _next_log(checkpoint, name, "abandoned" if abandoned else "done", now)
     return _skip_empty_undos(plan, Checkpoint("undoing", checkpoint.step - 1, log))
 
 
 def needs_candidate(checkpoint: Checkpoint) -> bool:
-    """Whether the steps of `Alternates` are undone, so that its next candidate is due."""
+    """Return whether the steps of `Alternates` are undone, so that its next candidate is due."""
     back = checkpoint.log.back
     return back is not None and back.alternate and checkpoint.step < back.to
 
@@ -218,7 +221,7 @@ def no_candidate(plan: Plan, checkpoint: Checkpoint) -> Checkpoint:
 
 
 def parked(checkpoint: Checkpoint, waits: tuple[tuple[str, str], ...], now: int) -> Checkpoint:
-    """The current step waits for these events."""
+    """Return the current step waits for these events."""
     activity = waiting(checkpoint.log.activity, waits[0][0] if waits else POLLING, now)
     return Checkpoint(
         "parked", checkpoint.step, msgspec.structs.replace(checkpoint.log, waits=waits, activity=activity)
@@ -232,7 +235,7 @@ def observed(checkpoint: Checkpoint, **fields: Any) -> Checkpoint:
 
 
 def awaiting_retry(checkpoint: Checkpoint, failure: Failure, now: int, since: int) -> Checkpoint:
-    """The current step, undo or closing hook has failed once more. Its next try starts at `since`."""
+    """Return the current step, undo or closing hook has failed once more. Its next try starts at `since`."""
     log = _with_period(checkpoint.log, period(checkpoint.log, failure.step, "retried", now, failure))
     return Checkpoint(
         "parked", checkpoint.step, msgspec.structs.replace(log, waits=(), tries=log.tries + 1, since=since)
@@ -248,7 +251,7 @@ def with_note(checkpoint: Checkpoint, key: str, value: Any) -> Checkpoint:
 
 
 def result(checkpoint: Checkpoint) -> Checkpoint:
-    """The checkpoint of an ended workflow without the outputs of steps that were undone."""
+    """Return the checkpoint of an ended workflow without the outputs of steps that were undone."""
     if checkpoint.state != "undone":
         return checkpoint
     return Checkpoint(checkpoint.state, checkpoint.step, msgspec.structs.replace(checkpoint.log, outputs={}))
@@ -264,7 +267,7 @@ def to_failure(error: BaseException, step: str, details: str = "") -> Failure:
 
 
 def period(log: Log, step: str, result: str, now: int, failure: Failure | None = None) -> Period:
-    """The current try of a step until now."""
+    """Return the current try of a step until now."""
     activity = None if log.activity == _IDLE else log.activity
     spent, undo = max(0, now - log.since), log.back is not None
     return Period(step, result, log.since, spent, log.attempt, undo, activity, brief(failure))

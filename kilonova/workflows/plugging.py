@@ -24,19 +24,19 @@ class VifsNotPlugged(KilonovaError):
 
 
 def unplugged(vifs: Iterable[Vif]) -> list[str]:
-    """The ports that were not active when they were looked at. The list does not change while events arrive."""
+    """Return the ports that were not active when they were looked at. The list does not change while events arrive."""
     return [vif["id"] for vif in vifs if not vif["active"]]
 
 
 def starts_paused(api: ApiContext, vifs: Iterable[Vif]) -> bool:
-    """Whether a guest with these interfaces starts paused."""
+    """Return whether a guest with these interfaces starts paused."""
     return bool(api.settings.vif_plugging_timeout and unplugged(vifs))
 
 
 def until_plugged(
     vifs: Callable[[AnyRun], Iterable[Vif]], resume: StepFunction[Any, Any]
 ) -> Callable[[ApiContext, AnyRun], Outcome[Any]]:
-    """A step function that waits for the event network-vif-plugged of every port, and then calls `resume`.
+    """Return a step function that waits for the event network-vif-plugged of every port, and then calls `resume`.
 
     Events may be lost. So the network service is also asked at intervals, and after an adoption. A guest that has not
     started paused needs nothing. Raises VifsNotPlugged.

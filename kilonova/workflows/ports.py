@@ -78,7 +78,7 @@ def ensure(
 
 
 def _ports_of_build(api: ApiContext, server: Server, interfaces: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
-    """The ports that an earlier attempt of the server's build has created."""
+    """Return the ports that an earlier attempt of the server's build has created."""
     ports = api.network.list_ports(device_id=server.uuid)
     return [
         port for port in ports if made_for(port, server.uuid) or _is_of_old_build(port, server.project_id, interfaces)
@@ -86,7 +86,7 @@ def _ports_of_build(api: ApiContext, server: Server, interfaces: Sequence[dict[s
 
 
 def _is_of_old_build(port: dict[str, Any], project: str, interfaces: Sequence[dict[str, Any]]) -> bool:
-    """Whether release 0.1.0, which did not mark its ports, created the port for a build that has not finished.
+    """Return whether release 0.1.0, which did not mark its ports, created the port for a build that has not finished.
 
     Only services and administrators can bind a port to a host, and nobody can attach one to a server in a build.
     """
@@ -107,7 +107,7 @@ def _pop_port(ports: list[dict[str, Any]], network: str) -> dict[str, Any] | Non
 
 
 def vifs_of(api: ApiContext, server: Server) -> list[Vif]:
-    """The vifs with which a guest starts, with the current bindings of their ports and MTUs of their networks.
+    """Return the vifs with which a guest starts, with the current bindings of their ports and MTUs of their networks.
 
     Those that are being detached are left out. A binding that has failed is tried again. Raises BindingFailed.
     """

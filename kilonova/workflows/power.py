@@ -124,7 +124,7 @@ def change(api: ApiContext, run: PowerRun) -> Outcome[NoState]:
 
 
 def reached(api: ApiContext, run: PowerRun) -> Write:
-    """The server is in the state that was asked for."""
+    """Return the server is in the state that was asked for."""
     outcome = OUTCOMES[run.order.row]
     return _write(api, run, _values(outcome), shares.ACTIVE if outcome.starts else shares.INACTIVE)
 
@@ -134,7 +134,7 @@ def _values(outcome: PowerOutcome) -> dict[str, Any]:
 
 
 def failed(api: ApiContext, run: PowerRun, failure: Failure) -> Write:
-    """The server keeps its state, or is in ERROR where its guest's state is unknown."""
+    """Return the server keeps its state, or is in ERROR where its guest's state is unknown."""
     values: dict[str, Any] = {"task_state": None}
     outcome = OUTCOMES[run.order.row]
     if failure.code == SHARE_FAILED:
@@ -146,7 +146,7 @@ def failed(api: ApiContext, run: PowerRun, failure: Failure) -> Write:
 
 
 def _unharmed(run: PowerRun, failure: Failure) -> bool:
-    """Whether the guest is certainly as it was: its agent says so, or was not asked yet."""
+    """Return whether the guest is certainly as it was: its agent says so, or was not asked yet."""
     unasked = failure.step == "power" and OUTCOMES[run.order.row].starts and not guest_spec.connections_refreshed(run)
     return failure.code == GUEST_UNHARMED or unasked
 

@@ -45,7 +45,7 @@ class InTheWay(StepFailed):
 def others_end(
     *, all_before: bool = False, seconds: float = 900.0, starts: Callable[[AnyRun], bool] = lambda run: False
 ) -> StepFunction[Any, Any]:
-    """A step function that waits for the workflows that this one has cancelled. InTheWay after `seconds`.
+    """Return a step function that waits for the workflows that this one has cancelled. InTheWay after `seconds`.
 
     all_before: for journals of release 0.1.0, which do not name the overridden workflows: wait for all older ones.
     starts: whether the guest is started from a new spec. Then disks, interfaces and shares that are being attached or
@@ -131,12 +131,12 @@ def _left(api: Any, run: AnyRun, all_before: bool) -> list[sql.Live]:
 
 
 def _changing_devices(api: Any, run: AnyRun) -> list[sql.Live]:
-    """The workflows that attach or detach devices. No new ones begin, because the server has a task_state."""
+    """Return the workflows that attach or detach devices. No new ones begin, because the server has a task_state."""
     return [one for one in _live(api, run) if one.name in _DEVICES]
 
 
 def _live(api: Any, run: AnyRun) -> list[sql.Live]:
-    """The unfinished workflows of the server, this one included."""
+    """Return the unfinished workflows of the server, this one included."""
     database, tables = api.database(run.database)
     with database.read() as connection:
         return sql.live_of(connection, tables, run.subject)

@@ -58,7 +58,7 @@ SETTLE: Final[Step[Any, Any]] = Step(
 
 @declare
 def rebuild() -> Workflow[Rebuild, NoState]:
-    """Starts a guest with a new root disk on its host."""
+    """Start a guest with a new root disk on its host."""
     return Workflow(
         "rebuild",
         Rebuild,
@@ -90,7 +90,7 @@ def on_host(step: AnyStep) -> AnyStep:
 
 
 def finish_step() -> Step[Rebuild, Any]:
-    """The last step of every rebuild."""
+    """Return the last step of every rebuild."""
     return Step(
         "finish",
         finish,
@@ -102,7 +102,7 @@ def finish_step() -> Step[Rebuild, Any]:
 
 
 def host_of(run: AnyRun) -> str | None:
-    """The host of the guest."""
+    """Return the host of the guest."""
     return run.order.host
 
 
@@ -137,7 +137,7 @@ def _request(api: ApiContext, run: RebuildRun, ticket: Ticket) -> guest_commands
 
 
 def new_guest(api: ApiContext, run: RebuildRun) -> GuestSpec:
-    """The guest as it is with the new image, which its server does not have yet."""
+    """Return the guest as it is with the new image, which its server does not have yet."""
     params = run.params
     password = api.passwords.open(params.sealed_password) if params.sealed_password else None
     guest = guest_spec.current_guest(api, run, password)
@@ -207,7 +207,7 @@ _RUN = plugging.until_plugged(_vifs, command(guest_power, build=_run_request, ho
 
 
 def rebuilt(api: ApiContext, run: RebuildRun) -> Write:
-    """The server is ACTIVE, or STOPPED if it was so before."""
+    """Return the server is ACTIVE, or STOPPED if it was so before."""
     values: dict[str, Any] = {"vm_state": states.ACTIVE, "power_state": states.RUNNING, "launched_at": clock.utcnow()}
     if run.params.stopped:
         values |= {"vm_state": states.STOPPED, "power_state": states.SHUTDOWN}

@@ -211,7 +211,7 @@ def reimage(api: ApiContext, run: RebuildRun) -> Outcome[NoState]:
 
 
 def _has_image(volume: dict[str, Any], run: RebuildRun) -> bool:
-    """Whether the metadata of the volume name the image."""
+    """Return whether the metadata of the volume name the image."""
     return bool((volume.get("volume_image_metadata") or {}).get("image_id") == run.params.image.id)
 
 
@@ -284,7 +284,7 @@ def failed(api: ApiContext, run: RebuildRun, failure: Failure) -> Write:
 
 
 def failed_late(api: ApiContext, run: RebuildRun, _failure: Failure) -> Write:
-    """The volume has the new image, and stays attached."""
+    """Return the volume has the new image, and stays attached."""
     attached, settle = attach_again(api, run).write, set_state(api, run, {"vm_state": states.ERROR})
 
     def write(connection: Connection) -> None:

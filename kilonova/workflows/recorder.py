@@ -18,7 +18,7 @@ DELETING = ("deleting", "soft-deleting")
 
 
 def _action_and_event(run: AnyRun) -> tuple[str, str]:
-    """The names of the workflow's instance action and of its event."""
+    """Return the names of the workflow's instance action and of its event."""
     row = action_of(run.name)
     action = run.order.action or (row.action if row else run.name)
     return action, run.order.event or (row.event if row else "")

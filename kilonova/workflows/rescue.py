@@ -37,7 +37,7 @@ _SETTLE = "Waits for a workflow that an administrator has cancelled by resetting
 
 @declare
 def rescue() -> Workflow[Rescue, NoState]:
-    """Starts a guest from another image, with its own root disk attached."""
+    """Start a guest from another image, with its own root disk attached."""
     return Workflow(
         "rescue",
         Rescue,
@@ -60,7 +60,7 @@ def rescue() -> Workflow[Rescue, NoState]:
 
 @declare
 def unrescue() -> Workflow[NoParams, NoState]:
-    """Starts a rescued guest from its own disks again."""
+    """Start a rescued guest from its own disks again."""
     return Workflow(
         "unrescue",
         NoParams,

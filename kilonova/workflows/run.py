@@ -231,7 +231,7 @@ class ActiveRun:
         return any(id_ not in known for id_, _ in self._stored)
 
     def has_new_event(self, waits: Sequence[tuple[str, str]]) -> bool:
-        """Whether one of these events has arrived since the step function was called."""
+        """Return whether one of these events has arrived since the step function was called."""
         return (self.reload_events() or len(self.entry.inbox) > self.inbox_seen) and self.has_event(waits)
 
     @property
@@ -240,7 +240,7 @@ class ActiveRun:
         return self.entry.stale or bool(self._stored)
 
     def has_event(self, waits: Sequence[tuple[str, str]]) -> bool:
-        """Whether one of these events has arrived."""
+        """Return whether one of these events has arrived."""
         wanted = set(waits)
         return any((event.name, event.key) in wanted for event in self.events)
 

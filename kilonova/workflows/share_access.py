@@ -34,13 +34,16 @@ class AccessRefused(Conflict):
 
 
 def address_of(api: ApiContext, ctx: Context, host: str) -> str:
-    """The address from which a host mounts shares. Raises HostSilent."""
+    """Return the address from which a host mounts shares. Raises HostSilent."""
     connector = disks.connector_of(api, ctx, host)
     return connector.share_address or str(connector.properties["ip"])
 
 
 def wait(api: ApiContext, run: AnyRun, share: ServerShare, state: str) -> Parked:
-    """The pause until a step asks again whether an access rule has changed. Raises AccessRefused after the time-out."""
+    """Return the pause until a step asks again whether an access rule has changed.
+
+    Raises AccessRefused after the time-out.
+    """
     if run.elapsed > api.settings.share_apply_policy_timeout:
         raise AccessRefused(share=share.share_id, to="its host", state=state)
     first, later = _ASK_AGAIN_S

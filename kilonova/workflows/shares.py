@@ -33,7 +33,7 @@ ShareRun = Run[OfShare, NoState]
 
 @declare
 def attach_share() -> Workflow[OfShare, NoState]:
-    """Gives a server's host access to a share. After a failure the share is in "error", and can be detached."""
+    """Give a server's host access to a share. After a failure the share is in "error", and can be detached."""
     return Workflow(
         "attach_share",
         OfShare,
@@ -54,7 +54,7 @@ def attach_share() -> Workflow[OfShare, NoState]:
 
 @declare
 def detach_share() -> Workflow[OfShare, NoState]:
-    """Takes a share from a server that is off. After a failure the share is in "error", and can be detached again."""
+    """Take a share from a server that is off. After a failure the share is in "error", and can be detached again."""
     return Workflow(
         "detach_share",
         OfShare,
@@ -93,7 +93,7 @@ unmount = guests.host_command(guest_unmount, _unmount, lambda run: run.order.hos
 
 
 def _row(api: ApiContext, run: ShareRun) -> ServerShare | None:
-    """The share as it is now; None if the server does not have it any more."""
+    """Return the share as it is now; None if the server does not have it any more."""
     found = rows.of(api.cells.database(run.database), run.subject)
     return next((share for share in found if share.uuid == run.params.share.uuid), None)
 
@@ -113,7 +113,7 @@ def grant(api: ApiContext, run: ShareRun) -> Outcome[NoState]:
 
 
 def _receiver(api: ApiContext, run: ShareRun) -> str:
-    """The address of the server's host, or the server's own user for CEPHFS."""
+    """Return the address of the server's host, or the server's own user for CEPHFS."""
     host = run.order.host
     if run.params.share.share_proto == "CEPHFS" or host is None:
         return f"kilonova-{run.subject}"
@@ -136,12 +136,12 @@ def _set_status(connection: Connection, run: ShareRun, before: str, status: str)
 
 
 def attached(_api: ApiContext, run: ShareRun) -> Write:
-    """The share will be mounted when the server starts."""
+    """Return the share will be mounted when the server starts."""
     return lambda connection: _set_status(connection, run, ATTACHING, INACTIVE)
 
 
 def not_attached(_api: ApiContext, run: ShareRun, _failure: Failure) -> Write:
-    """The share is not mounted when the server starts, unless its access could not be taken back."""
+    """Return the share is not mounted when the server starts, unless its access could not be taken back."""
     return lambda connection: _set_status(connection, run, ATTACHING, ERROR)
 
 
@@ -151,5 +151,5 @@ def detached(_api: ApiContext, run: ShareRun) -> Write:
 
 
 def not_detached(_api: ApiContext, run: ShareRun, _failure: Failure) -> Write:
-    """The share may still be mounted, or its access rule be there."""
+    """Return the share may still be mounted, or its access rule be there."""
     return lambda connection: _set_status(connection, run, DETACHING, ERROR)

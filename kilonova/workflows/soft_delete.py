@@ -62,7 +62,7 @@ def soft_delete() -> Workflow[NoParams, NoState]:
 
 @declare
 def restore() -> Workflow[NoParams, NoState]:
-    """Starts the guest of a soft-deleted server. After a failure the server can still be restored."""
+    """Start the guest of a soft-deleted server. After a failure the server can still be restored."""
     return Workflow(
         "restore",
         NoParams,
@@ -130,7 +130,7 @@ def stopped(api: ApiContext, run: AnyRun) -> Write:
 
 
 def not_stopped(api: ApiContext, run: AnyRun, failure: Failure) -> Write:
-    """The server keeps its state."""
+    """Return the server keeps its state."""
     _count_as_it_is(api, run)
     return _write(api, run)
 
@@ -141,7 +141,7 @@ def started(api: ApiContext, run: AnyRun) -> Write:
 
 
 def not_started(api: ApiContext, run: AnyRun, failure: Failure) -> Write:
-    """The server stays soft-deleted."""
+    """Return the server stays soft-deleted."""
     _count_as_it_is(api, run)
     return _write(api, run)
 

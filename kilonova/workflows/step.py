@@ -206,7 +206,7 @@ class Run(Protocol[ParamsSeen, StateSeen]):
         ...
 
     def event(self, name: str, key: str = "") -> Delivered | None:
-        """The newest delivered event of that name and key."""
+        """Return the newest delivered event of that name and key."""
         ...
 
     def on_fenced(self, compensation: Callable[[], object], *, at_end: bool = False) -> None:

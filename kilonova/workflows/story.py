@@ -42,12 +42,12 @@ class ActionStory:
 
 
 def milliseconds(moment: datetime) -> int:
-    """A time of the databases as milliseconds since 1970."""
+    """Return a time of the databases as milliseconds since 1970."""
     return int(moment.replace(tzinfo=UTC).timestamp() * 1000)
 
 
 def read(api: ApiContext, found: FoundServer) -> list[ActionStory]:
-    """The latest actions on a server, oldest first."""
+    """Return the latest actions on a server, oldest first."""
     stories = _recorded_actions(api, found)
     first_of_request = found.uuid  # the workflow `boot` is journaled for the first server of a request
     for number in reversed(decisions.numbers_of_server(api.cells.api, found.uuid, MAX_ACTIONS)):
@@ -66,7 +66,7 @@ def read(api: ApiContext, found: FoundServer) -> list[ActionStory]:
 
 
 def _recorded_actions(api: ApiContext, found: FoundServer) -> dict[str, ActionStory]:
-    """The instance actions by the id of their request, oldest first."""
+    """Return the instance actions by the id of their request, oldest first."""
     stories: dict[str, ActionStory] = {}
     for row in reversed(history.every(api, found, limit=MAX_ACTIONS)):
         start, end = milliseconds(row.start_time), milliseconds(row.finish_time or row.start_time)
@@ -103,7 +103,7 @@ def _add_workflow(story: ActionStory, row: journal_history.Stored) -> None:
 
 
 def _step_name(row: journal_history.Stored) -> str:
-    """The name of the current step; that of the workflow if it is from another release."""
+    """Return the name of the current step; that of the workflow if it is from another release."""
     from kilonova.workflows.catalogue import WORKFLOWS  # it imports this module, like all of the package
 
     steps = next((plan.flatten(workflow).steps for workflow in WORKFLOWS if workflow.name == row.name), ())

@@ -78,7 +78,7 @@ def _host(run: SwapRun) -> str | None:
 
 
 def _new_device(run: SwapRun) -> BlockDevice:
-    """The block device with the new volume."""
+    """Return the block device with the new volume."""
     return msgspec.structs.replace(run.params.device, volume_id=run.params.new, attachment_id=run.params.attachment)
 
 
@@ -130,7 +130,7 @@ def complete(api: ApiContext, run: SwapRun) -> None:
 
 
 def completed_late(api: ApiContext, run: SwapRun, _failure: Failure) -> Write | None:
-    """The guest uses the new place: try once more to tell the volume service."""
+    """Return the guest uses the new place: try once more to tell the volume service."""
     with suppress(KilonovaError):
         complete(api, run)
     return None

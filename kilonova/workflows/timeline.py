@@ -51,12 +51,12 @@ class Period(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def waiting(activity: Activity, event: str, now: int) -> Activity:
-    """The step waits for this event. Several waits for the same event in a row count as one."""
+    """Return the step waits for this event. Several waits for the same event in a row count as one."""
     if len(activity.waits) >= _MAX_WAITS or (activity.waits and activity.waits[-1][0] == event):
         return activity
     return msgspec.structs.replace(activity, waits=(*activity.waits, (event, now)))
 
 
 def brief(failure: Failure | None) -> Failure | None:
-    """The failure without its traceback, to keep the log small."""
+    """Return the failure without its traceback, to keep the log small."""
     return failure and Failure(failure.step, failure.code, failure.text[:_MAX_TEXT], failure.status)

@@ -77,7 +77,7 @@ class Heap:
         return found
 
     def next_due(self) -> float | None:
-        """The due time of the first timer."""
+        """Return the due time of the first timer."""
         with self.lock:
             return self._first()
 

@@ -30,5 +30,5 @@ def forget(connection: Connection, server: str, resource: str) -> None:
 
 
 def is_recorded(server: Server, resource: str) -> bool:
-    """Whether the server has given up the port or the attachment."""
+    """Return whether the server has given up the port or the attachment."""
     return _PREFIX + resource in server.system_metadata

@@ -32,7 +32,7 @@ class UserTokenRefused(Forbidden):
 
 
 def of(api: ApiContext, run: AnyRun) -> str | None:
-    """The user's token; None if the workflow has none that this conductor can read."""
+    """Return the user's token; None if the workflow has none that this conductor can read."""
     if run.order.sealed_token is None:
         return None
     try:

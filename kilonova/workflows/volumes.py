@@ -157,7 +157,7 @@ def attached(api: ApiContext, run: VolumeRun) -> Write:
 
 
 def attached_late(api: ApiContext, run: VolumeRun, _failure: Failure) -> Write:
-    """The guest has the disk: try once more to complete the attachment, else leave that to a reconciler."""
+    """Return the guest has the disk: try once more to complete the attachment, else leave that to a reconciler."""
     with suppress(KilonovaError):
         complete(api, run)
     return attached(api, run)
@@ -185,7 +185,7 @@ def _delete_device(connection: Connection, run: VolumeRun) -> None:
 
 
 def detached_late(api: ApiContext, run: VolumeRun, _failure: Failure) -> Write:
-    """The guest has lost the disk: try once more to delete the attachment, else leave that to a reconciler."""
+    """Return the guest has lost the disk: try once more to delete the attachment, else leave that to a reconciler."""
     with suppress(KilonovaError):
         disconnect(api, run)
         return detached(api, run)

@@ -100,32 +100,32 @@ class Yard:
         self._ask("signal", name=name, number=number)
 
     def daemons(self) -> dict[str, int]:
-        """The daemons that are kept running, each with its latest process id."""
+        """Return the daemons that are kept running, each with its latest process id."""
         return dict(self._ask("daemons"))
 
     def pids(self) -> dict[str, int]:
-        """The daemons, "keeper" and "uplink"."""
+        """Return the daemons, "keeper" and "uplink"."""
         return self.daemons() | {name: found.pid for name in ("keeper", "uplink") if (found := self._process(name))}
 
     def identity(self) -> str:
-        """A text that changes when the namespaces are made anew, which makes all lent sockets useless."""
+        """Return a text that changes when the namespaces are made anew, which makes all lent sockets useless."""
         return str(self._ask("identity"))
 
     def listen(self, address: tuple[str, int], *, netns: str | None = None) -> socket.socket:
-        """A TCP socket that listens inside."""
+        """Return a TCP socket that listens inside."""
         return socket.socket(fileno=self._ask("listen", host=address[0], port=address[1], netns=netns))
 
     def connect(self, address: tuple[str, int], *, netns: str | None = None, timeout: float = 5) -> socket.socket:
-        """A blocking TCP connection that was made from inside."""
+        """Return a blocking TCP connection that was made from inside."""
         host, port = address
         return socket.socket(fileno=self._ask("connect", host=host, port=port, netns=netns, timeout=timeout))
 
     def link_events(self) -> socket.socket:
-        """A netlink socket that gets a message whenever a link of the outer namespace comes, changes or goes."""
+        """Return a netlink socket that gets a message whenever a link of the outer namespace comes, changes or goes."""
         return socket.socket(fileno=self._ask("link_events"))
 
     def start_failure(self, name: str) -> YardError:
-        """The error for a daemon that does not start, with the end of its log."""
+        """Return the error for a daemon that does not start, with the end of its log."""
         return YardError(f"The process {name} did not start: {processes.last_lines(self.layout.log(name))}")
 
     def _ask(self, operation: str, **arguments: Any) -> Any:
@@ -152,7 +152,7 @@ class Yard:
         return answer["result"]
 
     def _greeted(self) -> socket.socket:
-        """A connection to a keeper that has shown that it is alive."""
+        """Return a connection to a keeper that has shown that it is alive."""
         self._check_runtime_dir()
         with ExitStack() as stack:
             connection = stack.enter_context(socket.socket(socket.AF_UNIX))

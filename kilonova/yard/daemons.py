@@ -16,7 +16,7 @@ _RESTART_INTERVAL = 1.0  # seconds from one start of a daemon to the next, at le
 
 
 def namespace_file(netns: str | None) -> Path:
-    """The file of a namespace that `ip netns add` made, or of the outer one."""
+    """Return the file of a namespace that `ip netns add` made, or of the outer one."""
     return Path("/run/netns", netns) if netns else OUTER_NETWORK
 
 

@@ -27,7 +27,7 @@ def search_path() -> str:
 
 
 def seen_by(process: Process, path: Path) -> Path:
-    """A file inside the yard, for readers outside."""
+    """Return a file inside the yard, for readers outside."""
     return Path(f"/proc/{process.pid}/root{path}")
 
 
@@ -53,7 +53,7 @@ class Layout(NamedTuple):
         return self.runtime_dir / f"{name}.process"
 
     def members(self) -> list[Process]:
-        """The processes in the yard, whoever started them, without the calling one."""
+        """Return the processes in the yard, whoever started them, without the calling one."""
         found = []
         for pid in {int(name) for name in os.listdir("/proc") if name.isdigit()} - {os.getpid()}:
             with suppress(OSError):

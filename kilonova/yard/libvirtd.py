@@ -91,7 +91,7 @@ def start(yard: Yard, name: str, number: int, home: Path, *, kvm: bool = False) 
 
 
 def of(yard: Yard, number: int) -> Libvirtd:
-    """The daemon of a host, whether it runs or not."""
+    """Return the daemon of a host, whether it runs or not."""
     _, runtime, sockets = _folders(yard, number)
     return Libvirtd(runtime / "libvirt/libvirt-sock", sockets)
 

@@ -34,12 +34,12 @@ def kvm_obstacle() -> str | None:
 
 
 def kvm_works() -> bool:
-    """Whether a guest boots with KVM. The device may open and answer, and still run nothing."""
+    """Return whether a guest boots with KVM. The device may open and answer, and still run nothing."""
     return kvm_obstacle() is None and boots("kvm")
 
 
 def boots(accelerator: str) -> bool:
-    """Whether QEMU boots a disk of 512 bytes with "kvm" or "tcg"."""
+    """Return whether QEMU boots a disk of 512 bytes with "kvm" or "tcg"."""
     with tempfile.NamedTemporaryFile(buffering=0) as disk:
         disk.write(_BOOT_SECTOR)
         argv = [EMULATOR, "-accel", accelerator, "-cpu", "max", "-machine", "pc", "-m", "16", "-display", "none"]
@@ -52,7 +52,7 @@ def boots(accelerator: str) -> bool:
 
 
 def has_kvm(yard: Yard) -> bool:
-    """Whether the yard sees the device. Once `libvirtd.start` has hidden it, it stays so until the yard ends."""
+    """Return whether the yard sees the device. Once `libvirtd.start` has hidden it, it stays so until the yard ends."""
     return any(seen_by(member, KVM).is_char_device() for member in yard.layout.members())
 
 

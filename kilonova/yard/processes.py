@@ -40,7 +40,7 @@ class Process(NamedTuple):
 
 
 def find(pid: int) -> Process | None:
-    """The process that has this id now. A zombie counts only until its last thread has closed its files."""
+    """Return the process that has this id now. A zombie counts only until its last thread has closed its files."""
     try:
         fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
     except (FileNotFoundError, ProcessLookupError, PermissionError):
@@ -52,7 +52,7 @@ def find(pid: int) -> Process | None:
 
 
 def recorded(record: Path) -> Process | None:
-    """The process that `start` wrote to the file, whether it still runs or not."""
+    """Return the process that `start` wrote to the file, whether it still runs or not."""
     try:
         return Process(*json.loads(record.read_text()))
     except (FileNotFoundError, ValueError, TypeError):
@@ -60,7 +60,7 @@ def recorded(record: Path) -> Process | None:
 
 
 def running(record: Path) -> Process | None:
-    """The process that `start` wrote to the file, if it still runs."""
+    """Return the process that `start` wrote to the file, if it still runs."""
     process = recorded(record)
     return process if process and process.runs() else None
 
@@ -114,7 +114,7 @@ def end(processes: Iterable[Process | None], patience: float = 5) -> None:
 
 
 def wait_until(done: Callable[[], object], seconds: float) -> bool:
-    """Whether `done` came true in time. This is real time, whatever clock the cloud has."""
+    """Return whether `done` came true in time. This is real time, whatever clock the cloud has."""
     for _ in range(int(seconds / _POLL)):
         if done():
             return True
@@ -129,7 +129,7 @@ def limit_log(log: Path) -> None:
 
 
 def last_lines(log: Path) -> str:
-    """The end of a log, for an error message."""
+    """Return the end of a log, for an error message."""
     with suppress(OSError):
         return " ".join(log.read_text(errors="replace").splitlines()[-3:]) + f" (see {log})"
     return f"{log} cannot be read"

@@ -20,7 +20,7 @@ from tools.released import RELEASES, environment_of, export
 
 
 def describe_tree(tree: Path) -> str:
-    """The interfaces of the code in a directory, as JSON with one line for each entry. Raises Failure."""
+    """Return the interfaces of the code in a directory, as JSON with one line for each entry. Raises Failure."""
     command = [sys.executable, str(Path(__file__).with_name("describe.py"))]
     environment = os.environ | environment_of(tree)
     done = subprocess.run(command, input=json.dumps(AREAS), cwd=tree, env=environment, capture_output=True, text=True)

@@ -23,7 +23,7 @@ def describe_imported(paths: Iterable[str]) -> dict[str, Facts]:
 
 
 def find_breaks(released: Description, current: Description) -> list[str]:
-    """One sentence for each entry of a release that is gone or has changed incompatibly."""
+    """Return one sentence for each entry of a release that is gone or has changed incompatibly."""
     return [f"{name} {problem}" for name, old in released.items() for problem in _problems(name, old, current)]
 
 
@@ -75,7 +75,7 @@ def _parse(words: list[str]) -> _Signature:
 
 
 def _accepts_old_calls(before: list[str] | None, now: list[str] | None) -> bool:
-    """Whether each call that was valid binds the same values to the same parameters."""
+    """Return whether each call that was valid binds the same values to the same parameters."""
     if before is None or now is None:
         return before is None
     old, new = _parse(before), _parse(now)
@@ -92,7 +92,7 @@ def _accepts_old_calls(before: list[str] | None, now: list[str] | None) -> bool:
 
 
 def _covers(before: list[Any], now: list[Any]) -> bool:
-    """Whether the ranges of microversions include all earlier ones. They are sorted, and both ends count."""
+    """Return whether the ranges of microversions include all earlier ones. They are sorted, and both ends count."""
     merged: list[list[Any]] = []
     for first, last in now:
         if merged and first <= merged[-1][1] + 1:

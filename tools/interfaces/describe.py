@@ -34,7 +34,7 @@ _OPERATORS = frozenset(("__call__", "__or__", "__bool__", "__iter__", "__len__",
 
 
 def public_names(module: ModuleType, declared: Sequence[str]) -> list[str]:
-    """The declared names that a module has; without any, all that it defines without a leading underscore."""
+    """Return the declared names that a module has; without any, all that it defines without a leading underscore."""
     if declared or hasattr(module, "__all__"):
         return [name for name in declared or module.__all__ if hasattr(module, name)]
     names = []
@@ -68,7 +68,7 @@ def python_entries(path: str, value: Any) -> Entries:
 
 
 def parameters(function: Any) -> list[str] | None:
-    """The parameters as in a `def`, without annotations; `...` for a default that is no plain value."""
+    """Return the parameters as in a `def`, without annotations; `...` for a default that is no plain value."""
     try:
         found = inspect.signature(function).parameters.values()
     except ValueError:  # a class that has the constructor of a built-in one
@@ -133,7 +133,7 @@ def _named(method: str) -> int:
 
 
 def commands() -> Entries:
-    """The commands, each with its positional arguments and required flags, and their flags."""
+    """Return the commands, each with its positional arguments and required flags, and their flags."""
     main = importlib.import_module("kilonova.cmd.main")
     for name in main.COMMANDS:
         yield from _command("kilonova", main._parser(name), only=name)
@@ -161,7 +161,7 @@ def _command(words: str, parser: argparse.ArgumentParser, only: str | None = Non
 
 
 def options() -> Entries:
-    """The options of configuration files, under their deprecated names too."""
+    """Return the options of configuration files, under their deprecated names too."""
     for application, groups in importlib.import_module("kilonova.conf.load").APPLICATIONS.items():
         for group, rows in groups.items():
             for option in rows:
@@ -177,7 +177,7 @@ def options() -> Entries:
 
 
 def routes() -> Entries:
-    """The operations of all HTTP services, with the ranges of the minor numbers of their microversions."""
+    """Return the operations of all HTTP services, with the ranges of the minor numbers of their microversions."""
     found: dict[str, list[Any]] = {}
     reference = importlib.import_module("tools.reference")
     for _, prefix, module in reference.SERVICES:
@@ -190,14 +190,14 @@ def routes() -> Entries:
 
 
 def describe(areas: Sequence[Any]) -> dict[str, dict[str, Facts]]:
-    """All interfaces by kind. Areas whose entry-point groups the code does not load are left out."""
+    """Return all interfaces by kind. Areas whose entry-point groups the code does not load are left out."""
     source = "".join(path.read_text(encoding="utf-8") for path in (_root() / "kilonova").rglob("*.py"))
     loaded = [area for area in areas if all(f'"{group}"' in source for group in area[2])]
     return {"python": dict(_python(loaded)), **describe_others(loaded)}
 
 
 def describe_others(areas: Sequence[Any]) -> dict[str, dict[str, Facts]]:
-    """All interfaces except Python names, by kind."""
+    """Return all interfaces except Python names, by kind."""
     return {
         "entry points": dict(entry_points(areas)),
         "commands": dict(commands()),

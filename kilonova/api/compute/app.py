@@ -76,6 +76,6 @@ def _outside(environ: dict[str, Any], path: str, start_response: Callable[..., A
 
 @cache
 def openapi_document() -> bytes:
-    """The OpenAPI 3.1 document of the newest version. It is the same for everybody, so it is made once."""
+    """Return the OpenAPI 3.1 document of the newest version. It is the same for everybody, so it is made once."""
     found = versions.VERSIONS
     return json.dumps(openapi.document("Kilonova Compute", "v2.1", OPS, found, found.maximum, fault=COMPUTE_FAULT))

@@ -58,7 +58,7 @@ def delete(req: ComputeRequest) -> None:
 
 
 def _delete_info(text: str | None) -> dict[str, Any]:
-    """The query's `delete_info`. Raises DeleteInfoInvalid."""
+    """Return the query's `delete_info`. Raises DeleteInfoInvalid."""
     try:
         found: dict[str, Any] = _DELETE_INFO.read(json.loads(text or ""))
     except (ValueError, BodyInvalid):

@@ -195,7 +195,7 @@ def create(req: ComputeRequest) -> dict[str, Any]:
 
 
 def _values(body: dict[str, Any]) -> dict[str, Any]:
-    """The values of a new flavor, by column."""
+    """Return the values of a new flavor, by column."""
     return {
         "name": body["name"].strip(),
         "flavorid": None if body.get("id") is None else str(body["id"]),

@@ -35,7 +35,7 @@ ONE = Query((_WITH_SERVERS,), strict="2.53")
 
 
 def of(name: str) -> Getter:
-    """A getter for a column of the compute node."""
+    """Return a getter for a column of the compute node."""
     return lambda found, req: getattr(found.node, name)
 
 

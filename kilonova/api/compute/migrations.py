@@ -36,12 +36,12 @@ HOSTS: Final = ("source_compute", "source_node", "dest_compute", "dest_node", "d
 
 
 def host_of(name: str, rule: str) -> Getter:
-    """A getter for the name of a host, which is None for callers without the rule."""
+    """Return a getter for the name of a host, which is None for callers without the rule."""
     return lambda migration, req: getattr(migration, name) if req.allowed(rule) else None
 
 
 def stamp(name: str) -> Getter:
-    """A getter for a time."""
+    """Return a getter for a time."""
     return lambda migration, req: clock.raw(getattr(migration, name))
 
 

@@ -62,7 +62,7 @@ def _counters(disk: Any) -> dict[str, int | None]:
 
 
 def _flat(found: Any) -> Iterator[tuple[str, int | None]]:
-    """The counters under the names that the libvirt driver of Nova gave them before 2.48. Memory is in KiB."""
+    """Yield the counters under the names that the libvirt driver of Nova gave them before 2.48. Memory is in KiB."""
     for number, cpu in enumerate(found.cpus):
         yield f"cpu{number}_time", cpu.time
     yield "memory", found.memory.maximum and found.memory.maximum * 1024

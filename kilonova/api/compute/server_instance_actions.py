@@ -96,7 +96,7 @@ def index(req: ServerRequest) -> dict[str, Any]:
 
 
 def changed_between(query: dict[str, Any]) -> tuple[datetime | None, datetime | None]:
-    """The times between which the actions changed. Raises TimesReversed."""
+    """Return the times between which the actions changed. Raises TimesReversed."""
     names = ("changes-since", "changes-before")
     since, before = (moment(name, query[name]) if name in query else None for name in names)
     if since and before and since > before:

@@ -23,7 +23,7 @@ GROUP = whole(id=TEXT, name=TEXT, tenant_id=TEXT, description=TEXT, rules=Arr(_R
 
 
 def group_view(group: Mapping[str, Any], sources: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
-    """A security group of the network service in the form that the Compute API shows.
+    """Return a security group of the network service in the form that the Compute API shows.
 
     sources: the groups that rules name as the source of traffic, by id. Rules whose source is not among them, and rules
     for outgoing traffic, are left out.
@@ -43,7 +43,7 @@ def group_view(group: Mapping[str, Any], sources: Mapping[str, Mapping[str, Any]
 
 
 def rule_view(rule: Rule, source: Mapping[str, Any] | None) -> dict[str, Any]:
-    """A rule for incoming traffic from a group (`source`) or from a range of addresses."""
+    """Return a rule for incoming traffic from a group (`source`) or from a range of addresses."""
     low, high = _port_range(rule)
     anywhere = "::/0" if rule.get("ethertype") == "IPv6" else "0.0.0.0/0"
     return {
@@ -58,7 +58,7 @@ def rule_view(rule: Rule, source: Mapping[str, Any] | None) -> dict[str, Any]:
 
 
 def _port_range(rule: Rule) -> tuple[int | None, int | None]:
-    """The ports of a rule. All ports have numbers here: 1 to 65535, or -1 for protocols without ports."""
+    """Return the ports of a rule. All ports have numbers here: 1 to 65535, or -1 for protocols without ports."""
     low, high = rule.get("port_range_min"), rule.get("port_range_max")
     if not rule["protocol"] or (low, high) != (None, None):
         return low, high

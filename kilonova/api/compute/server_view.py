@@ -29,7 +29,7 @@ _ADMIN = {"show": "2.3", "detail": "2.3", "update": "2.75", "rebuild": "2.75"}
 
 
 def of(name: str) -> Getter:
-    """A getter for an attribute of the server record."""
+    """Return a getter for an attribute of the server record."""
     return attr(f"server.{name}")
 
 
@@ -63,7 +63,7 @@ def _image_with_properties(shown: Shown, req: ComputeRequest) -> Any:
 
 
 def image_properties(server: Server) -> dict[str, Any]:
-    """The stored image properties whose names are known."""
+    """Return the stored image properties whose names are known."""
     stored = server.image_properties
     return {key: value for key, value in stored.items() if key in KNOWN_PROPERTIES and value is not None}
 
@@ -104,7 +104,7 @@ def addresses_of(server: Server, *, lean: bool) -> dict[str, list[dict[str, Any]
 
 
 def _addresses(*, lean: bool) -> Getter:
-    """A getter for the addresses. They are empty until the server is built."""
+    """Return a getter for the addresses. They are empty until the server is built."""
 
     def get(shown: Shown, req: ComputeRequest) -> dict[str, Any]:
         return {} if shown.server.vm_state == states.BUILDING else addresses_of(shown.server, lean=lean)
@@ -313,7 +313,7 @@ PARTIAL = View(
 
 @cache
 def wants(version: Version | None, shape: str) -> Wants:
-    """The parts of a server that its representation shows. Others are not read from the databases."""
+    """Return the parts of a server that its representation shows. Others are not read from the databases."""
     keys = SERVER.keys(version, shape)
     return Wants(
         tags="tags" in keys,

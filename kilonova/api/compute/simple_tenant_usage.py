@@ -64,7 +64,7 @@ def project_of(req: ComputeRequest) -> dict[str, str]:
 
 
 def _page(req: ComputeRequest, project: str | None) -> tuple[list[ServerUsage], list[dict[str, str]] | None]:
-    """The usage of servers, and the link to the next page."""
+    """Return the usage of servers, and the link to the next page."""
     size = paging.page_size(req, req.api.settings.max_limit)
     period = tenant_usage.period_of(req.query.get("start"), req.query.get("end"))
     found = tenant_usage.of_servers(req.api, period, project, req.query.get("marker"), size)

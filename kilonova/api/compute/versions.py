@@ -146,7 +146,7 @@ _DOCUMENTS: Final = {
 
 
 def brief(identifier: str, base: str) -> dict[str, Any]:
-    """A major version as the list at `/` has it. base: scheme, host and prefix of the service."""
+    """Return a major version as the list at `/` has it. base: scheme, host and prefix of the service."""
     row = _DOCUMENTS[identifier]
     return {
         "id": identifier,
@@ -159,7 +159,7 @@ def brief(identifier: str, base: str) -> dict[str, Any]:
 
 
 def full(identifier: str, base: str) -> dict[str, Any]:
-    """A major version as its own document has it."""
+    """Return a major version as its own document has it."""
     document = brief(identifier, base)
     document["links"].append({"rel": "describedby", "type": "text/html", "href": "http://docs.openstack.org/"})
     document["media-types"] = [{"base": "application/json", "type": _MEDIA + _DOCUMENTS[identifier].media}]
@@ -167,7 +167,7 @@ def full(identifier: str, base: str) -> dict[str, Any]:
 
 
 def choices(path: str, base: str) -> dict[str, Any]:
-    """The answer, with status 300, to a path under no version."""
+    """Return the answer, with status 300, to a path under no version."""
     return {
         "choices": [
             {

@@ -18,7 +18,7 @@ ACTIONS: Final = (
 
 
 def aliases(ops: Iterable[AnyOp]) -> tuple[AnyOp, ...]:
-    """The same operations at this address. ops: operations of /servers."""
+    """Return the same operations at this address. ops: operations of /servers."""
     return tuple(replace(op, path=op.path.replace("/servers", "/os-volumes_boot", 1), until="2.102") for op in ops)
 
 

@@ -22,7 +22,7 @@ _FOR_OWNERS: Final[dict[str, str]] = {
 
 
 def answer(decision: Decision, server: str | None = None) -> str:
-    """The result and its main reason. server: the one that was asked about, of a request for several."""
+    """Return the result and its main reason. server: the one that was asked about, of a request for several."""
     if decision.outcome != Outcome.PLACED:
         return _no_host(decision, decision.cause) if decision.cause else decision.explanation or decision.failure
     hosts = list(dict.fromkeys(decision.winners.values()))
@@ -36,7 +36,7 @@ def answer(decision: Decision, server: str | None = None) -> str:
 
 
 def owner_answer(decision: Decision) -> str:
-    """The result and its reason, without names, numbers or any other data of hosts."""
+    """Return the result and its reason, without names, numbers or any other data of hosts."""
     if decision.owner_cause:
         return _no_host(decision, decision.owner_cause)
     text = _FOR_OWNERS.get(decision.outcome, "Scheduling failed with an error. An administrator can see it.")

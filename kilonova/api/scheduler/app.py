@@ -38,5 +38,5 @@ def make_app(api: ApiContext, policy: Policy | None, *, auth_uri: str, behind: C
 
 @cache
 def openapi_document() -> bytes:
-    """The OpenAPI 3.1 document of the newest version."""
+    """Return the OpenAPI 3.1 document of the newest version."""
     return json.dumps(openapi.document("Kilonova Scheduler", ".", OPS, VERSIONS, VERSIONS.maximum, fault=COMPUTE_FAULT))

@@ -35,7 +35,7 @@ _SHARED: Final = (Rule("context_is_admin", "role:admin"),)
 
 
 def rules(ops: Iterable[AnyOp]) -> tuple[Rule, ...]:
-    """The rules of these operations, and the rule that defines administrators."""
+    """Return the rules of these operations, and the rule that defines administrators."""
     return _SHARED + tuple(
         Rule(name, _READER if name in FOR_READERS else _ADMIN, ("project",), (f"{op.method} {op.path}",))
         for op in ops
@@ -45,5 +45,5 @@ def rules(ops: Iterable[AnyOp]) -> tuple[Rule, ...]:
 
 
 def make_policy(ops: Iterable[AnyOp], conf: Any) -> Policy:
-    """The policy engine for these operations."""
+    """Return the policy engine for these operations."""
     return Policy(rules(ops), conf)

@@ -54,7 +54,7 @@ class Entry:
 
 
 def document(story: ActionStory, server: str, *, internals: bool) -> dict[str, Any]:
-    """The document of one action on the server with this uuid."""
+    """Return the document of one action on the server with this uuid."""
     decisions = [_decision(story, number, server, internals) for number in story.decisions]
     entries = list(_steps(story, internals))
     for decision in decisions:
@@ -71,7 +71,7 @@ def document(story: ActionStory, server: str, *, internals: bool) -> dict[str, A
 
 
 def _steps(story: ActionStory, internals: bool) -> Iterator[Entry]:
-    """The steps with their parts, and the pauses between them."""
+    """Yield the steps with their parts, and the pauses between them."""
     end, reason = story.start, "queued"
     for period in story.periods:
         if (pause := (min(period.start, story.end) - end) / 1000) >= _NOTICEABLE_S:
@@ -138,7 +138,7 @@ def _refusal(decision: Decision, internals: bool) -> str | None:
 
 
 def _place_of(decision: Entry, entries: list[Entry]) -> int:
-    """The index after the step that asked for the decision; the end if there is no such step."""
+    """Return the index after the step that asked for the decision; the end if there is no such step."""
     asking = [
         index for index, entry in enumerate(entries, 1) if entry.name == "schedule" and entry.start <= decision.start
     ]
@@ -165,7 +165,7 @@ def _failures(story: ActionStory, entries: list[Entry], internals: bool) -> Iter
 
 
 def _delays(entries: list[Entry]) -> Iterator[str]:
-    """A sentence on the entry that still runs, or else on the one that took longest."""
+    """Yield a sentence on the entry that still runs, or else on the one that took longest."""
     if running := [entry for entry in entries if entry.result == RUNNING]:
         names = ", ".join(entry.name for entry in running)
         yield f"In progress for {running[-1].seconds:.1f} s{_on_hosts(running)}: {names}."

@@ -22,7 +22,7 @@ STAGES: Final = (
 
 
 def story(decision: Decision, server: str | None = None) -> Doc:
-    """The document of a decision. server: the one that the answer is about, of a request for several."""
+    """Return the document of a decision. server: the one that the answer is about, of a request for several."""
     spec = decision.spec
     contents: dict[str, Doc] = {
         "request": {"spec": None if spec is None else msgspec.to_builtins(spec)},
@@ -99,7 +99,7 @@ def _ranking(decision: Decision) -> list[Doc]:
 
 
 def host_names(decision: Decision) -> Doc:
-    """The hosts that entered the filters, and for each round those that each filter dropped."""
+    """Return the hosts that entered the filters, and for each round those that each filter dropped."""
     dropped = [
         {
             each.name: [host for host, by in zip(decision.hosts, row.dropped_by, strict=False) if by == number]
@@ -111,7 +111,7 @@ def host_names(decision: Decision) -> Doc:
 
 
 def fate(decision: Decision, host: str) -> Doc:
-    """The result for one host: chosen, alternate, dropped by a filter, or no candidate."""
+    """Return the result for one host: chosen, alternate, dropped by a filter, or no candidate."""
     what, text = _fate(decision, host)
     return {"host": host, "what": what, "text": text}
 

@@ -213,7 +213,7 @@ A deletion goes on, also if an administrator resets the server's state.
 
 
 def action_of(workflow: str) -> Action | None:
-    """The action that a workflow carries out, for journals of release 0.1.0, which do not name it."""
+    """Return the action that a workflow carries out, for journals of release 0.1.0, which do not name it."""
     return next((row for row in (CREATE, *ACTIONS) if row.workflow and workflow.startswith(row.workflow)), None)
 
 
@@ -256,7 +256,7 @@ def check(api: ApiContext, row: Action, server: Server, ctx: Context) -> None:
 
 
 def refusal(api: ApiContext, row: Action, server: Server, ctx: Context) -> KilonovaError | None:
-    """The error that `check` raises; None if the action is allowed now."""
+    """Return the error that `check` raises; None if the action is allowed now."""
     try:
         check(api, row, server, ctx)
     except (Conflict, Invalid) as error:

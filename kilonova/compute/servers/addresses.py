@@ -110,7 +110,7 @@ def inject(api: ApiContext, ctx: Context, found: FoundServer) -> None:
 
 
 def _fixed_address(found: FoundServer, wanted: str | None) -> tuple[str, str]:
-    """The port and the address to which a floating IP can lead."""
+    """Return the port and the address to which a floating IP can lead."""
     for vif in found.server.network_info:
         for fixed in vif["fixed_ips"]:
             if fixed["version"] == 4 and wanted in (None, fixed["address"]):

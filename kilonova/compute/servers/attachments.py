@@ -66,12 +66,12 @@ class OfVolume(msgspec.Struct, frozen=True):
 
 
 def of(api: ApiContext, found: FoundServer) -> list[BlockDevice]:
-    """The block devices of a server that are volumes."""
+    """Return the block devices of a server that are volumes."""
     return [device for device in lookup.devices_of(api, found) if device.volume_id]
 
 
 def one(api: ApiContext, found: FoundServer, volume: str) -> BlockDevice:
-    """The block device of an attached volume. Raises NotAttached."""
+    """Return the block device of an attached volume. Raises NotAttached."""
     for device in of(api, found):
         if device.volume_id == volume:
             return device

@@ -49,7 +49,10 @@ def from_request(
     multiattach_allowed: bool,
     count: int,
 ) -> Devices:
-    """The disks of a request. zone: the requested one. Raises DeviceInvalid, VolumeInOtherZone and ImageUnusable."""
+    """Return the disks of a request.
+
+    zone: the requested one. Raises DeviceInvalid, VolumeInOtherZone and ImageUnusable.
+    """
     if legacy and modern:
         raise DeviceInvalid(why="block_device_mapping and block_device_mapping_v2 cannot be used together.")
     root_name = device_syntax.root_name(image)
@@ -77,7 +80,10 @@ def from_request(
 
 
 def _source_image(api: ApiContext, ctx: Context, asked: list[BlockDevice]) -> ImageSpec | None:
-    """The image of which a request without an image of its own wants the root volume made. Raises ImageUnusable."""
+    """Return the image of which a request without an image of its own wants the root volume made.
+
+    Raises ImageUnusable.
+    """
     found = next((device.image_id for device in asked if device.boot_index == 0 and device.image_id), None)
     return for_boot(api, ctx, found) if found else None
 
@@ -125,7 +131,7 @@ def _with_flavors(devices: list[BlockDevice], flavor: FlavorSpec) -> list[BlockD
 
 
 def with_swap(devices: list[BlockDevice], size: int) -> list[BlockDevice]:
-    """The devices of a server whose new flavor has a swap disk of another size, in MiB; 0 for none."""
+    """Return the devices of a server whose new flavor has a swap disk of another size, in MiB; 0 for none."""
     others = [device for device in devices if _kind(device) != SWAP]
     names = [device.device_name for device in devices if _kind(device) == SWAP]
     name = names[0] if names else next(device_names.free({device.device_name for device in others}))
@@ -133,7 +139,7 @@ def with_swap(devices: list[BlockDevice], size: int) -> list[BlockDevice]:
 
 
 def _kind(device: BlockDevice) -> str | None:
-    """Whether a device is an ephemeral disk or swap; None for others."""
+    """Return whether a device is an ephemeral disk or swap; None for others."""
     if device.source_type != "blank" or device.destination_type != "local":
         return None
     return SWAP if device.guest_format == SWAP else EPHEMERAL
@@ -171,7 +177,7 @@ def _named(devices: list[BlockDevice]) -> list[BlockDevice]:
 
 
 def _volumes(api: ApiContext, ctx: Context, devices: list[BlockDevice]) -> dict[str, dict[str, Any]]:
-    """The volumes that the devices name, by id. Raises DeviceInvalid."""
+    """Return the volumes that the devices name, by id. Raises DeviceInvalid."""
     found = {}
     for volume in filter(None, (device.volume_id for device in devices)):
         if volume in found:
@@ -197,7 +203,7 @@ def _check_volume(volume: dict[str, Any], *, multiattach_allowed: bool, count: i
 
 
 def _sized(api: ApiContext, ctx: Context, device: BlockDevice, volumes: dict[str, dict[str, Any]]) -> BlockDevice:
-    """The device with the size of its volume, and of one that will be created from an existing source.
+    """Return the device with the size of its volume, and of one that will be created from an existing source.
 
     Raises DeviceInvalid and ImageUnusable.
     """

@@ -88,7 +88,7 @@ class SecurityGroupAmbiguous(Conflict):
 def interfaces(
     api: ApiContext, ctx: Context, asked: list[dict[str, Any]] | str | None, *, may_attach_external: bool
 ) -> list[Interface]:
-    """The interfaces of each server of a request.
+    """Return the interfaces of each server of a request.
 
     asked: the list in the request, `"none"`, `"auto"`, or None. With None the server gets the only network of its
     project, or no interface if there is no network. Raises NetworkAmbiguous if there are several.
@@ -104,7 +104,7 @@ def interfaces(
 
 
 def _default_network(api: ApiContext, ctx: Context, *, auto: bool) -> list[dict[str, Any]]:
-    """The project's only network, or none. A shared external one counts if there is no internal one."""
+    """Return the project's only network, or none. A shared external one counts if there is no internal one."""
     every = api.network.as_user(ctx).list_networks(ctx.project_id)
     if auto:  # Neutron keeps a network disabled while it builds or removes an allocated topology
         every = [net for net in every if net.get("shared") or net.get("admin_state_up", True)]
@@ -197,7 +197,10 @@ def _needs(api: ApiContext, port: dict[str, Any]) -> dict[str, Any]:
 
 
 def check_quota(api: ApiContext, ctx: Context, wanted: list[Interface], least: int, most: int) -> int:
-    """The number of servers that the port quota allows, up to `most`. Raises PortsOverQuota if it is below `least`."""
+    """Return the number of servers that the port quota allows, up to `most`.
+
+    Raises PortsOverQuota if it is below `least`.
+    """
     new = sum(1 for interface in wanted if not interface["port"])
     if not new:
         return most

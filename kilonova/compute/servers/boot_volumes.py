@@ -40,7 +40,7 @@ class DeleteVolumes(msgspec.Struct, frozen=True):
 
 
 def has_work(devices: Iterable[BlockDevice], *, creates: bool) -> bool:
-    """Whether `prepare` calls the volume service."""
+    """Return whether `prepare` calls the volume service."""
     return any(device.volume_id or creates for device in device_volumes.volumes_of(devices))
 
 

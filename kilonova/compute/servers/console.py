@@ -10,7 +10,7 @@ from kilonova.core.context import Context
 
 
 def output(api: ApiContext, ctx: Context, found: FoundServer, length: int | None) -> str:
-    """The last `length` lines (all for None or -1). Removes control characters except TAB and LF."""
+    """Return the last `length` lines (all for None or -1). Removes control characters except TAB and LF."""
     server, _ = in_cell(found)
     actions.check(api, actions.ROWS["console-output"], server, ctx)
     lines = None if length is None or length < 0 else length

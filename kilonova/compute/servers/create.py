@@ -354,7 +354,7 @@ def _store(
 
 
 def _password(api: ApiContext, new: NewServers) -> str | None:
-    """The requested password, or a generated one. None if there is no key to encrypt a generated one."""
+    """Return the requested password, or a generated one. None if there is no key to encrypt a generated one."""
     return new.admin_password or (ids.new_server_password(api.settings.password_length) if api.passwords else None)
 
 

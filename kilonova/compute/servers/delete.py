@@ -82,7 +82,7 @@ def _in_cell(api: ApiContext, ctx: Context, uuid: str, cell: str, forced: bool) 
 
 
 def _can_be_kept(api: ApiContext, server: Server) -> bool:
-    """Whether the server is switched off now and deleted later.
+    """Return whether the server is switched off now and deleted later.
 
     Servers that never ran have nothing to keep, and those on a host that is down cannot be switched off.
     """
@@ -93,7 +93,7 @@ def _can_be_kept(api: ApiContext, server: Server) -> bool:
 
 
 def _is_deleted(server: Server, row: actions.Action) -> bool:
-    """Whether an earlier request has done what this one asks for."""
+    """Return whether an earlier request has done what this one asks for."""
     if row is _SOFT_DELETE and server.vm_state == states.SOFT_DELETED and server.task_state is None:
         return True
     return server.task_state in (_DELETE.task_state, row.task_state)

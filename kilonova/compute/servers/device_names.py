@@ -10,12 +10,12 @@ ROOT = "/dev/vda"
 
 
 def path_of(name: str | None) -> str | None:
-    """The path of a device from its name or path; None for none."""
+    """Return the path of a device from its name or path; None for none."""
     return None if not name else name if name.startswith("/dev/") else f"/dev/{name}"
 
 
 def free(taken: Collection[str | None]) -> Iterator[str]:
-    """The paths that are not taken, without end."""
+    """Yield the paths that are not taken, without end."""
     for length in count(1):
         for letters in product(ascii_lowercase, repeat=length):
             path = "/dev/vd" + "".join(letters)

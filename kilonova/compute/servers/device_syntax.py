@@ -31,7 +31,7 @@ class DeviceInvalid(Invalid):
 
 
 def from_legacy(entry: dict[str, Any], root: str) -> BlockDevice:
-    """A device in the older syntax. root: the path that makes it the boot disk. Raises DeviceInvalid."""
+    """Return a device in the older syntax. root: the path that makes it the boot disk. Raises DeviceInvalid."""
     volume, snapshot = entry.get("volume_id"), entry.get("snapshot_id")
     virtual = entry.get("virtual_name")
     no_device = bool(entry.get("no_device"))
@@ -59,7 +59,10 @@ def _is_local(virtual: str) -> bool:
 
 
 def local_disk(virtual: str, device: str | None = None, size: int | None = None) -> BlockDevice:
-    """An ephemeral disk with a size in GiB, or swap with one in MiB. virtual: `swap`, or a name like ephemeral0."""
+    """Return an ephemeral disk with a size in GiB, or swap with one in MiB.
+
+    virtual: `swap`, or a name like ephemeral0.
+    """
     return BlockDevice(
         uuid=ids.new_uuid(),
         source_type="blank",
@@ -73,7 +76,10 @@ def local_disk(virtual: str, device: str | None = None, size: int | None = None)
 
 
 def from_modern(entry: dict[str, Any], *, has_image: bool) -> BlockDevice:
-    """A device in the newer syntax. has_image: the request names an image for the server. Raises DeviceInvalid."""
+    """Return a device in the newer syntax.
+
+    has_image: the request names an image for the server. Raises DeviceInvalid.
+    """
     source, uuid = entry.get("source_type"), entry.get("uuid")
     no_device = bool(entry.get("no_device"))
     if not source and not no_device:
@@ -156,13 +162,13 @@ class _Virtual(msgspec.Struct, frozen=True):
 
 
 def root_name(image: ImageSpec | None) -> str:
-    """The path of the root disk, which an image may choose."""
+    """Return the path of the root disk, which an image may choose."""
     name = _property(image, "root_device_name") if image else None
     return device_names.path_of(str(name)) if name else device_names.ROOT  # type: ignore[return-value]
 
 
 def of_image(image: ImageSpec, root: str) -> list[BlockDevice]:
-    """The devices that an image names. Raises DeviceInvalid."""
+    """Return the devices that an image names. Raises DeviceInvalid."""
     entries = _entries(image, "block_device_mapping", list[_ImageDevice])
     if str(_property(image, "bdm_v2")).lower() in ("true", "1"):
         named = [_from_image(entry) for entry in entries]
@@ -178,19 +184,19 @@ def of_image(image: ImageSpec, root: str) -> list[BlockDevice]:
 
 
 def _from_image(entry: _ImageDevice) -> BlockDevice:
-    """A device in the newer syntax. Images have a key for each kind of source, requests one for all."""
+    """Return a device in the newer syntax. Images have a key for each kind of source, requests one for all."""
     given = {key: value for key, value in msgspec.structs.asdict(entry).items() if value is not None}
     source = given.get(f"{entry.source_type}_id")
     return from_modern(given | {"uuid": source} if source else given, has_image=False)
 
 
 def _property(image: ImageSpec, name: str) -> Any:
-    """A property by its newer name, or by its older one without the prefix."""
+    """Return a property by its newer name, or by its older one without the prefix."""
     return image.properties.get(f"img_{name}", image.properties.get(name))
 
 
 def _entries(image: ImageSpec, name: str, kind: Any) -> Any:
-    """A property that is a list. The image service keeps it as JSON."""
+    """Return a property that is a list. The image service keeps it as JSON."""
     value = _property(image, name)
     if not value:
         return []

@@ -21,12 +21,12 @@ BEING_CREATED: Final = ("creating", "downloading")
 
 
 def volumes_of(devices: Iterable[BlockDevice]) -> list[BlockDevice]:
-    """The devices that are volumes."""
+    """Return the devices that are volumes."""
     return [device for device in devices if device.destination_type == "volume" and not device.no_device]
 
 
 def to_create(devices: Iterable[BlockDevice]) -> list[BlockDevice]:
-    """The devices whose volumes Compute creates."""
+    """Return the devices whose volumes Compute creates."""
     return [device for device in volumes_of(devices) if device.source_type != "volume"]
 
 
@@ -43,7 +43,7 @@ def create(api: ApiContext, user: Context, server: Server, device: BlockDevice) 
 
 
 def created_for(api: ApiContext, owner: Context, device: BlockDevice) -> Doc | None:
-    """The volume that was created for a device, unless it is being deleted. owner: of the server's project."""
+    """Return the volume that was created for a device, unless it is being deleted. owner: of the server's project."""
     # Of two, every conductor chooses the same. Cinder reads the filter as a Python literal.
     found = api.volumes.list_volumes(owner, metadata=repr({OUR_KEY: device.uuid}), sort="created_at:asc")
     ours = (volume for volume in found if (volume.get("metadata") or {}).get(OUR_KEY) == device.uuid)
@@ -51,7 +51,7 @@ def created_for(api: ApiContext, owner: Context, device: BlockDevice) -> Doc | N
 
 
 def attachments_of(api: ApiContext, volume: str, server: str) -> list[Doc]:
-    """The attachments of a volume to a server."""
+    """Return the attachments of a volume to a server."""
     # without a user's context: that of an administrator may belong to another project than the volume
     return api.volumes.list_attachments(None, all_tenants=True, volume_id=volume, instance_id=server)
 

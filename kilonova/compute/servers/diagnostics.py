@@ -12,7 +12,10 @@ from kilonova.core.context import Context
 
 
 def of_server(api: ApiContext, ctx: Context, found: FoundServer) -> Diagnostics:
-    """The diagnostics. Raises WrongState if the guest does not run, and the errors of `actions.check` and `ask`."""
+    """Return the diagnostics.
+
+    Raises WrongState if the guest does not run, and the errors of `actions.check` and `ask`.
+    """
     server, _ = in_cell(found)
     row = actions.ROWS["diagnostics"]
     actions.check(api, row, server, ctx)

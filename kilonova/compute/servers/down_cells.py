@@ -31,7 +31,7 @@ class CellsDown(Unavailable):
 
 
 def find(api: ApiContext, ctx: Context, uuid: str) -> FoundServer:
-    """The server, or a partial one if its cell does not answer. Raises ServerNotFound."""
+    """Return the server, or a partial one if its cell does not answer. Raises ServerNotFound."""
     try:
         return lookup.find(api, ctx, uuid)
     except Exception as error:

@@ -62,7 +62,7 @@ def evacuate(
 
 
 def _shelved_image(api: ApiContext, server: Server) -> str | None:
-    """The image with the root disk of a server whose host went down while the server was unshelved."""
+    """Return the image with the root disk of a server whose host went down while the server was unshelved."""
     image = server.system_metadata.get(SHELVED_IMAGE) if server.vm_state == states.ERROR else None
     try:
         return str(api.images.show(image)["id"]) if image else None

@@ -24,7 +24,7 @@ _REMOVALS: Final = tuple(
 
 
 def for_owner(message: str) -> str:
-    """The message without the internals of the cloud."""
+    """Return the message without the internals of the cloud."""
     for pattern, replacement in _REMOVALS:
         message = pattern.sub(replacement, message)
     return message

@@ -40,7 +40,7 @@ class Feature:
 
 
 def setting_of(server: Server, key: str) -> Any:
-    """The flavor's extra spec `hw:x`, else the image property `hw_x`."""
+    """Return the flavor's extra spec `hw:x`, else the image property `hw_x`."""
     value = (server.flavor.get("extra_specs") or {}).get(key)
     return server.image_properties.get(key.replace(":", "_", 1)) if value is None else value
 

@@ -29,7 +29,7 @@ class GroupOverQuota(OverQuota):
 
 
 def group_of_hint(api: ApiContext, ctx: Context, hint: list[str] | None) -> GroupSpec | None:
-    """The group in the first entry of the scheduler hint `group`, with the hosts of its members."""
+    """Return the group in the first entry of the scheduler hint `group`, with the hosts of its members."""
     if not hint:
         return None
     row = server_groups.get(api.cells.api, hint[0])

@@ -80,12 +80,12 @@ class GuestData:
 
 
 def password_of(server: Server) -> str:
-    """The password that the server's guest has set, or an empty string."""
+    """Return the password that the server's guest has set, or an empty string."""
     return "".join(server.system_metadata.get(name) or "" for name in _PASSWORD_KEYS)
 
 
 def by_id(api: ApiContext, uuid: str) -> GuestData:
-    """The data of a server that has a cell. Raises ServerNotFound."""
+    """Return the data of a server that has a cell. Raises ServerNotFound."""
     found = lookup.find(api, service_context(overwrite=False), uuid)
     if found.cell is None:
         raise ServerNotFound(server=uuid)
@@ -102,7 +102,7 @@ def by_id(api: ApiContext, uuid: str) -> GuestData:
 
 
 def server_at(api: ApiContext, address: str) -> str:
-    """The uuid of the server whose guest has a fixed address, IPv4 or IPv6.
+    """Return the uuid of the server whose guest has a fixed address, IPv4 or IPv6.
 
     Raises AddressNotFound, also if servers in several networks have the address, and if the server does not confirm the
     port (see `ports.may_identify`).
@@ -124,7 +124,7 @@ def server_at(api: ApiContext, address: str) -> str:
 
 
 def subnets_of(api: ApiContext, data: GuestData) -> dict[str, dict[str, Any]]:
-    """The subnets of the server's fixed addresses by id, as the network service shows them."""
+    """Return the subnets of the server's fixed addresses by id, as the network service shows them."""
     wanted = sorted({fixed["subnet_id"] for vif in data.server.network_info for fixed in vif["fixed_ips"]})
     return {subnet["id"]: subnet for subnet in api.network.list_subnets(id=wanted)} if wanted else {}
 
@@ -163,7 +163,7 @@ def clear_password(api: ApiContext, found: FoundServer) -> None:
 
 
 def _locked(connection: Connection, uuid: str) -> Server:
-    """A server whose row no other transaction can change until this one ends. Raises ServerNotFound."""
+    """Return a server whose row no other transaction can change until this one ends. Raises ServerNotFound."""
     servers.lock(connection, uuid)
     server = servers.read(connection, uuid)
     if server is None:

@@ -27,7 +27,7 @@ def every(
     marker: str | None = None,
     limit: int | None = None,
 ) -> list[Any]:
-    """The actions of a server that were updated in a span of time, newest first, after a marker."""
+    """Return the actions of a server that were updated in a span of time, newest first, after a marker."""
     if found.cell is None:
         return []
     rows = actions.every(api.cells.database(found.cell), found.server.uuid)
@@ -40,7 +40,7 @@ def every(
 
 
 def one(api: ApiContext, found: FoundServer, request_id: str) -> tuple[Any, list[Any]]:
-    """An action and its events, newest first. Raises ActionNotFound."""
+    """Return an action and its events, newest first. Raises ActionNotFound."""
     if found.cell is not None:
         row = actions.one(api.cells.database(found.cell), found.server.uuid, request_id)
         if row is not None:

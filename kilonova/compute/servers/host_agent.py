@@ -24,7 +24,7 @@ class HostSilent(Conflict):
 
 
 def ask(api: ApiContext, ctx: Context, server: Server, call: Call[Req, Rep], question: Req) -> Rep:
-    """The agent's answer. Raises HostSilent and the errors of the driver."""
+    """Return the agent's answer. Raises HostSilent and the errors of the driver."""
     agent = api.agent_of(server.host or "")
     if agent is not None and not agent.up:  # the cache may not know yet that the host is back
         agent = hosts.agent_now(api, server.host or "")

@@ -27,7 +27,7 @@ class MinimumInvalid(Invalid):
 
 
 def minimums(metadata: Mapping[str, str]) -> dict[str, int]:
-    """The min_ram and min_disk in the metadata of a new image. Raises MinimumInvalid."""
+    """Return the min_ram and min_disk in the metadata of a new image. Raises MinimumInvalid."""
     given = {key: metadata[key] for key in ("min_ram", "min_disk") if key in metadata}
     for key, value in given.items():
         if not re.fullmatch("[0-9]{1,9}", value):
@@ -38,7 +38,7 @@ def minimums(metadata: Mapping[str, str]) -> dict[str, int]:
 def record_of(
     api: ApiContext, server: Server, image: str, name: str, properties: Mapping[str, str] | None = None
 ) -> dict[str, Any]:
-    """The body that creates a private snapshot of a server in its project.
+    """Return the body that creates a private snapshot of a server in its project.
 
     properties: they override inherited ones. Those named like a field of the image service are left out, except for
     min_ram, and a min_disk above the inherited one. Raises MinimumInvalid.

@@ -110,7 +110,7 @@ class DetachInterface(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def of(api: ApiContext, found: FoundServer) -> list[Interface]:
-    """The interfaces of a server, until they are completely detached: then the port can be attached again."""
+    """Return the interfaces of a server, until they are completely detached: then the port can be attached again."""
     vifs = {vif["id"]: vif for vif in found.server.network_info}
     ports = api.network.list_ports(id=list(vifs)) if vifs else []
     shown = {port["id"]: port for port in ports if attached(port, found.server) or is_detaching(vifs[port["id"]])}
@@ -118,7 +118,7 @@ def of(api: ApiContext, found: FoundServer) -> list[Interface]:
 
 
 def one(api: ApiContext, found: FoundServer, port: str) -> Interface:
-    """The interface of a port. Raises InterfaceNotFound."""
+    """Return the interface of a port. Raises InterfaceNotFound."""
     for interface in of(api, found):
         if interface.port["id"] == port:
             return interface
@@ -240,7 +240,7 @@ def _with_new(vifs: list[Vif], new: Vif, server: Server) -> list[Vif]:
 
 
 def _with_bound(vifs: list[Vif], bound: Vif) -> list[Vif]:
-    """The interfaces with a port as it is after its binding. The mark of `detach` stays."""
+    """Return the interfaces with a port as it is after its binding. The mark of `detach` stays."""
     if any(vif["id"] == bound["id"] for vif in vifs):
         return [vif | bound if vif["id"] == bound["id"] else vif for vif in vifs]
     return [*vifs, bound]

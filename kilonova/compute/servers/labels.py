@@ -82,7 +82,7 @@ def check_quota(api: ApiContext, project_id: str, metadata: dict[str, str]) -> N
 
 
 def tags_of(api: ApiContext, found: FoundServer) -> list[str]:
-    """The tags, sorted."""
+    """Return the tags, sorted."""
     if found.request is not None:
         return sorted(found.request.tags)
     assert found.cell is not None

@@ -102,7 +102,7 @@ def moment(name: str, text: str) -> datetime:
 
 
 def page(api: ApiContext, ctx: Context, asked: ListRequest) -> list[FoundServer]:
-    """One page: partial servers, then those that have no cell yet, then those of all cells, merged in order.
+    """Return one page: partial servers, then those that have no cell yet, then those of all cells, merged in order.
 
     Raises CellsDown if a cell does not answer, and `[api] list_records_by_skipping_down_cells` forbids to leave it out.
     """
@@ -228,7 +228,7 @@ def _pattern(name: str, text: str) -> str:
 
 
 def _filter(api: ApiContext, ctx: Context, asked: ListRequest) -> ServerFilter | None:
-    """The conditions for the cells' databases; None if no server can match."""
+    """Return the conditions for the cells' databases; None if no server can match."""
     filters = asked.filters
     tags = _tags(filters, "tags")
     if len(tags) > MOST_TAGS:
@@ -287,7 +287,7 @@ def _deleted(filters: Mapping[str, list[str]], since: datetime | None, before: d
 
 
 def _tags(filters: Mapping[str, list[str]], name: str) -> list[str]:
-    """The tags that a filter names, each once."""
+    """Return the tags that a filter names, each once."""
     return list(dict.fromkeys(tag for text in filters.get(name, ()) for tag in text.split(",") if tag))
 
 

@@ -58,7 +58,7 @@ class FoundServer:
 
 
 def find(api: ApiContext, ctx: Context, uuid: str, *, deleted: bool = False) -> FoundServer:
-    """The server. Raises ServerNotFound, also for servers of other projects, so that ids cannot be probed.
+    """Return the server. Raises ServerNotFound, also for servers of other projects, so that ids cannot be probed.
 
     Administrators find all servers. deleted: also find deleted ones.
     """
@@ -85,7 +85,7 @@ def _find(api: ApiContext, uuid: str, *, deleted: bool) -> FoundServer | None:
 
 
 def in_cells(api: ApiContext, uuids: Collection[str]) -> list[Server]:
-    """Those of the servers that have a cell and are not deleted."""
+    """Return those of the servers that have a cell and are not deleted."""
     with api.cells.api.read() as connection:
         mapped = requests.mappings(connection, sorted(uuids))
     by_cell: dict[str, list[str]] = {}
@@ -97,14 +97,14 @@ def in_cells(api: ApiContext, uuids: Collection[str]) -> list[Server]:
 
 
 def in_cell(found: FoundServer) -> tuple[Server, str]:
-    """The server and its cell. Raises ServerHasNoCell."""
+    """Return the server and its cell. Raises ServerHasNoCell."""
     if found.cell is None:
         raise ServerHasNoCell(server=found.server.uuid)
     return found.server, found.cell
 
 
 def extra_of(api: ApiContext, found: FoundServer) -> ServerExtra:
-    """The server's rarely needed fields."""
+    """Return the server's rarely needed fields."""
     if found.request is not None:
         return found.request.extra
     assert found.cell is not None
@@ -113,7 +113,7 @@ def extra_of(api: ApiContext, found: FoundServer) -> ServerExtra:
 
 
 def devices_of(api: ApiContext, found: FoundServer) -> list[BlockDevice]:
-    """The server's block devices."""
+    """Return the server's block devices."""
     if found.request is not None:
         return found.request.devices
     assert found.cell is not None

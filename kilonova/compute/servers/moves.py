@@ -103,7 +103,7 @@ def add_record(connection: Connection, ctx: Context, server: Server, move: Move,
 
 
 def stored_spec(api: ApiContext, server: Server) -> RequestSpec:
-    """The request spec of a server, with the flavor that it has. Raises ServerNotFound."""
+    """Return the request spec of a server, with the flavor that it has. Raises ServerNotFound."""
     spec = requests.specs(api.cells.api, [server.uuid]).get(server.uuid)
     if spec is None:
         raise ServerNotFound(server=server.uuid)
@@ -136,7 +136,7 @@ def request_spec(api: ApiContext, server: Server, cell: str, move: Move) -> Requ
 
 
 def _interfaces(api: ApiContext, server: Server) -> tuple[dict[str, Any], ...]:
-    """The ports that the server has now, as `boot_networks` describes interfaces."""
+    """Return the ports that the server has now, as `boot_networks` describes interfaces."""
     ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid)} if server.network_info else {}
     return tuple(
         {

@@ -11,15 +11,15 @@ _LONGEST_LABEL = 63
 
 
 def numbered(name: str, index: int) -> str:
-    """The name of one of several servers: `web-1`, `web-2`, …"""
+    """Return the name of one of several servers: `web-1`, `web-2`, …"""
     return f"{name}-{index + 1}"
 
 
 def hostname_of(name: str, uuid: str) -> str:
-    """A host name from a display name, by Nova's rule: `web-1-example-com` for `Web_1.example.com`.
+    """Return a host name from a display name, by Nova's rule: `web-1-example-com` for `Web_1.example.com`.
 
-    It is a single label without dots. Letters lose their accents, and other characters are left out.
-    `Server-<uuid>` when nothing of the name is left.
+    It is a single label without dots. Letters lose their accents, and other characters are left out. `Server-<uuid>`
+    when nothing of the name is left.
     """
     plain = unicodedata.normalize("NFKD", name).encode("ascii", "ignore").decode().lower()
     label = _NOT_ALLOWED.sub("", _SEPARATOR.sub("-", plain))

@@ -72,7 +72,7 @@ def remove_interfaces(api: ApiContext, cell: str, uuid: str, ports: Collection[s
 
 
 def _can_detach(server: Server) -> bool:
-    """Whether the guest can lose an interface now. Others lose it when they are started the next time."""
+    """Return whether the guest can lose an interface now. Others lose it when they are started the next time."""
     return bool(server.host) and server.vm_state in _DETACH.vm_states and server.task_state is None
 
 

@@ -149,7 +149,7 @@ class ServerNotification:
     reports_usage: bool = False
 
     def sent(self, phase: str, *, in_versions: bool) -> bool:
-        """Whether one of the two formats has the notification in a phase."""
+        """Return whether one of the two formats has the notification in a phase."""
         return in_versions or self.unversioned == "always" or self.unversioned == phase
 
 
@@ -211,7 +211,7 @@ NOTIFICATIONS: Final = {
 
 
 def made(row: ServerNotification, about: Occasion, *, in_versions: bool) -> Notification:
-    """The notification in one of the two formats. in_versions: the versioned one."""
+    """Return the notification in one of the two formats. in_versions: the versioned one."""
     host = about.host or about.server.host or ""
     event = ".".join(filter(None, ("instance", row.name, about.phase)))
     context = about.ctx.to_message()
@@ -233,7 +233,10 @@ def send(notifications: Notifications, row: ServerNotification, about: Occasion)
 
 
 def server_fields(about: Occasion) -> dict[str, Any]:
-    """The fields of every versioned payload about a server. Block devices and shares are left out, Nova's default."""
+    """Return the fields of every versioned payload about a server.
+
+    Block devices and shares are left out, Nova's default.
+    """
     server = about.server
     same = ("uuid", "user_id", "reservation_id", "display_name", "display_description", "host", "node", "os_type",
             "architecture", "availability_zone", "key_name", "kernel_id", "ramdisk_id", "task_state", "progress",
@@ -282,7 +285,7 @@ def _addresses(server: Server) -> list[dict[str, Any]]:
 
 
 def unversioned_payload(about: Occasion) -> dict[str, Any]:
-    """The payload in the older format. Times that are not set are empty texts there."""
+    """Return the payload in the older format. Times that are not set are empty texts there."""
     server, flavor = about.server, _flavor(about.server)
     same = ("user_id", "display_name", "reservation_id", "hostname", "instance_type_id", "architecture", "memory_mb",
             "vcpus", "root_gb", "ephemeral_gb", "host", "node", "availability_zone", "os_type", "kernel_id",

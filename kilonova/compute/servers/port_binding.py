@@ -43,7 +43,7 @@ class NetworkWithGuarantees(Invalid):
 
 
 def new_port(server: Server, entry: dict[str, Any], groups: Sequence[str]) -> dict[str, Any]:
-    """The body of a request that creates a port for the server, bound to its host."""
+    """Return the body of a request that creates a port for the server, bound to its host."""
     body: dict[str, Any] = {
         "network_id": entry["network"]["id"],
         "device_id": server.uuid,
@@ -161,7 +161,7 @@ def _owner(server: Server) -> str:
 
 
 def vif_of(port: dict[str, Any], entry: dict[str, Any]) -> Vif:
-    """The vif of a port. port: from the network service. entry: the requested interface."""
+    """Return the vif of a port. port: from the network service. entry: the requested interface."""
     project = {"project": entry["project"]} if "project" in entry else {}
     return project | {
         "id": port["id"],
@@ -185,19 +185,22 @@ def vif_of(port: dict[str, Any], entry: dict[str, Any]) -> Vif:
 
 
 def network_of(network: dict[str, Any]) -> dict[str, Any]:
-    """The key `network` of a vif. network: from the network service."""
+    """Return the key `network` of a vif. network: from the network service."""
     return {"id": network["id"], "label": network.get("name") or "", "mtu": network.get("mtu")}
 
 
 def with_current_networks(api: ApiContext, vifs: Sequence[Vif]) -> list[Vif]:
-    """The vifs with the names and MTUs that their networks have now. Only a guest that starts can take another MTU."""
+    """Return the vifs with the names and MTUs that their networks have now.
+
+    Only a guest that starts can take another MTU.
+    """
     listed = api.network.list_networks(ids=[vif["network"]["id"] for vif in vifs], fields=["id", "name", "mtu"])
     networks = {network["id"]: network_of(network) for network in listed}
     return [vif | {"network": networks.get(vif["network"]["id"], vif["network"])} for vif in vifs]
 
 
 def binding_of(port: dict[str, Any]) -> dict[str, Any]:
-    """The keys of a vif that say how the port is connected on its host."""
+    """Return the keys of a vif that say how the port is connected on its host."""
     return {
         "vnic_type": port.get("binding:vnic_type", "normal"),
         "vif_type": port.get("binding:vif_type"),
@@ -207,12 +210,12 @@ def binding_of(port: dict[str, Any]) -> dict[str, Any]:
 
 
 def is_ready(port: dict[str, Any]) -> bool:
-    """Whether a guest need not wait for the port: it works, or its owner has disabled it."""
+    """Return whether a guest need not wait for the port: it works, or its owner has disabled it."""
     return port.get("status") == "ACTIVE" or port.get("admin_state_up") is False
 
 
 def updated(vif: Vif, port: dict[str, Any] | None) -> Vif:
-    """The vif with the binding and the status of its port.
+    """Return the vif with the binding and the status of its port.
 
     port: None if the network service does not show it. The guest keeps such an interface, and nobody waits for it.
     """
@@ -222,7 +225,7 @@ def updated(vif: Vif, port: dict[str, Any] | None) -> Vif:
 
 
 def is_detaching(vif: Vif) -> bool:
-    """Whether a workflow detaches the interface."""
+    """Return whether a workflow detaches the interface."""
     return "detaching" in vif
 
 
@@ -235,5 +238,5 @@ def change_vifs(connection: Connection, server: str, change: Callable[[list[Vif]
 
 
 def without(vifs: list[Vif], port: str | None) -> list[Vif]:
-    """The interfaces but that of the port."""
+    """Return the interfaces but that of the port."""
     return [vif for vif in vifs if vif["id"] != port]

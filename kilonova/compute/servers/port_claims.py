@@ -32,7 +32,10 @@ class HostLacksResources(Invalid):
 
 
 def with_provider(api: ApiContext, server: Server, entry: dict[str, Any]) -> dict[str, Any]:
-    """The interface with an `allocation` of providers with room on the server's host. Raises HostLacksResources."""
+    """Return the interface with an `allocation` of providers with room on the server's host.
+
+    Raises HostLacksResources.
+    """
     found = api.placement.allocation_candidates(_query(server, entry))
     if found is None or not found.allocation_requests:
         raise lacking(server, entry)
@@ -40,13 +43,13 @@ def with_provider(api: ApiContext, server: Server, entry: dict[str, Any]) -> dic
 
 
 def lacking(server: Server, entry: dict[str, Any]) -> HostLacksResources:
-    """The error for an interface whose resources the server's host does not have."""
+    """Return the error for an interface whose resources the server's host does not have."""
     amounts = [f"{amount} {name}" for group in groups_of(entry) for name, amount in group.resources.items()]
     return HostLacksResources(server=server.uuid, port=entry["port"], wanted=", ".join(amounts))
 
 
 def _query(server: Server, entry: dict[str, Any]) -> str:
-    """The query for allocation candidates of the interface on the server's host."""
+    """Return the query for allocation candidates of the interface on the server's host."""
     pairs = [("group_policy", "none"), ("limit", "1")]
     for group in groups_of(entry):
         amounts = ",".join(f"{name}:{amount}" for name, amount in sorted(group.resources.items()))

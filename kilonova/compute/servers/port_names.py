@@ -28,14 +28,14 @@ _LONGEST: Final = 190  # Neutron appends its domain, and accepts 255 characters
 
 
 def asked(network: dict[str, Any], port: Port | None) -> dict[str, str]:
-    """The keys of a requested interface on this network. port: the user's, if there is one."""
+    """Return the keys of a requested interface on this network. port: the user's, if there is one."""
     if "dns_domain" not in network or (port and port.get("dns_name")):
         return {}
     return {"dns_domain": (port or {}).get("dns_domain") or network["dns_domain"] or ""}
 
 
 def _name(server: Server, entry: dict[str, Any]) -> str:
-    """The name for the interface's port. Empty if it gets none, also if Neutron would refuse the host name."""
+    """Return the name for the interface's port. Empty if it gets none, also if Neutron would refuse the host name."""
     name = (server.hostname or "").lower() if "dns_domain" in entry else ""
     return name if len(name) <= _LONGEST and _RELATIVE_NAME.fullmatch(name) else ""
 
@@ -46,7 +46,7 @@ def mark(server: Server, entry: dict[str, Any]) -> dict[str, str]:
 
 
 def at_binding(server: Server, entry: dict[str, Any]) -> dict[str, str]:
-    """The attributes for the request that creates or binds the port."""
+    """Return the attributes for the request that creates or binds the port."""
     return {"dns_name": name} if (name := _name(server, entry)) and not entry["dns_domain"] else {}
 
 
@@ -61,6 +61,6 @@ def publish(api: ApiContext, ctx: Context | None, server: Server, port: Port, en
 
 
 def at_unbinding(port: Port) -> dict[str, Any]:
-    """The attributes for the request that unbinds a user's port."""
+    """Return the attributes for the request that unbinds a user's port."""
     given = (port.get("binding:profile") or {}).get(NAMED)
     return {"dns_name": ""} if given and port.get("dns_name") == given else {}

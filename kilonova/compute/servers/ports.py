@@ -19,17 +19,20 @@ may write binding profiles."""
 
 
 def made_for(port: Port, server: str) -> bool:
-    """Whether the port has the mark that Kilonova created it for the server. Such a port is deleted with the server."""
+    """Return whether the port has the mark that Kilonova created it for the server.
+
+    Such a port is deleted with the server.
+    """
     return bool((port.get("binding:profile") or {}).get(MADE_FOR) == server)
 
 
 def attached(port: Port, server: Server) -> bool:
-    """Whether the port and the server's row refer to each other."""
+    """Return whether the port and the server's row refer to each other."""
     return port["device_id"] == server.uuid and any(vif["id"] == port["id"] for vif in server.network_info)
 
 
 def may_identify(port: Port, server: Server) -> bool:
-    """Whether a request from the port's address identifies the server's guest.
+    """Return whether a request from the port's address identifies the server's guest.
 
     The owner of a port chooses its address. So the port must belong to the server's project, or to a project of which
     an administrator or a service has given the server a port (see `voucher`).

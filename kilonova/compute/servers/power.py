@@ -25,7 +25,10 @@ class UnlockForbidden(Forbidden):
 
 
 def _scheduled(found: FoundServer) -> tuple[Server, str]:
-    """The server with its cell. The API answers 404 for these actions while the server has none: no 409 is declared."""
+    """Return the server with its cell.
+
+    The API answers 404 for these actions while the server has none: no 409 is declared.
+    """
     if found.cell is None:
         raise ServerNotFound(server=found.server.uuid)
     return found.server, found.cell

@@ -117,7 +117,7 @@ def rebuild(
 
 
 def image_values(server: Server, image: ImageSpec) -> dict[str, Any]:
-    """The columns of a server that follow from its image. One that boots from a volume has no image_ref."""
+    """Return the columns of a server that follow from its image. One that boots from a volume has no image_ref."""
     properties = image.properties
     kept = {key: value for key, value in server.system_metadata.items() if not key.startswith("image_")}
     return {
@@ -134,7 +134,7 @@ def image_values(server: Server, image: ImageSpec) -> dict[str, Any]:
 def _attributes(
     api: ApiContext, ctx: Context, server: Server, asked: Mapping[str, Any]
 ) -> tuple[dict[str, Any], dict[str, Any]]:
-    """The columns of the server, and those of its extra data, that change whatever becomes of the rebuild."""
+    """Return the columns of the server, and those of its extra data, that change whatever becomes of the rebuild."""
     values = update.values_of(asked) | {"progress": 0}
     if "metadata" in asked:
         values["metadata"] = asked["metadata"]
@@ -159,7 +159,7 @@ def _other_image(
     *,
     reimage_allowed: bool,
 ) -> bool:
-    """Whether the root disk was made from another image. Raises VolumeKeepsImage and RootVolumeShared."""
+    """Return whether the root disk was made from another image. Raises VolumeKeepsImage and RootVolumeShared."""
     if not boots_from_volume(devices):
         return image.id != server.image_ref
     root = _root(devices)

@@ -47,7 +47,7 @@ class FoundConsole:
 
 
 def open_console(api: ApiContext, ctx: Context, found: FoundServer, protocol: str, console_type: str) -> str:
-    """The address at which the user can open a console of the server until the token expires.
+    """Return the address at which the user can open a console of the server until the token expires.
 
     Raises ConsoleTypeInvalid, WrongState, the errors of `actions.check` and `host_agent.ask`, and those of the driver.
     """
@@ -83,7 +83,7 @@ def open_console(api: ApiContext, ctx: Context, found: FoundServer, protocol: st
 
 
 def address_with(proxy_url: str, console_type: str, token: str) -> str:
-    """The address of a proxy with a token.
+    """Return the address of a proxy with a token.
 
     noVNC connects to the argument `path`, which is relative to the root of the proxy's host. Others get `token`.
     """
@@ -103,7 +103,7 @@ def find_token(api: ApiContext, token: str) -> ConsoleToken:
 
 
 def find_console(api: ApiContext, token: str) -> FoundConsole:
-    """The console of a token. For the console proxy.
+    """Return the console of a token. For the console proxy.
 
     Raises TokenUnknown, and the errors of `host_agent.ask` and of the driver.
     """

@@ -156,7 +156,7 @@ def revert(api: ApiContext, ctx: Context, found: FoundServer) -> None:
 
 
 def _waiting(api: ApiContext, ctx: Context, found: FoundServer, action: str) -> Migration:
-    """The migration that waits for the user's decision."""
+    """Return the migration that waits for the user's decision."""
     server, cell = in_cell(found)
     actions.check(api, actions.ROWS[action], server, ctx)
     with api.cells.database(cell).read() as connection:

@@ -47,7 +47,7 @@ class GroupUnusable(Invalid):
 
 
 def of(api: ApiContext, ctx: Context, found: FoundServer) -> SecurityGroups:
-    """The security groups of the server's ports, as far as the caller may see them."""
+    """Return the security groups of the server's ports, as far as the caller may see them."""
     used = sorted({group for port in _ports(api, found.server) for group in port.get("security_groups") or ()})
     if not used:
         return SecurityGroups([], {})
@@ -84,7 +84,7 @@ def _ports(api: ApiContext, server: Server) -> list[Port]:
 
 
 def _find(api: ApiContext, ctx: Context, name: str) -> str:
-    """The id of a security group."""
+    """Return the id of a security group."""
     network = api.network.as_user(ctx)
     found = network.list_security_groups(id=name) if ids.is_uuid_like(name) else []
     found = found or network.list_security_groups(ctx.project_id, name=name)

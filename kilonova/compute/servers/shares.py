@@ -64,12 +64,12 @@ class OfShare(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def of(api: ApiContext, found: FoundServer) -> list[ServerShare]:
-    """The shares of a server."""
+    """Return the shares of a server."""
     return [] if found.cell is None else rows.of(api.cells.database(found.cell), found.uuid)
 
 
 def one(api: ApiContext, found: FoundServer, share: str) -> ServerShare:
-    """A share of a server. Raises ShareNotAttached."""
+    """Return a share of a server. Raises ShareNotAttached."""
     for attached in of(api, found):
         if attached.share_id == share:
             return attached
@@ -116,7 +116,7 @@ def _check_host(api: ApiContext, server: Server, share: str) -> None:
 
 
 def _export_of(api: ApiContext, ctx: Context, server: Server, share: str) -> tuple[str, str]:
-    """The protocol of a share that the user may use, and the address to mount."""
+    """Return the protocol of a share that the user may use, and the address to mount."""
     try:
         client = api.shares.as_user(ctx)
         found, exports = client.show(share), client.exports(share)

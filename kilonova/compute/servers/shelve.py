@@ -51,7 +51,7 @@ def shelve(api: ApiContext, ctx: Context, found: FoundServer) -> None:
 
 
 def offloading(server: Server) -> Move:
-    """The parameters of the workflow `offload`: a move to no host."""
+    """Return the parameters of the workflow `offload`: a move to no host."""
     return Move(destination=Location(msgspec.convert(server.flavor, FlavorSpec)))
 
 

@@ -64,7 +64,7 @@ class Wants:
 
 
 def one(api: ApiContext, ctx: Context, found: FoundServer, wants: Wants) -> Shown:
-    """One server with its related data."""
+    """Return one server with its related data."""
     groups: list[str] = []
     if wants.groups:
         group = server_groups.group_of(api.cells.api, found.server.uuid)
@@ -124,7 +124,7 @@ def several(api: ApiContext, ctx: Context, found: Sequence[FoundServer], wants: 
 
 
 def _asked_groups(server: Server) -> list[str] | None:
-    """The requested security groups, for a server that has no ports yet."""
+    """Return the requested security groups, for a server that has no ports yet."""
     if server.network_info or server.host:
         return None
     return server.security_groups or ["default"]

@@ -43,7 +43,7 @@ class Snapshot(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def is_volume_backed(api: ApiContext, found: FoundServer) -> bool:
-    """Whether the server's root disk is a volume."""
+    """Return whether the server's root disk is a volume."""
     return boots_from_volume(lookup.devices_of(api, found))
 
 
@@ -73,7 +73,7 @@ def _begin(
     name: str,
     properties: Mapping[str, str],
 ) -> str:
-    """The image belongs to the caller's project. If the server's is another one, it is shared with that."""
+    """Return the image belongs to the caller's project. If the server's is another one, it is shared with that."""
     foreign = params.owner != found.server.project_id
     record = record_of(api, found.server, params.image, name, properties)
     call = begin_call(api, ctx, found, action, lambda _connection: params)

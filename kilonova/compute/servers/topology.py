@@ -10,7 +10,7 @@ from kilonova.core.numa.wire import read_guest
 
 
 def of_server(api: ApiContext, found: FoundServer) -> GuestTopology | None:
-    """The topology; None if the server has none."""
+    """Return the topology; None if the server has none."""
     text = extra_of(api, found).numa_topology
     if text is not None:
         return read_guest(text)

@@ -40,7 +40,7 @@ def update(api: ApiContext, ctx: Context, found: FoundServer, changes: dict[str,
 
 
 def values_of(changes: Mapping[str, Any]) -> dict[str, Any]:
-    """The columns of a server for those members of a request that are plain attributes."""
+    """Return the columns of a server for those members of a request that are plain attributes."""
     values: dict[str, Any] = {column: changes[key] for key, column in _COLUMNS.items() if key in changes}
     if "display_name" in values:
         values["display_name"] = values["display_name"].strip()

@@ -76,7 +76,7 @@ def take(api: ApiContext, ctx: Context, found: FoundServer, name: str, metadata:
 
 
 def _snapshots(api: ApiContext, ctx: Context, server: Server, params: VolumeImage, name: str) -> dict[str, Any]:
-    """A new snapshot of each volume, by the volume's id."""
+    """Return a new snapshot of each volume, by the volume's id."""
     fields: dict[str, Any] = {"name": f"snapshot for {name}"[:255], "metadata": {OUR_KEY: params.image}}
     frozen = params.quiesce and _freeze(api, ctx, server)
     try:
@@ -98,7 +98,7 @@ def _wait_until_taken(api: ApiContext, ctx: Context, snapshots: Sequence[str]) -
 
 
 def _freeze(api: ApiContext, ctx: Context, server: Server) -> bool:
-    """Whether the guest has frozen its file systems."""
+    """Return whether the guest has frozen its file systems."""
     try:
         host_agent.ask(api, ctx, server, guest_quiesce, Quiesce(server.host or "", server.uuid, on=True))
     except Unavailable:
@@ -118,7 +118,7 @@ def thaw(api: ApiContext, ctx: Context, server: Server) -> None:
 
 
 def _mapping(devices: Sequence[BlockDevice], snapshots: Mapping[str, Any]) -> dict[str, str]:
-    """The properties by which an image names its devices (see `device_syntax`)."""
+    """Return the properties by which an image names its devices (see `device_syntax`)."""
     entries = []
     for device in devices:
         entry = {key: value for key, value in msgspec.structs.asdict(device).items() if key not in _NOT_IN_IMAGES}

@@ -17,7 +17,7 @@ class VolumeInOtherZone(Invalid):
 
 
 def zone_with(settings: ComputeSettings, zone: str | None, volumes: Iterable[dict[str, Any]]) -> str | None:
-    """The zone for a new server that gets these volumes: the requested one, or else that of the volumes.
+    """Return the zone for a new server that gets these volumes: the requested one, or else that of the volumes.
 
     Volumes in the default zone do not restrict the server to it. Raises VolumeInOtherZone.
     """

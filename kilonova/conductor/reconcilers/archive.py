@@ -18,7 +18,7 @@ _MOST: Final = 2000  # servers in one run
 
 
 def find(api: ApiContext, memory: Memory) -> Iterator[Finding]:
-    """The two things that are due, if they are wanted."""
+    """Yield the two things that are due, if they are wanted."""
     after, purge_after = api.settings.archive_after_days, api.settings.purge_after_days
     if after:
         text = f"Servers that were deleted {after} days ago are archived"

@@ -12,7 +12,7 @@ from kilonova.conductor.reconcilers.memory import Memory
 
 
 def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
-    """All of them in one finding; no fault, because expiring is what tokens are meant to do."""
+    """Yield all of them in one finding; no fault, because expiring is what tokens are meant to do."""
     if remote_consoles.any_expired(api):
         text = "Console tokens that have expired are deleted"
         yield Finding("expired", text, partial(remote_consoles.delete_expired, api), grace=0, routine=True)

@@ -14,7 +14,7 @@ from kilonova.db.queries import leftovers, servers
 
 
 def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
-    """The servers whose time is up."""
+    """Yield the servers whose time is up."""
     kept = api.settings.reclaim_instance_interval
     for cell in api.cells if kept > 0 else ():
         with cell.database.read() as connection:

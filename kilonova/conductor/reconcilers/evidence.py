@@ -16,7 +16,7 @@ from kilonova.workflows import unreleased
 
 
 def workflows_of(api: ApiContext, server: str) -> list[JournalEntry]:
-    """The server's workflows that the journals of the cells still have, oldest first."""
+    """Return the server's workflows that the journals of the cells still have, oldest first."""
     found: list[JournalEntry] = []
     for cell in api.cells:
         with cell.database.read() as connection:
@@ -25,17 +25,17 @@ def workflows_of(api: ApiContext, server: str) -> list[JournalEntry]:
 
 
 def is_in_journal(api: ApiContext, server: str, value: str) -> bool:
-    """Whether a step of one of the server's workflows has recorded this id or host name."""
+    """Return whether a step of one of the server's workflows has recorded this id or host name."""
     return any(f'"{value}"' in one.log for one in workflows_of(api, server))
 
 
 def was_never_built(api: ApiContext, server: str) -> bool:
-    """Whether a workflow of the API database was to give back the volumes of this server."""
+    """Return whether a workflow of the API database was to give back the volumes of this server."""
     return any(one.name == "delete_volumes" for one in journal_history.latest(*api.database(API), server, 10))
 
 
 def is_unreleased(api: ApiContext, server: str, resource: str) -> bool:
-    """Whether the server has given up this port or attachment, and could not release it."""
+    """Return whether the server has given up this port or attachment, and could not release it."""
     found = (servers.get(cell.database, server) for cell in api.cells)
     return any(one is not None and unreleased.is_recorded(one, resource) for one in found)
 
@@ -48,7 +48,7 @@ def forget_unreleased(api: ApiContext, server: str, resource: str) -> None:
 
 
 def last_move_involved(api: ApiContext, server: str, host: str) -> bool:
-    """Whether the host was the source or the destination of the server's last migration, however that ended."""
+    """Return whether the host was the source or the destination of the server's last migration, however that ended."""
     for cell in api.cells:
         with cell.database.read() as connection:
             if host in repair_evidence.hosts_of_last_migration(connection, server):
@@ -57,7 +57,7 @@ def last_move_involved(api: ApiContext, server: str, host: str) -> bool:
 
 
 def mapped(api: ApiContext, servers: Collection[str]) -> set[str]:
-    """Those of the servers that the API database knows."""
+    """Return those of the servers that the API database knows."""
     if not servers:
         return set()
     with api.cells.api.read() as connection:

@@ -49,14 +49,14 @@ class Finding:
 
 
 def held_back(findings: Collection[Finding], settings: ComputeSettings) -> dict[str, str]:
-    """The findings of a run that are not repaired automatically: the reason, by key."""
+    """Return the findings of a run that are not repaired automatically: the reason, by key."""
     too_many = exceeds_limit([one for one in findings if not one.unproven], settings)
     reasons = {one.key: _reason(one, report_only=settings.report_only, too_many=too_many) for one in findings}
     return {key: reason for key, reason in reasons.items() if reason}
 
 
 def exceeds_limit(findings: Collection[Finding], settings: ComputeSettings) -> bool:
-    """Whether the repairs would remove something from more running servers than `max_affected_servers`."""
+    """Return whether the repairs would remove something from more running servers than `max_affected_servers`."""
     return 0 <= settings.max_affected_servers < len({one.affects for one in findings if one.affects and one.repair})
 
 

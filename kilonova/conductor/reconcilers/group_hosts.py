@@ -18,7 +18,7 @@ from kilonova.conductor.reconcilers.memory import Memory
 
 
 def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
-    """The members whose records are wrong."""
+    """Yield the members whose records are wrong."""
     for one in group_hosts.differences(api.cells):
         held = ", ".join(sorted(one.actual)) or "no host"
         text = f"Member {one.server} of server group {one.group} did not hold what it is on: {held}"

@@ -32,7 +32,7 @@ Stop = Callable[[Guest], bool]
 
 
 def is_on(guest: Guest) -> bool:
-    """Whether the guest uses CPU or memory."""
+    """Return whether the guest uses CPU or memory."""
     return guest.power_state not in _OFF
 
 

@@ -124,7 +124,7 @@ def _without_server(api: ApiContext, cell: Cell, agent: Agent, answer: Guests) -
 
 
 def _arrived_unnoticed(api: ApiContext, cell: Cell, guest: Guest, server: Standing) -> bool:
-    """Whether hypervisors may have completed a live migration while their agents were silent."""
+    """Return whether hypervisors may have completed a live migration while their agents were silent."""
     if server.deleted or server.vm_state != states.ERROR or server.host == guest.host:
         return False
     with cell.database.read() as connection:
@@ -134,7 +134,7 @@ def _arrived_unnoticed(api: ApiContext, cell: Cell, guest: Guest, server: Standi
 
 
 def _of_server(api: ApiContext, agent: Agent, guest: Guest, server: Standing, key: str, what: str) -> Iterable[Finding]:
-    """The guest of a server that is deleted or on another host."""
+    """Yield the guest of a server that is deleted or on another host."""
     remove = partial(_remove, api, agent, guest)
     if not server.deleted:
         if server.host == guest.host:

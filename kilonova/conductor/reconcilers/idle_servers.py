@@ -22,7 +22,7 @@ With one run per minute these are two runs. All repairs are done within five min
 
 
 def idle_servers(api: ApiContext, uuids: Collection[str]) -> dict[str, Standing | None]:
-    """The servers that no request or workflow works on, with their rows.
+    """Return the servers that no request or workflow works on, with their rows.
 
     A server that is in no cell counts as deleted if an archive or its mapping says so, and else has None.
     """
@@ -54,10 +54,13 @@ def _recorded_as_deleted(api: ApiContext, uuids: list[str]) -> set[str]:
 
 
 def is_gone(row: Standing | None) -> bool:
-    """Whether the server does not exist any more."""
+    """Return whether the server does not exist any more."""
     return row is None or row.deleted
 
 
 def has_ended(row: Standing) -> bool:
-    """Whether the server is deleted, or its build has failed. Either way no guest will use its ports and volumes."""
+    """Return whether the server is deleted, or its build has failed.
+
+    Either way no guest will use its ports and volumes.
+    """
     return row.deleted or (row.host is None and row.vm_state == states.ERROR)

@@ -101,7 +101,7 @@ def _keep_one(api: ApiContext, cell: Cell, mapping: requests.Mapping) -> bool:
 
 
 def _was_brought_back(cell: Cell, uuid: str) -> bool:
-    """Whether a user or an administrator has undone the server's deletion, and not deleted it again since."""
+    """Return whether a user or an administrator has undone the server's deletion, and not deleted it again since."""
     with cell.database.read() as connection:
         return actions.newest(connection, uuid, ("delete", *_BRING_BACK)) in _BRING_BACK
 

@@ -33,7 +33,7 @@ class Memory:
 
 
 def due(memory: Memory, findings: Iterable[Finding]) -> list[Finding]:
-    """The findings that every run for their time of grace has reported, and those without one.
+    """Return the findings that every run for their time of grace has reported, and those without one.
 
     If a finding stays because its repair fails, it is returned again after twice the time, and so on up to MAX_DELAY_S.
     """

@@ -33,7 +33,7 @@ LOG = logging.getLogger(__name__)
 
 
 def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
-    """The migrations that are due, or have lost their workflow."""
+    """Yield the migrations that are due, or have lost their workflow."""
     agent_of = cache(partial(hosts.agent_now, api))
     for cell in api.cells:
         with cell.database.read() as connection:

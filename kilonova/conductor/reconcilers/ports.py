@@ -115,7 +115,7 @@ def _profile(port: Port) -> dict[str, Any]:
 
 
 def _server_of(port: Port) -> str:
-    """The server that the port was created for, or else that in `device_id`, which its owner can change."""
+    """Return the server that the port was created for, or else that in `device_id`, which its owner can change."""
     return str(_profile(port).get(MADE_FOR) or port["device_id"])
 
 
@@ -147,7 +147,7 @@ def _removal(api: ApiContext, port: Port, server: Standing | None, *, ours: bool
 
 
 def _is_leftover(api: ApiContext, port: Port, server: str) -> bool:
-    """Whether a workflow of a server that still exists has left the port behind."""
+    """Return whether a workflow of a server that still exists has left the port behind."""
     profile = _profile(port)
     if evidence.is_unreleased(api, server, port["id"]):
         return True

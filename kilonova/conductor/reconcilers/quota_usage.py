@@ -17,7 +17,7 @@ from kilonova.db.queries import quota_usage
 
 
 def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
-    """The projects whose usage is wrong."""
+    """Yield the projects whose usage is wrong."""
     with api.cells.api.read() as connection:
         projects = {row.project_id for row in quota_usage.differences(connection)}
     for project in sorted(projects):

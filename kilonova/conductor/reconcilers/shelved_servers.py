@@ -18,7 +18,7 @@ from kilonova.db.queries import leftovers, servers
 
 
 def find(api: ApiContext, memory: Memory) -> Iterator[Finding]:
-    """The servers whose time is up. They are looked for every `shelved_poll_interval` seconds."""
+    """Yield the servers whose time is up. They are looked for every `shelved_poll_interval` seconds."""
     kept, each, now = api.settings.shelved_offload_time, api.settings.shelved_poll_interval, clock.monotonic()
     if kept < 0 or each < 0 or now < memory.facts.get("due", now):
         return

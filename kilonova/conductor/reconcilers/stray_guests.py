@@ -14,7 +14,7 @@ from kilonova.db.queries import servers
 
 
 def is_leftover(api: ApiContext, guest: Guest) -> bool:
-    """Whether the guest can be removed without an operator.
+    """Return whether the guest can be removed without an operator.
 
     The server must have its data elsewhere, or never have had any. A guest that runs must also be named by a migration
     or a workflow, because a restored database does not know a later move.
@@ -36,7 +36,7 @@ def is_leftover(api: ApiContext, guest: Guest) -> bool:
 
 
 def _has_data_elsewhere(api: ApiContext, server: Server) -> bool:
-    """Whether the server's own host has its guest, or the image service has the disk of an offloaded server."""
+    """Return whether the server's own host has its guest, or the image service has the disk of an offloaded server."""
     if server.vm_state == states.SHELVED_OFFLOADED:
         image = server.system_metadata.get(SHELVED_IMAGE)
         return not image or api.images.show(image)["status"] == "active"
@@ -44,7 +44,7 @@ def _has_data_elsewhere(api: ApiContext, server: Server) -> bool:
 
 
 def runs_on(api: ApiContext, host: str | None, server: str) -> bool:
-    """Whether the agent of a host confirms that the server's guest runs there."""
+    """Return whether the agent of a host confirms that the server's guest runs there."""
     try:
         return _power_state(api, host, server) == states.RUNNING
     except KilonovaError:
@@ -52,7 +52,7 @@ def runs_on(api: ApiContext, host: str | None, server: str) -> bool:
 
 
 def _power_state(api: ApiContext, host: str | None, server: str) -> int:
-    """The state of a server's guest on a host; NOSTATE if it has none there, or the agent is down."""
+    """Return the state of a server's guest on a host; NOSTATE if it has none there, or the agent is down."""
     if host is None or (agent := hosts.agent_now(api, host)) is None or not agent.alive:
         return states.NOSTATE
     there = api.bus.call(list_guests, GuestList((host,)), to=agent.agent).guests

@@ -33,7 +33,7 @@ _FAULT = "The request was lost before a host was found for it."
 
 
 def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
-    """The hand-overs that nobody completes.
+    """Yield the hand-overs that nobody completes.
 
     Old builds and requests are read before `boot` workflows, so that none of them can have lost its workflow in
     between.

@@ -24,7 +24,7 @@ _FAULT = "The operation {task} was interrupted and could not be taken up again."
 
 
 def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
-    """The servers whose task nobody does."""
+    """Yield the servers whose task nobody does."""
     for cell in api.cells:
         with cell.database.read() as connection:
             found = leftovers.stuck(connection, clock.after(-GRACE_S))

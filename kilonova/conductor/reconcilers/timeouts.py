@@ -23,7 +23,7 @@ from kilonova.db.queries import leftovers, servers
 
 
 def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
-    """The servers whose time is up."""
+    """Yield the servers whose time is up."""
     settings = api.settings
     for cell in api.cells:
         yield from _late(api, cell, settings.instance_build_timeout, leftovers.building_since, "was not built", _fail)
@@ -75,5 +75,5 @@ def _act(action: str, api: ApiContext, cell: Cell, server: Server, _seconds: int
 
 
 def owner_of(server: Server) -> Context:
-    """The context of an action that a reconciler begins for the owner of a server, also if it is locked."""
+    """Return the context of an action that a reconciler begins for the owner of a server, also if it is locked."""
     return Context(user_id=server.user_id, project_id=server.project_id, is_admin=True, overwrite=False)

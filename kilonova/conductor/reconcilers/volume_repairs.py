@@ -57,7 +57,7 @@ def complete(api: ApiContext, attachment: Doc) -> bool:
 
 
 def can_roll_back(api: ApiContext, volume: str) -> bool:
-    """Whether the volume is attached only to servers that are in a cell, and on which no workflow works."""
+    """Return whether the volume is attached only to servers that are in a cell, and on which no workflow works."""
     attached = api.volumes.list_attachments(None, all_tenants=True, volume_id=volume)
     uuids = {row["instance"] for row in attached if row.get("instance")}
     return bool(uuids) and {uuid for uuid, row in idle_servers(api, uuids).items() if row is not None} == uuids
@@ -82,7 +82,7 @@ def restore(api: ApiContext, cell: Cell, row: Attached) -> bool:
 
 
 def _idle_device(api: ApiContext, cell: Cell, row: Attached) -> tuple[Server, BlockDevice] | None:
-    """The server and its block device, unless that has changed or a workflow works on the server."""
+    """Return the server and its block device, unless that has changed or a workflow works on the server."""
     server = servers.get(cell.database, row.server)
     if server is None or row.server not in idle_servers(api, [row.server]):
         return None

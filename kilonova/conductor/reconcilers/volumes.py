@@ -78,7 +78,7 @@ def _of_volume_service(api: ApiContext, memory: Memory, page: list[Doc]) -> Iter
 
 
 def _is_usable(api: ApiContext, attachment: Doc) -> bool:
-    """Whether the volume service is not writing an image to the volume, and has not failed to."""
+    """Return whether the volume service is not writing an image to the volume, and has not failed to."""
     try:
         return api.volumes.show(None, attachment["volume_id"])["status"] not in ("downloading", "error")
     except VolumeNotFound:
@@ -98,7 +98,7 @@ def _removal(api: ApiContext, attachment: Doc, server: Standing | None) -> Findi
 
 
 def _is_leftover(api: ApiContext, attachment: Doc) -> bool:
-    """Whether a workflow of a server that still exists has left the attachment behind.
+    """Return whether a workflow of a server that still exists has left the attachment behind.
 
     A workflow that was interrupted before it could record the id has not completed the attachment either.
     """
@@ -110,7 +110,7 @@ def _is_leftover(api: ApiContext, attachment: Doc) -> bool:
 
 
 def _is_replaced(api: ApiContext, attachment: Doc) -> bool:
-    """Whether a server that has moved has the volume by another attachment, which still exists.
+    """Return whether a server that has moved has the volume by another attachment, which still exists.
 
     A later move would have deleted that one, so the server's row is not out of date.
     """
@@ -124,7 +124,7 @@ def _is_replaced(api: ApiContext, attachment: Doc) -> bool:
 
 
 def _of_unknown_server(api: ApiContext, memory: Memory, attachment: Doc) -> Iterator[Finding]:
-    """An attachment of a server that no database knows. Another compute service may use the same volume service.
+    """Yield an attachment of a server that no database knows. Another compute service may use the same volume service.
 
     It is reported if it is connected to one of our hosts, and has a repair if Kilonova also created the volume.
     """

@@ -27,7 +27,7 @@ class CellLayout:
 def guest_cells(
     cpus: int, memory_mb: int, pinned: int, page_size: int | None, layout: CellLayout
 ) -> tuple[GuestCell, ...]:
-    """The cells of a guest. pinned: mask of the guest CPUs that each need a dedicated host CPU. CellsInvalid."""
+    """Return the cells of a guest. pinned: mask of the guest CPUs that each need a dedicated host CPU. CellsInvalid."""
     every = first(cpus)
     masks, sizes = (layout.cpus, layout.memory_mb) if layout.cpus else _evenly(cpus, memory_mb, layout.count)
     _check(every, memory_mb, masks, sizes)

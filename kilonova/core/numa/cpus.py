@@ -24,7 +24,7 @@ class CpuSetInvalid(Invalid):
 
 
 def of(numbers: Iterable[int]) -> int:
-    """The mask of these CPU numbers."""
+    """Return the mask of these CPU numbers."""
     mask = 0
     for number in numbers:
         mask |= 1 << number
@@ -32,14 +32,14 @@ def of(numbers: Iterable[int]) -> int:
 
 
 def first(count: int) -> int:
-    """The mask of the first CPUs, 0 to count - 1. Raises CpuSetInvalid if there are more than MOST."""
+    """Return the mask of the first CPUs, 0 to count - 1. Raises CpuSetInvalid if there are more than MOST."""
     if count > MOST:
         raise CpuSetInvalid(text=f"0-{count - 1}", why=f"{count - 1} is above {MOST - 1}")
     return (1 << count) - 1
 
 
 def members(mask: int) -> list[int]:
-    """The CPU numbers of a mask, ascending."""
+    """Return the CPU numbers of a mask, ascending."""
     found = []
     while mask:
         lowest = mask & -mask
@@ -49,7 +49,7 @@ def members(mask: int) -> list[int]:
 
 
 def parse(text: str, *, every: int = 0) -> int:
-    """The mask of a CPU set like `0-3,^1,8`, where `^` excludes CPUs. CpuSetInvalid.
+    """Return the mask of a CPU set like `0-3,^1,8`, where `^` excludes CPUs. CpuSetInvalid.
 
     every: all CPUs; a list of exclusions only means all CPUs but these.
     """
@@ -73,7 +73,7 @@ def parse(text: str, *, every: int = 0) -> int:
 
 
 def text(mask: int) -> str:
-    """The shortest text of a mask, like `0-3,8`; empty for an empty mask."""
+    """Return the shortest text of a mask, like `0-3,8`; empty for an empty mask."""
     parts: list[str] = []
     numbers = members(mask)
     start = 0

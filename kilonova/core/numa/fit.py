@@ -65,10 +65,10 @@ def fit(
     avoid: frozenset[int] = frozenset(),
     pack: bool = False,
 ) -> GuestTopology | Misfit:
-    """The guest's topology with host cells, CPUs and page sizes filled in, or the reason why it does not fit.
+    """Return the guest's topology with host cells, CPUs and page sizes filled in, or the reason why it does not fit.
 
-    limits: allocation ratios for memory and unpinned CPUs; None ignores the amounts that other guests use. accepts:
-    a further condition on the chosen cells. avoid: ids of cells to use last, because they have devices that the guest
+    limits: allocation ratios for memory and unpinned CPUs; None ignores the amounts that other guests use. accepts: a
+    further condition on the chosen cells. avoid: ids of cells to use last, because they have devices that the guest
     does not need. pack: prefer cells that are in use to free ones.
     """
     if len(host.cells) < len(guest.cells):
@@ -150,7 +150,7 @@ def _assign(possible: Sequence[int], allowed: int) -> list[int] | None:
 
 
 def _can_assign(possible: Sequence[int], allowed: int) -> bool:
-    """Whether every guest cell can get a host cell of its own: bipartite matching with augmenting paths."""
+    """Return whether every guest cell can get a host cell of its own: bipartite matching with augmenting paths."""
     owner: dict[int, int] = {}
 
     def find(number: int, seen: set[int]) -> bool:
@@ -223,7 +223,7 @@ def _check_size(cell: HostCell, wanted: GuestCell, emulator: int, limits: Limits
 
 
 def _page_size(cell: HostCell, wanted: GuestCell) -> int | _Shortage | None:
-    """The page size (KiB) for the guest's memory; None when the guest requests none."""
+    """Return the page size (KiB) for the guest's memory; None when the guest requests none."""
     sizes = sorted(cell.pages, key=lambda pages: pages.size_kb)
     memory = wanted.memory_mb * 1024
     if wanted.page_size is None:
@@ -259,13 +259,13 @@ def _page_text(size: int) -> str:
 
 
 def take(host: HostTopology, guest: GuestTopology) -> HostTopology:
-    """The host's topology with the usage of a fitted guest added."""
+    """Return the host's topology with the usage of a fitted guest added."""
     by_id = {cell.host_cell: cell for cell in guest.cells}
     return HostTopology(tuple(_taken(cell, by_id[cell.id]) if cell.id in by_id else cell for cell in host.cells))
 
 
 def used_by(host: HostTopology, guests: Iterable[GuestTopology]) -> HostTopology:
-    """The host's topology with the usage of all these guests added."""
+    """Return the host's topology with the usage of all these guests added."""
     for guest in guests:
         host = take(host, guest)
     return host

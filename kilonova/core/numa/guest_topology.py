@@ -40,18 +40,18 @@ class GuestSettings:
     properties: Mapping[str, Any]
 
     def flavor(self, name: str) -> str | None:
-        """The extra spec `hw:name`."""
+        """Return the extra spec `hw:name`."""
         return _text(self.extra_specs.get(f"hw:{name}"))
 
     def image(self, name: str) -> str | None:
-        """The image property `hw_name`."""
+        """Return the image property `hw_name`."""
         return _text(self.properties.get(f"hw_{name}"))
 
 
 def guest_topology(
     cpus: int, memory_mb: int, extra_specs: Mapping[str, str], properties: Mapping[str, Any]
 ) -> GuestTopology | None:
-    """The guest's NUMA topology; None when nothing in flavor and image needs one. TopologyInvalid."""
+    """Return the guest's NUMA topology; None when nothing in flavor and image needs one. TopologyInvalid."""
     settings = GuestSettings(cpus, memory_mb, extra_specs, properties)
     try:
         return _build_topology(settings)
@@ -229,7 +229,10 @@ def _check_locked_memory(settings: GuestSettings, size: int | None) -> None:
 
 
 def _cell_layout(settings: GuestSettings, *, implied: bool) -> CellLayout | None:
-    """The requested NUMA cells. By default one cell if another setting needs a topology (`implied`), else None."""
+    """Return the requested NUMA cells.
+
+    By default one cell if another setting needs a topology (`implied`), else None.
+    """
     by_flavor, by_image = settings.flavor("numa_nodes"), settings.image("numa_nodes")
     if by_flavor is not None and by_image is not None:
         raise TopologyInvalid(why="The image may not set hw_numa_nodes where the flavor sets hw:numa_nodes.")
@@ -253,7 +256,7 @@ def _cell_layout(settings: GuestSettings, *, implied: bool) -> CellLayout | None
 
 
 def _per_cell(settings: GuestSettings, name: str) -> list[str]:
-    """The values of `hw:name.0`, `hw:name.1` … up to the first missing number, from the flavor or the image."""
+    """Return the values of `hw:name.0`, `hw:name.1` … up to the first missing number, from the flavor or the image."""
     found = []
     for read in (settings.flavor, settings.image):
         row: list[str] = []

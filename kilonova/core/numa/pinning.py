@@ -59,7 +59,7 @@ def pin(cell: HostCell, count: int, emulator: int, policy: ThreadPolicy | None) 
 
 
 def _cores(cell: HostCell) -> list[int]:
-    """The masks of the cell's cores. CPUs that are in no `siblings` are cores with a single thread."""
+    """Return the masks of the cell's cores. CPUs that are in no `siblings` are cores with a single thread."""
     in_siblings = 0
     for core in cell.siblings:
         in_siblings |= core

@@ -11,7 +11,7 @@ from kilonova.core.numa.topology import GuestCell, GuestTopology, HostCell, Host
 
 
 def host_text(host: HostTopology) -> str:
-    """A host's topology as JSON; equal topologies have equal texts."""
+    """Return a host's topology as JSON; equal topologies have equal texts."""
     return json.dump_str({"cells": [_host_cell(cell) for cell in host.cells]})
 
 
@@ -41,12 +41,12 @@ def read_host(data: str) -> HostTopology:
 
 @lru_cache(maxsize=256)
 def _cores(texts: tuple[str, ...]) -> tuple[int, ...]:
-    """The masks of a cell's cores. Cached, so that hosts with equal hardware share them."""
+    """Return the masks of a cell's cores. Cached, so that hosts with equal hardware share them."""
     return tuple(parse(core) for core in texts)
 
 
 def guest_text(guest: GuestTopology) -> str:
-    """A guest's topology as JSON, fitted to a host or not."""
+    """Return a guest's topology as JSON, fitted to a host or not."""
     return json.dump_str(
         _without_empty(
             {
@@ -120,7 +120,7 @@ def _read_guest_cell(row: dict[str, Any]) -> GuestCell:
 
 
 def _mask(row: dict[str, Any], key: str) -> int:
-    """The mask at a key; an omitted one is empty."""
+    """Return the mask at a key; an omitted one is empty."""
     return parse(row[key]) if key in row else 0
 
 

@@ -55,7 +55,7 @@ class DeviceSpec:
     tags: Mapping[str, str] = field(default_factory=dict)
 
     def matches(self, device: PciDevice) -> bool:
-        """Whether the device matches. The address of a physical function also matches its virtual functions."""
+        """Return whether the device matches. The address of a physical function also matches its virtual functions."""
         if self.vendor_id not in ("*", device.vendor_id) or self.product_id not in ("*", device.product_id):
             return False
         if self.devname is not None:
@@ -80,7 +80,7 @@ class Offered:
 
 
 def offered(devices: Iterable[PciDevice], specs: Sequence[DeviceSpec]) -> tuple[Offered, ...]:
-    """The devices that match a spec, by address. Tags come from the first spec that matches."""
+    """Return the devices that match a spec, by address. Tags come from the first spec that matches."""
     found = []
     for device in sorted(devices, key=lambda device: device.address):
         spec = next((spec for spec in specs if spec.matches(device)), None)
@@ -160,5 +160,5 @@ def _parts(address: str) -> tuple[str, str, str, str]:
 
 
 def is_address(text: str) -> bool:
-    """Whether the text is a full PCI address."""
+    """Return whether the text is a full PCI address."""
     return _ADDRESS.fullmatch(text) is not None

@@ -33,7 +33,7 @@ def provider_uuid(root: str, address: str) -> str:
 
 
 def resource_class(settings: Mapping[str, str], vendor_id: str, product_id: str) -> str:
-    """The resource class that an alias or device spec sets, else one made of vendor and product id."""
+    """Return the resource class that an alias or device spec sets, else one made of vendor and product id."""
     chosen = settings.get("resource_class")
     if not chosen:
         return f"CUSTOM_PCI_{vendor_id}_{product_id}".upper()
@@ -42,7 +42,7 @@ def resource_class(settings: Mapping[str, str], vendor_id: str, product_id: str)
 
 
 def traits(settings: Mapping[str, str]) -> frozenset[str]:
-    """The traits in the comma-separated `traits` of an alias or device spec."""
+    """Return the traits in the comma-separated `traits` of an alias or device spec."""
     names = (_normal(part) for part in settings.get("traits", "").split(",") if part.strip())
     return frozenset(name if name in _TRAITS or name.startswith("CUSTOM_") else f"CUSTOM_{name}" for name in names)
 
@@ -52,7 +52,10 @@ def _normal(name: str) -> str:
 
 
 def groups(requests: Sequence[PciRequest]) -> tuple[ResourceGroup, ...]:
-    """A request group for each device requested by an alias. Devices of ports are not in Placement. AliasAmbiguous."""
+    """Return a request group for each device requested by an alias.
+
+    Devices of ports are not in Placement. AliasAmbiguous.
+    """
     found = []
     for request in requests:
         if request.requester is not None:

@@ -70,7 +70,7 @@ class NoDevice:
 
 
 def kind_of(offered: Offered, families: frozenset[str], *, providers: bool = False) -> Pool:
-    """The kind of a device, as a pool with a count of 0. families: from `families_of`."""
+    """Return the kind of a device, as a pool with a count of 0. families: from `families_of`."""
     device = offered.device
     card = device.parent or device.address
     return Pool(
@@ -93,7 +93,10 @@ def families_of(devices: Iterable[Offered]) -> frozenset[str]:
 
 
 def pools_of(devices: Sequence[Offered], taken: Iterable[str] = (), *, providers: bool = False) -> Pools:
-    """The pools of the free devices, in a fixed order. taken: addresses in use. providers: whether cards matter."""
+    """Return the pools of the free devices, in a fixed order.
+
+    taken: addresses in use. providers: whether cards matter.
+    """
     families = families_of(devices)
     count = Counter(kind_of(row, families, providers=providers) for row in free(devices, taken))
     return tuple(sorted((replace(kind, count=number) for kind, number in count.items()), key=msgspec.json.encode))
@@ -202,7 +205,7 @@ def _preference(pool: Pool, near: NumaLocality | None, pools: Pools) -> tuple[bo
 
 
 def _remove_one(pools: Pools, taken: Pool) -> Pools:
-    """The pools without one device of `taken`, and without the pools of its family that are blocked by it."""
+    """Return the pools without one device of `taken`, and without the pools of its family that are blocked by it."""
     found = []
     for pool in pools:
         if pool == taken:
@@ -218,7 +221,7 @@ def _remove_one(pools: Pools, taken: Pool) -> Pools:
 
 
 def to_text(pools: Pools) -> str:
-    """The pools as JSON; equal pools have equal texts."""
+    """Return the pools as JSON; equal pools have equal texts."""
     return msgspec.json.encode(pools).decode()
 
 

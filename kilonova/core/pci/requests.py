@@ -115,7 +115,10 @@ def _match(row: Mapping[str, Any], kind: str | None, text: str) -> dict[str, str
 def of_flavor(
     extra_specs: Mapping[str, str], properties: Mapping[str, Any], aliases: Mapping[str, Alias]
 ) -> tuple[PciRequest, ...]:
-    """The requests from a flavor's `pci_passthrough:alias`, in their order. AliasUnknown, AliasRequestInvalid."""
+    """Return the requests from a flavor's `pci_passthrough:alias`, in their order.
+
+    AliasUnknown, AliasRequestInvalid.
+    """
     text = extra_specs.get("pci_passthrough:alias")
     override = affinity_policy(extra_specs, properties)
     if not text:
@@ -136,7 +139,7 @@ def of_flavor(
 
 
 def affinity_policy(extra_specs: Mapping[str, str], properties: Mapping[str, Any]) -> NumaPolicy | None:
-    """The NUMA affinity policy of flavor or image. AliasRequestInvalid when it is unknown or they differ."""
+    """Return the NUMA affinity policy of flavor or image. AliasRequestInvalid when it is unknown or they differ."""
     by_flavor, by_image = extra_specs.get("hw:pci_numa_affinity_policy"), properties.get("hw_pci_numa_affinity_policy")
     if by_flavor is not None and by_image is not None and by_flavor != by_image:
         raise AliasRequestInvalid(
@@ -154,7 +157,7 @@ def affinity_policy(extra_specs: Mapping[str, str], properties: Mapping[str, Any
 
 
 def to_text(requests: Sequence[PciRequest]) -> str:
-    """The requests as JSON."""
+    """Return the requests as JSON."""
     return msgspec.json.encode(requests).decode()
 
 

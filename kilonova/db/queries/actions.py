@@ -184,13 +184,13 @@ def close(connection: Connection, action_id: int, *, failed: bool) -> None:
 
 
 def every(database: Database, server: str) -> list[Any]:
-    """A server's actions, newest first."""
+    """Return a server's actions, newest first."""
     with database.read() as connection:
         return list(connection.execute(_LIST, {"b_uuid": server}))
 
 
 def one(database: Database, server: str, request_id: str) -> tuple[Any, list[Any]] | None:
-    """The action of a request and its events, newest first; None if there is no such action."""
+    """Return the action of a request and its events, newest first; None if there is no such action."""
     with database.read() as connection:
         row = connection.execute(_SHOW, {"b_uuid": server, "b_request": request_id}).first()
         if row is None:
@@ -199,7 +199,7 @@ def one(database: Database, server: str, request_id: str) -> tuple[Any, list[Any
 
 
 def between(rows: list[Any], since: datetime | None, before: datetime | None) -> list[Any]:
-    """The actions whose last change is within a period; None leaves the period open."""
+    """Return the actions whose last change is within a period; None leaves the period open."""
 
     def changed_at(row: Any) -> datetime:
         moment: datetime = row.updated_at or row.created_at
@@ -213,6 +213,6 @@ def between(rows: list[Any], since: datetime | None, before: datetime | None) ->
 
 
 def newest(connection: Connection, server: str, actions: Sequence[str]) -> str | None:
-    """The newest action of a server among these; None without one."""
+    """Return the newest action of a server among these; None without one."""
     found: str | None = connection.execute(_NEWEST, {"b_uuid": server, "b_actions": list(actions)}).scalar()
     return found

@@ -80,7 +80,7 @@ class Aggregate:
 
 
 def every(database: Database) -> list[Aggregate]:
-    """All aggregates, oldest first."""
+    """Return all aggregates, oldest first."""
     with database.read() as connection:
         rows = connection.execute(_ALL).all()
         hosts = _by_aggregate(connection.execute(_HOSTS))
@@ -109,13 +109,13 @@ def get(database: Database, number: int) -> Aggregate | None:
 
 
 def with_host(database: Database, host: str) -> list[int]:
-    """The ids of the aggregates that contain a host."""
+    """Return the ids of the aggregates that contain a host."""
     with database.read() as connection:
         return list(connection.execute(_WITH_HOST, {"b_host": host}).scalars())
 
 
 def zones_by_other_aggregates(connection: Connection, hosts: Sequence[str], number: int) -> dict[str, str]:
-    """The availability zones of hosts that aggregates other than `number` define, by host."""
+    """Return the availability zones of hosts that aggregates other than `number` define, by host."""
     rows = connection.execute(_ZONES, {"b_hosts": list(hosts)})
     return {row.host: row.value for row in rows if row.aggregate_id != number}
 
@@ -152,7 +152,7 @@ def insert(connection: Connection, uuid: str, name: str) -> int:
 
 
 def taken(error: Exception) -> bool:
-    """Whether an error reports a duplicate value in a unique column."""
+    """Return whether an error reports a duplicate value in a unique column."""
     return isinstance(error, sa.exc.IntegrityError)
 
 

@@ -50,7 +50,7 @@ def insert(connection: Connection, server: str, devices: Iterable[BlockDevice]) 
 
 
 def of(database: Database, server: str) -> list[BlockDevice]:
-    """The block devices of a server, in the order in which they were added."""
+    """Return the block devices of a server, in the order in which they were added."""
     with database.read() as connection:
         return read(connection, server)
 
@@ -62,7 +62,7 @@ def read(connection: Connection, server: str) -> list[BlockDevice]:
 
 
 def servers_with(database: Database, volume: str) -> list[str]:
-    """The servers to which a volume is attached."""
+    """Return the servers to which a volume is attached."""
     with database.read() as connection:
         return list(connection.execute(_OF_VOLUME, {"b_volume": volume}).scalars())
 

@@ -36,7 +36,7 @@ _SERVERS = (
 
 
 def every(database: Database) -> list[Any]:
-    """All cells, oldest first."""
+    """Return all cells, oldest first."""
     with database.read() as connection:
         return rows(connection)
 
@@ -47,7 +47,7 @@ def rows(connection: Connection) -> list[Any]:
 
 
 def find(connection: Connection, uuid: str) -> Any | None:
-    """A cell by uuid, or None."""
+    """Return a cell by uuid, or None."""
     return connection.execute(_ONE, {"b_cell": uuid}).first()
 
 
@@ -68,13 +68,13 @@ def remove(connection: Connection, uuid: str) -> None:
 
 
 def servers_of(connection: Connection, uuid: str) -> tuple[int, int]:
-    """The number of servers in a cell, and the number of deleted ones that still have a mapping."""
+    """Return the number of servers in a cell, and the number of deleted ones that still have a mapping."""
     counts = {bool(deleted): int(count) for deleted, count in connection.execute(_SERVERS, {"b_cell": uuid})}
     return counts.get(False, 0), counts.get(True, 0)
 
 
 def hosts(connection: Connection) -> list[tuple[str | None, str, str]]:
-    """All hosts as (cell name, cell uuid, host), in the order of discovery."""
+    """Return all hosts as (cell name, cell uuid, host), in the order of discovery."""
     return [(row.name, row.uuid, row.host) for row in connection.execute(_HOSTS)]
 
 
@@ -87,7 +87,7 @@ def ensure(database: Database, uuid: str, name: str, transport_url: str, databas
 
 
 def cell_of_host(database: Database, host: str) -> str | None:
-    """The uuid of the cell that contains a host, or None."""
+    """Return the uuid of the cell that contains a host, or None."""
     with database.read() as connection:
         found: str | None = connection.execute(_HOST, {"b_host": host}).scalar()
         return found

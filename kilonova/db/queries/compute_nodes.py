@@ -64,7 +64,7 @@ class ComputeNode:
     last_seen_up: datetime | None
 
     def up(self, now: datetime, down_time: float) -> bool:
-        """Whether its service is up. down_time: see `core.liveness.down_after`."""
+        """Return whether its service is up. down_time: see `core.liveness.down_after`."""
         return liveness.is_up(self.last_seen_up, now, down_time, forced_down=self.forced_down)
 
 
@@ -109,12 +109,12 @@ def search_nodes(connection: Connection, pattern: str) -> list[ComputeNode]:
 
 
 def nodes_of(connection: Connection, hosts: Sequence[str]) -> list[ComputeNode]:
-    """The nodes of these hosts, ordered by id."""
+    """Return the nodes of these hosts, ordered by id."""
     return [_node(row) for row in connection.execute(_BY_HOSTS, {"hosts": list(hosts)})]
 
 
 def get_node(connection: Connection, key: str | int) -> ComputeNode | None:
-    """A node by uuid (str) or id (int), or None."""
+    """Return a node by uuid (str) or id (int), or None."""
     row = connection.execute(_BY_ID if isinstance(key, int) else _BY_UUID, {"key": key}).first()
     return None if row is None else _node(row)
 
@@ -145,7 +145,7 @@ _SUMS = (
 
 
 def statistics(connection: Connection) -> dict[str, int]:
-    """The number of nodes with an enabled service (`count`), and the sums of their resources."""
+    """Return the number of nodes with an enabled service (`count`), and the sums of their resources."""
     row = connection.execute(_SUMS).one()._mapping
     return {"count": int(row["nodes"])} | {name: int(row[name]) for name in _SUMMED}
 
@@ -207,5 +207,5 @@ _NAMED = _SELECT.where(compute_nodes.c.hypervisor_hostname == sa.bindparam("of_n
 
 
 def named(connection: Connection, hostname: str) -> list[ComputeNode]:
-    """The nodes whose hypervisor_hostname equals the text."""
+    """Return the nodes whose hypervisor_hostname equals the text."""
     return [_node(row) for row in connection.execute(_NAMED, {"of_name": hostname})]

@@ -60,7 +60,7 @@ def insert(connection: Connection, token: ConsoleToken) -> None:
 
 
 def find(connection: Connection, token_hash: str, now: int) -> ConsoleToken | None:
-    """The token with this hash, unless it has expired or its server is deleted."""
+    """Return the token with this hash, unless it has expired or its server is deleted."""
     row = connection.execute(_FIND, {"b_hash": token_hash, "b_now": now}).first()
     return None if row is None else ConsoleToken(*row)
 

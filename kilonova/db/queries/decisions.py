@@ -149,25 +149,25 @@ def _conditions(wanted: DecisionFilter) -> Iterator[sa.ColumnElement[bool]]:
 
 
 def newest(database: Database, most: int) -> list[Decision]:
-    """The newest complete decisions, newest first."""
+    """Return the newest complete decisions, newest first."""
     with database.read() as connection:
         return [unpacked(data) for data in connection.execute(_LATEST, {"b_most": most}).scalars()]
 
 
 def get(database: Database, number: int) -> Decision | None:
-    """A complete decision by id, or None."""
+    """Return a complete decision by id, or None."""
     with database.read() as connection:
         return _read(connection, number)
 
 
 def numbers_of_server(database: Database, server: str, most: int) -> Sequence[int]:
-    """The ids of the newest decisions about a server, newest first."""
+    """Return the ids of the newest decisions about a server, newest first."""
     with database.read() as connection:
         return list(connection.execute(_OF_SERVER, {"b_server": server, "b_most": most}).scalars())
 
 
 def numbers_of_request(database: Database, request_id: str, most: int) -> Sequence[int]:
-    """The ids of the newest decisions of a request, newest first."""
+    """Return the ids of the newest decisions of a request, newest first."""
     with database.read() as connection:
         return list(connection.execute(_OF_REQUEST, {"b_request": request_id, "b_most": most}).scalars())
 

@@ -63,7 +63,7 @@ def spec_of(row: Any, extra_specs: dict[str, str]) -> FlavorSpec:
 
 
 def read(connection: Connection, flavorid: str) -> FlavorSpec | None:
-    """A flavor by the id that the API uses, or None."""
+    """Return a flavor by the id that the API uses, or None."""
     row = connection.execute(_BY_FLAVORID, {"b_id": flavorid}).first()
     return None if row is None else spec_of(row, _specs(connection, [row.id]).get(row.id, {}))
 
@@ -130,13 +130,13 @@ def page(database: Database, wanted: FlavorFilter, limit: int, marker: FlavorSpe
 
 
 def projects_of(database: Database, flavor_id: int) -> list[str]:
-    """The projects that have access to a private flavor, in the order in which it was granted."""
+    """Return the projects that have access to a private flavor, in the order in which it was granted."""
     with database.read() as connection:
         return list(connection.execute(_PROJECTS, {"b_id": flavor_id}).scalars())
 
 
 def any_exist(database: Database) -> bool:
-    """Whether any flavor exists."""
+    """Return whether any flavor exists."""
     with database.read() as connection:
         return connection.execute(_ANY).first() is not None
 
@@ -149,7 +149,7 @@ def insert(connection: Connection, values: Mapping[str, Any]) -> int:
 
 
 def taken(error: Exception) -> bool:
-    """Whether an error reports a duplicate value in a unique column."""
+    """Return whether an error reports a duplicate value in a unique column."""
     return isinstance(error, sa.exc.IntegrityError)
 
 

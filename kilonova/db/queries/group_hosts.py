@@ -69,12 +69,12 @@ def group(connection: Connection, uuid: str, *, lock: bool = False) -> GroupRow 
 
 
 def held(connection: Connection, group_id: int) -> set[Held]:
-    """The hosts of a group's members."""
+    """Return the hosts of a group's members."""
     return {(row[0], row[1]) for row in connection.execute(_HOSTS, {"b_id": group_id})}
 
 
 def members(connection: Connection, group_id: int) -> list[str]:
-    """All servers created in a group, including deleted ones."""
+    """Return all servers created in a group, including deleted ones."""
     return list(connection.execute(_MEMBERS, {"b_id": group_id}).scalars())
 
 
@@ -84,7 +84,7 @@ def next_members(connection: Connection, after: int) -> list[tuple[int, str, str
 
 
 def held_by(connection: Connection, servers: Collection[str]) -> set[Held]:
-    """The hosts of these servers."""
+    """Return the hosts of these servers."""
     return {(row[0], row[1]) for row in connection.execute(_HOSTS_OF, {"b_servers": list(servers)})}
 
 

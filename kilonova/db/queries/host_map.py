@@ -68,15 +68,15 @@ class ServerRow(NamedTuple):
 
 
 def hosts(connection: Connection) -> list[HostRow]:
-    """All hosts of a cell."""
+    """Return all hosts of a cell."""
     return list(map(HostRow._make, connection.execute(_HOSTS)))
 
 
 def servers(connection: Connection, names: Sequence[str], limit: int) -> list[ServerRow]:
-    """The servers on these hosts, by host and age."""
+    """Return the servers on these hosts, by host and age."""
     return list(map(ServerRow._make, connection.execute(_SERVERS, {"b_hosts": list(names), "b_limit": limit})))
 
 
 def last_changes(connection: Connection) -> list[object]:
-    """The newest ids and times of change of servers and hosts."""
+    """Return the newest ids and times of change of servers and hosts."""
     return [value for row in connection.execute(_LAST_CHANGES) for value in row]

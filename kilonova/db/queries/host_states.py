@@ -178,25 +178,25 @@ Mark = tuple[Any, ...]
 
 
 def enabled_cells(api: Database) -> tuple[str, ...]:
-    """The uuids of all enabled cells except cell0."""
+    """Return the uuids of all enabled cells except cell0."""
     with api.read() as connection:
         return tuple(connection.execute(_cells).scalars())
 
 
 def host_mark(cell: Database) -> Mark:
-    """A value that differs whenever a hypervisor or compute service was added, changed or deleted."""
+    """Return a value that differs whenever a hypervisor or compute service was added, changed or deleted."""
     with cell.read() as connection:
         return tuple(connection.execute(_host_mark).one())
 
 
 def aggregate_mark(api: Database) -> Mark:
-    """A value that differs whenever an aggregate, its hosts or its metadata changed."""
+    """Return a value that differs whenever an aggregate, its hosts or its metadata changed."""
     with api.read() as connection:
         return tuple(connection.execute(_aggregate_mark).one())
 
 
 def all_hosts(cell: Database, cell_uuid: str) -> list[HostRow]:
-    """All hypervisors that have a compute service."""
+    """Return all hypervisors that have a compute service."""
     with cell.read() as connection:
         return [_row(cell_uuid, row) for row in connection.execute(_hosts)]
 
@@ -208,7 +208,7 @@ def hosts_since(cell: Database, cell_uuid: str, since: datetime) -> list[HostRow
 
 
 def hosts_named(cell: Database, cell_uuid: str, hosts: Iterable[str]) -> list[HostRow]:
-    """The hypervisors of these hosts. Hosts without a hypervisor or service are left out."""
+    """Return the hypervisors of these hosts. Hosts without a hypervisor or service are left out."""
     names = sorted(set(hosts))
     with cell.read() as connection:
         return [
@@ -225,13 +225,13 @@ def without_service(cell: Database) -> list[tuple[str, str]]:
 
 
 def agents_seen(cell: Database) -> dict[str, datetime]:
-    """The time of the last heartbeat by agent."""
+    """Return the time of the last heartbeat by agent."""
     with cell.read() as connection:
         return {row.id: row.last_seen_up for row in connection.execute(_agents)}
 
 
 def load_aggregates(api: Database) -> tuple[AggregateRow, ...]:
-    """All aggregates, oldest first."""
+    """Return all aggregates, oldest first."""
     hosts: dict[int, set[str]] = {}
     metadata: dict[int, dict[str, str]] = {}
     with api.read() as connection:

@@ -53,7 +53,7 @@ class OnHost(NamedTuple):
 
 
 def servers_on(connection: Connection, hosts: Sequence[str]) -> dict[str, list[OnHost]]:
-    """The servers on these hosts, by host."""
+    """Return the servers on these hosts, by host."""
     found: dict[str, list[OnHost]] = {}
     for row in connection.execute(_SERVERS, {"b_hosts": list(hosts)}):
         found.setdefault(row.host, []).append(OnHost(*row))
@@ -67,17 +67,17 @@ def by_project(connection: Connection, host: str) -> list[tuple[str, int, int, i
 
 
 def busy_hosts(connection: Connection, hosts: Sequence[str]) -> set[str]:
-    """The hosts that have servers."""
+    """Return the hosts that have servers."""
     return set(connection.execute(_HOSTS_WITH_SERVERS, {"b_hosts": list(hosts)}).scalars())
 
 
 def is_moving(connection: Connection, host: str) -> bool:
-    """Whether a migration from or to the host is in progress."""
+    """Return whether a migration from or to the host is in progress."""
     return _any(connection.execute(_MOVING, {"b_host": host}))
 
 
 def was_evacuated(connection: Connection, host: str) -> bool:
-    """Whether servers were evacuated from the host, and the host has not deleted its remains of them yet."""
+    """Return whether servers were evacuated from the host, and the host has not deleted its remains of them yet."""
     return _any(connection.execute(_EVACUATED, {"b_host": host}))
 
 

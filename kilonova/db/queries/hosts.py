@@ -101,7 +101,7 @@ def agent_beat(db: Database, agent: str, epoch: int) -> Beat:
 
 
 def disabled_hosts(connection: Connection, agent: str) -> tuple[str, ...]:
-    """The agent's hosts with a disabled service."""
+    """Return the agent's hosts with a disabled service."""
     return tuple(connection.execute(_DISABLED, {"agent": agent}).scalars())
 
 
@@ -268,7 +268,7 @@ def _register(
 
 
 def _belongs_to_other(row: Any, agent: str, now: datetime, down_time: float | None) -> bool:
-    """Whether another live agent serves the host, which means that two hosts have the same name by mistake."""
+    """Return whether another live agent serves the host, which means that two hosts have the same name by mistake."""
     if down_time is None or row.agent in (None, agent):
         return False
     return liveness.is_up(row.last_seen_up, now, down_time, forced_down=bool(row.forced_down))
@@ -350,7 +350,7 @@ class ServedBy(NamedTuple):
 
 
 def agent_of(connection: Connection, host: str, down_time: float) -> ServedBy | None:
-    """The agent of a host in this cell; None if it never had one. down_time in seconds."""
+    """Return the agent of a host in this cell; None if it never had one. down_time in seconds."""
     row = connection.execute(_AGENT_OF, {"host": host}).first()
     if row is None:
         return None
@@ -362,7 +362,7 @@ _HAS_AGENT = sa.select(agents.c.id).where(agents.c.id == sa.bindparam("of_agent"
 
 
 def has_agent(connection: Connection, agent: str) -> bool:
-    """Whether an agent with this id is registered in this cell."""
+    """Return whether an agent with this id is registered in this cell."""
     return connection.execute(_HAS_AGENT, {"of_agent": agent}).first() is not None
 
 
@@ -375,7 +375,7 @@ class AgentDirectory:
         self._known: dict[str, tuple[ServedBy, float]] = {}
 
     def agent_of(self, host: str) -> ServedBy | None:
-        """The agent of a host; None if it never had one."""
+        """Return the agent of a host; None if it never had one."""
         now = clock.monotonic()
         found = self._known.get(host)
         if found is not None and found[1] > now:
@@ -424,12 +424,12 @@ _CELL_HOSTS = (
 
 
 def cells_of(connection: Connection, hosts: Sequence[str]) -> dict[str, str]:
-    """The cells of mapped hosts, by host."""
+    """Return the cells of mapped hosts, by host."""
     return {row.host: row.cell_uuid for row in connection.execute(_MAPPED, {"hosts": list(hosts)})}
 
 
 def list_mappings(connection: Connection) -> list[tuple[str, str]]:
-    """All host mappings as (host, cell uuid), in the order of discovery."""
+    """Return all host mappings as (host, cell uuid), in the order of discovery."""
     return [(row.host, row.cell_uuid) for row in connection.execute(_MAPPINGS)]
 
 
@@ -455,5 +455,5 @@ def unmap_host(connection: Connection, host: str) -> bool:
 
 
 def hosts_of_cell(connection: Connection) -> list[str]:
-    """All hosts with a compute node in this cell, in the order of their registration."""
+    """Return all hosts with a compute node in this cell, in the order of their registration."""
     return list(connection.execute(_CELL_HOSTS, {"after": 0}).scalars())

@@ -160,7 +160,7 @@ def discard(connection: Connection, tables: JournalTables, workflow: str) -> boo
 
 
 def live_of(connection: Connection, tables: JournalTables, subject: str) -> list[Live]:
-    """The unfinished workflows of a subject, including held ones, oldest first."""
+    """Return the unfinished workflows of a subject, including held ones, oldest first."""
     found = connection.execute(_sql(connection.dialect.name, tables).live_of, {"b_subject": subject})
     return [Live(*row) for row in found]
 
@@ -179,13 +179,16 @@ def cancel(connection: Connection, tables: JournalTables, subject: str, workflow
 
 
 def cancelled(connection: Connection, tables: JournalTables, subject: str, workflow: str) -> bool:
-    """Whether the cancellation of an unfinished workflow was requested."""
+    """Return whether the cancellation of an unfinished workflow was requested."""
     values = {"b_subject": subject, "b_name": CANCEL, "b_key": workflow}
     return connection.execute(_sql(connection.dialect.name, tables).event, values).first() is not None
 
 
 def unfinished(connection: Connection, tables: JournalTables, subject: str) -> list[Live]:
-    """The workflows of a subject that have not succeeded, or not yet, oldest first. Old ones are deleted by `prune`."""
+    """Return the workflows of a subject that have not succeeded, or not yet, oldest first.
+
+    Old ones are deleted by `prune`.
+    """
     found = connection.execute(_sql(connection.dialect.name, tables).unfinished, {"b_subject": subject})
     return [Live(*row) for row in found]
 
@@ -262,7 +265,7 @@ class Journal:
         return None if found is None else Row(*found)
 
     def events(self, connection: Connection, subject: str) -> list[StoredEvent]:
-        """The stored events of a subject, oldest first."""
+        """Return the stored events of a subject, oldest first."""
         return [StoredEvent(*row) for row in connection.execute(self._s.events, {"b_subject": subject})]
 
     def consume(self, connection: Connection, ids: Sequence[int]) -> None:
@@ -289,16 +292,16 @@ class Journal:
         return int(left)
 
     def orphans(self, connection: Connection, limit: int) -> list[str]:
-        """The ids of workflows without a live owner, and of held ones whose deadline has passed."""
+        """Return the ids of workflows without a live owner, and of held ones whose deadline has passed."""
         statements = (self._s.unowned, self._s.of_dead, self._s.overdue)
         return [row[0] for statement in statements for row in connection.execute(statement, {"most": limit})]
 
     def mine(self, connection: Connection) -> list[str]:
-        """The ids of unfinished workflows that this conductor owns."""
+        """Return the ids of unfinished workflows that this conductor owns."""
         return [row[0] for row in connection.execute(self._s.mine, {"me": self.me})]
 
     def parked_with_events(self, connection: Connection) -> list[str]:
-        """The ids of this conductor's parked workflows whose subject has events, to detect lost wake-ups."""
+        """Return the ids of this conductor's parked workflows whose subject has events, to detect lost wake-ups."""
         return [row[0] for row in connection.execute(self._s.eventful, {"me": self.me})]
 
     def prune(self, connection: Connection, older_s: float, limit: int = 500) -> int:
@@ -316,12 +319,12 @@ class Journal:
 
 
 def transient(error: BaseException) -> bool:
-    """Whether a database error is temporary, such as a lost connection, a deadlock or a lock time-out."""
+    """Return whether a database error is temporary, such as a lost connection, a deadlock or a lock time-out."""
     return isinstance(error, sa.exc.OperationalError | sa.exc.InterfaceError | sa.exc.TimeoutError)
 
 
 def tables_in(metadata: sa.MetaData) -> JournalTables:
-    """The journal's tables in a metadata."""
+    """Return the journal's tables in a metadata."""
     return JournalTables(*(metadata.tables[name] for name in ("workflows", "workflow_events", "conductors")))
 
 

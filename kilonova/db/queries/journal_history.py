@@ -25,7 +25,7 @@ class Stored(NamedTuple):
 
 
 def latest(database: Database, tables: JournalTables, subject: str, limit: int) -> list[Stored]:
-    """The latest workflows of a subject, newest first."""
+    """Return the latest workflows of a subject, newest first."""
     with database.read() as connection:
         rows = connection.execute(_latest(tables.workflows), {"b_subject": subject, "most": limit})
         return [Stored(*row) for row in rows]

@@ -26,7 +26,7 @@ _DELETE = sa.delete(key_pairs).where(sa.and_(_K.user_id == sa.bindparam("b_user"
 
 
 def get(database: Database, user_id: str, name: str) -> Any | None:
-    """A user's key pair by name, or None."""
+    """Return a user's key pair by name, or None."""
     with database.read() as connection:
         return connection.execute(_ONE, {"b_user": user_id, "b_name": name}).first()
 
@@ -38,7 +38,7 @@ def page(database: Database, user_id: str, limit: int, after: str = "") -> list[
 
 
 def count(connection: Connection, user_id: str) -> int:
-    """The number of a user's key pairs."""
+    """Return the number of a user's key pairs."""
     return int(connection.execute(_COUNT, {"b_user": user_id}).scalar_one())
 
 
@@ -48,7 +48,7 @@ def insert(connection: Connection, values: Mapping[str, Any]) -> None:
 
 
 def taken(error: Exception) -> bool:
-    """Whether an error reports a duplicate value in a unique column."""
+    """Return whether an error reports a duplicate value in a unique column."""
     return isinstance(error, sa.exc.IntegrityError)
 
 

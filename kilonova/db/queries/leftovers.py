@@ -171,30 +171,30 @@ class Agent(NamedTuple):
 
 
 def standing(connection: Connection, uuids: Sequence[str]) -> dict[str, Standing]:
-    """The states of servers, including deleted ones, by uuid. Unknown ones are left out."""
+    """Return the states of servers, including deleted ones, by uuid. Unknown ones are left out."""
     return {
         row.uuid: Standing(*row) for chunk in chunks(uuids) for row in connection.execute(_STANDING, {"b_uuids": chunk})
     }
 
 
 def on_hosts(connection: Connection, hosts: Sequence[str]) -> list[Quiet]:
-    """The idle servers on these hosts."""
+    """Return the idle servers on these hosts."""
     return [Quiet(*row) for row in connection.execute(_ON_HOSTS, {"b_hosts": list(hosts)})]
 
 
 def page(connection: Connection, after: Sized | None) -> list[Sized]:
-    """The next idle servers in the order of their creation."""
+    """Return the next idle servers in the order of their creation."""
     created, id_ = (datetime(1970, 1, 1), 0) if after is None else (after.created_at, after.id)
     return [Sized(*row) for row in connection.execute(_IDLE_PAGE, {"b_created": created, "b_id": id_})]
 
 
 def attached(connection: Connection, after: int) -> list[Attached]:
-    """The next volumes of idle servers whose block device mapping has an id above `after`."""
+    """Return the next volumes of idle servers whose block device mapping has an id above `after`."""
     return [Attached(*row) for row in connection.execute(_VOLUMES, {"b_after": after})]
 
 
 def attachments_of(connection: Connection, servers: Sequence[str]) -> set[tuple[str, str]]:
-    """The volume attachments of these servers, as (server, attachment id)."""
+    """Return the volume attachments of these servers, as (server, attachment id)."""
     return {
         (row.instance_uuid, row.attachment_id)
         for chunk in chunks(servers)
@@ -242,33 +242,33 @@ def held(connection: Connection, before: datetime) -> list[tuple[str, str]]:
 
 
 def moves(connection: Connection, uuids: Sequence[str]) -> set[str]:
-    """The uuids that belong to migrations that have not ended."""
+    """Return the uuids that belong to migrations that have not ended."""
     return {uuid for chunk in chunks(uuids) for uuid in connection.execute(_MOVES, {"b_uuids": chunk}).scalars()}
 
 
 def moving(connection: Connection, uuids: Sequence[str]) -> set[str]:
-    """The servers that have a migration in progress."""
+    """Return the servers that have a migration in progress."""
     return {uuid for chunk in chunks(uuids) for uuid in connection.execute(_MOVING, {"b_uuids": chunk}).scalars()}
 
 
 def was_sent_live_to(connection: Connection, uuid: str, host: str) -> bool:
-    """Whether the last migration of a server, however it ended, was a live migration to this host."""
+    """Return whether the last migration of a server, however it ended, was a live migration to this host."""
     last = connection.execute(_LAST_MIGRATION, {"b_uuid": uuid}).first()
     return last is not None and tuple(last) == ("live-migration", host)
 
 
 def nodes(connection: Connection, after: int) -> list[Node]:
-    """The next compute nodes with an id above `after`."""
+    """Return the next compute nodes with an id above `after`."""
     return [Node(*row) for row in connection.execute(_NODES, {"b_after": after})]
 
 
 def agents(connection: Connection) -> list[Agent]:
-    """All agents of the cell."""
+    """Return all agents of the cell."""
     return [Agent(*row) for row in connection.execute(_AGENTS)]
 
 
 def hosts_of(connection: Connection, agent: str) -> list[str]:
-    """The hosts that an agent serves."""
+    """Return the hosts that an agent serves."""
     return list(connection.execute(_HOSTS, {"b_agent": agent}).scalars())
 
 
@@ -293,6 +293,6 @@ def booting(connection: Connection) -> set[str]:
 
 
 def chunks(uuids: Sequence[str]) -> Iterator[list[str]]:
-    """The uuids in lists that fit into one statement."""
+    """Yield the uuids in lists that fit into one statement."""
     for start in range(0, len(uuids), _CHUNK):
         yield list(uuids[start : start + _CHUNK])

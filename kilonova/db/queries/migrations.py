@@ -97,29 +97,29 @@ _CONDITIONS: Final[dict[str, Callable[[Any], Any]]] = {
 
 
 def by_uuid(connection: Connection, uuid: str) -> Migration | None:
-    """A migration, or None."""
+    """Return a migration, or None."""
     row = connection.execute(_BY_UUID, {"b_uuid": uuid}).first()
     return None if row is None else Migration(*row)
 
 
 def live_migrations_of(connection: Connection, server: str) -> list[Migration]:
-    """The live migrations in progress of a server."""
+    """Return the live migrations in progress of a server."""
     return [Migration(*row) for row in connection.execute(_LIVE, {"b_server": server})]
 
 
 def unconfirmed(connection: Connection, server: str) -> Migration | None:
-    """The resize or cold migration of a server that is neither confirmed nor reverted yet."""
+    """Return the resize or cold migration of a server that is neither confirmed nor reverted yet."""
     row = connection.execute(_UNCONFIRMED, {"b_server": server}).first()
     return None if row is None else Migration(*row)
 
 
 def hosts_with_remains(connection: Connection, server: str) -> list[str]:
-    """The hosts that a server has left, and that still have to delete its guest."""
+    """Return the hosts that a server has left, and that still have to delete its guest."""
     return [row.source_compute for row in connection.execute(_WITH_REMAINS, {"b_server": server})]
 
 
 def unfinished(connection: Connection) -> list[Migration]:
-    """The migrations that are under way, and the evacuations that wait for their old host."""
+    """Return the migrations that are under way, and the evacuations that wait for their old host."""
     return [Migration(*row) for row in connection.execute(_UNFINISHED)]
 
 

@@ -73,12 +73,12 @@ def insert(connection: Connection, batch: Batch) -> None:
 
 
 def read(connection: Connection, uuid: str, *, lock: bool = False) -> Batch:
-    """A batch that exists. lock: nobody changes it until the transaction ends."""
+    """Return a batch that exists. lock: nobody changes it until the transaction ends."""
     return _batch(connection.execute(_LOCKED if lock else _BY_UUID, {"b_uuid": uuid}).first())
 
 
 def of_host(connection: Connection, host: str) -> list[Batch]:
-    """The batches of a host, oldest first."""
+    """Return the batches of a host, oldest first."""
     return [_batch(row) for row in connection.execute(_BY_HOST, {"b_host": host})]
 
 

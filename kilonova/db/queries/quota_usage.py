@@ -47,12 +47,12 @@ class Difference(NamedTuple):
 
 
 def used(connection: Connection, project_id: str, user_id: str = ALL_USERS) -> Used:
-    """The usage of a project, or of one of its users. Servers that are being deleted do not count."""
+    """Return the usage of a project, or of one of its users. Servers that are being deleted do not count."""
     return _read(connection, _USED, project_id, user_id) or Used(0, 0, 0)
 
 
 def lock(connection: Connection, project_id: str) -> Used:
-    """The usage of a project, which no other transaction changes until this one ends."""
+    """Return the usage of a project, which no other transaction changes until this one ends."""
     found = None
     # On MariaDB, waiting for a row that is just being inserted would deadlock if that transaction is rolled back.
     if connection.dialect.name not in _MARIADB or _read(connection, _USED, project_id, ALL_USERS):
@@ -112,7 +112,7 @@ def _adding(dialect: str) -> sa.Insert:
 
 
 def _differences(project: sa.BindParameter[str] | None = None) -> sa.Select[Any]:
-    """The rows that do not agree with the mappings. One statement sees both as they were at one moment."""
+    """Return the rows that do not agree with the mappings. One statement sees both as they were at one moment."""
     sums = {"instances": sa.func.count(), "cores": sa.func.sum(_M.vcpus), "ram": sa.func.sum(_M.memory_mb)}
     by_user = sa.select(_M.project_id, _M.user_id, *(one.label(name) for name, one in sums.items()))
     by_user = by_user.where(_M.queued_for_delete == sa.false()).group_by(_M.project_id, _M.user_id)
@@ -130,7 +130,7 @@ _WRONG, _WRONG_OF_PROJECT = _differences(), _differences(_PROJECT)
 
 
 def differences(connection: Connection) -> list[Difference]:
-    """The rows of all projects that do not agree with the mappings."""
+    """Return the rows of all projects that do not agree with the mappings."""
     return [_difference(row) for row in connection.execute(_WRONG)]
 
 

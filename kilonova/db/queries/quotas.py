@@ -51,18 +51,18 @@ def lock(connection: Connection, project_id: str) -> None:
 
 
 def limits(connection: Connection, project_id: str) -> dict[str, int]:
-    """The limits set for a project."""
+    """Return the limits set for a project."""
     return _by_resource(connection.execute(_LIMITS, {"b_project": project_id}))
 
 
 def user_limits(connection: Connection, project_id: str, user_id: str) -> dict[str, int]:
-    """The limits set for a user in a project."""
+    """Return the limits set for a user in a project."""
     rows = connection.execute(_USER_LIMITS, {"b_project": project_id, "b_user": user_id})
     return _by_resource(rows)
 
 
 def class_limits(connection: Connection, name: str) -> dict[str, int]:
-    """The limits of a quota class. Those of `default` apply to all projects without limits of their own."""
+    """Return the limits of a quota class. Those of `default` apply to all projects without limits of their own."""
     return _by_resource(connection.execute(_CLASS_LIMITS, {"b_class": name}))
 
 

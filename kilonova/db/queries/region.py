@@ -18,7 +18,7 @@ _CHANGE = (
 
 
 def transport_url(db: Database) -> str | None:
-    """The published address, or None if no process of the region has been started yet."""
+    """Return the published address, or None if no process of the region has been started yet."""
     with db.read() as connection:
         found = connection.execute(_READ).scalar()
     return None if found is None else str(found)

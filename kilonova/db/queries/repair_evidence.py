@@ -41,22 +41,22 @@ class JournalEntry(NamedTuple):
 
 
 def workflows_of(connection: Connection, server: str) -> list[JournalEntry]:
-    """The workflows of a server that the journal still has, oldest first."""
+    """Return the workflows of a server that the journal still has, oldest first."""
     return [JournalEntry(*row) for row in connection.execute(_WORKFLOWS, {"b_uuid": server})]
 
 
 def hosts_of_last_migration(connection: Connection, server: str) -> tuple[str | None, ...]:
-    """The source and the destination of a server's last migration; empty if it has none."""
+    """Return the source and the destination of a server's last migration; empty if it has none."""
     return tuple(connection.execute(_LAST_MIGRATION, {"b_uuid": server}).first() or ())
 
 
 def migrations(connection: Connection, uuids: Sequence[str]) -> set[str]:
-    """The uuids that belong to migrations."""
+    """Return the uuids that belong to migrations."""
     return _matching(connection, _MIGRATIONS, uuids)
 
 
 def archived(connection: Connection, uuids: Sequence[str]) -> set[str]:
-    """The servers that are in the archive of deleted servers."""
+    """Return the servers that are in the archive of deleted servers."""
     return _matching(connection, _ARCHIVED, uuids)
 
 

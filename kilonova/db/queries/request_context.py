@@ -19,7 +19,7 @@ _images = sa.select(instances.c.host, instances.c.system_metadata).where(
 
 
 def lowest_compute_version(cell: Database) -> int | None:
-    """The lowest version of the cell's compute services; None if it has none."""
+    """Return the lowest version of the cell's compute services; None if it has none."""
     with cell.read() as connection:
         found = connection.execute(_lowest).scalar()
     return None if found is None else int(found)

@@ -174,14 +174,14 @@ def restore_mapping(connection: Connection, server: Server, devices: Iterable[Bl
 
 
 def mapping(database: Database, uuid: str) -> Mapping | None:
-    """The mapping of a server, or None."""
+    """Return the mapping of a server, or None."""
     with database.read() as connection:
         row = connection.execute(_MAPPING, {"b_uuid": uuid}).first()
     return None if row is None else _mapping(row)
 
 
 def mappings(connection: Connection, uuids: Sequence[str]) -> dict[str, Mapping]:
-    """The mappings of servers by uuid."""
+    """Return the mappings of servers by uuid."""
     return {row.instance_uuid: _mapping(row) for row in connection.execute(_MAPPINGS, {"b_uuids": list(uuids)})}
 
 
@@ -196,7 +196,7 @@ def mappings_of_cell(database: Database, cell: str, project_id: str | None, limi
 
 
 def unwanted(database: Database, uuids: Sequence[str]) -> list[str]:
-    """The servers that do not exist or are being deleted."""
+    """Return the servers that do not exist or are being deleted."""
     with database.read() as connection:
         wanted = {uuid for (uuid,) in connection.execute(_NOT_DELETED, {"b_uuids": list(uuids)})}
     return [uuid for uuid in uuids if uuid not in wanted]
@@ -210,20 +210,20 @@ def _mapping(row: Any) -> Mapping:
 
 
 def get(database: Database, uuid: str) -> BuildRequest | None:
-    """The build request of a server, or None."""
+    """Return the build request of a server, or None."""
     with database.read() as connection:
         row = connection.execute(_REQUEST, {"b_uuid": uuid}).first()
     return None if row is None else _request(row)
 
 
 def several(database: Database, uuids: Sequence[str]) -> dict[str, BuildRequest]:
-    """The build requests of servers by uuid."""
+    """Return the build requests of servers by uuid."""
     with database.read() as connection:
         return {row.instance_uuid: _request(row) for row in connection.execute(_REQUESTS, {"b_uuids": list(uuids)})}
 
 
 def pending(database: Database, project_id: str | None) -> list[BuildRequest]:
-    """All build requests, or those of a project, newest first."""
+    """Return all build requests, or those of a project, newest first."""
     with database.read() as connection:
         if project_id is None:
             return [_request(row) for row in connection.execute(_PENDING)]
@@ -292,7 +292,7 @@ def forget(connection: Connection, uuid: str) -> None:
 
 
 def specs(database: Database, uuids: Sequence[str]) -> dict[str, RequestSpec]:
-    """The request specs of servers by uuid."""
+    """Return the request specs of servers by uuid."""
     with database.read() as connection:
         return {
             uuid: msgspec.json.decode(text, type=RequestSpec)

@@ -42,7 +42,7 @@ def remove(connection: Connection, uuid: str) -> None:
 
 
 def differences(connection: Connection) -> list[str]:
-    """The servers whose rows do not agree with their `network_info`. One statement sees both at one moment."""
+    """Return the servers whose rows do not agree with their `network_info`. One statement sees both at one moment."""
     wrong, after = list(connection.execute(_ORPHANED).scalars()), 0
     while rows := connection.execute(_NEXT_WITH_ADDRESSES, {"b_after": after}).all():
         after = max(row.id for row in rows)

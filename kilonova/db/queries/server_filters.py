@@ -61,7 +61,7 @@ _VALUES: Final[dict[str, Sequence[Any]]] = {
 
 
 def terms(wanted: ServerFilter) -> Terms:
-    """The conditions, except for `deleted`."""
+    """Return the conditions, except for `deleted`."""
     return dict(_terms(wanted))
 
 
@@ -120,7 +120,7 @@ def _address(version: int, pattern: str) -> tuple[Term, tuple[Any, ...]]:
 
 
 def _containing(first: str, second: str, third: str, last: str) -> list[str]:
-    """The IPv4 addresses that contain this one as a text: 10.0.0.1 is a part of 110.0.0.12."""
+    """Return the IPv4 addresses that contain this one as a text: 10.0.0.1 is a part of 110.0.0.12."""
     numbers = [str(number) for number in range(256)]
     return [
         f"{start}.{second}.{third}.{end}"
@@ -133,7 +133,7 @@ def _containing(first: str, second: str, third: str, last: str) -> list[str]:
 
 
 def parameters(wanted: Terms) -> dict[str, Any]:
-    """The values of the conditions by the names of their parameters."""
+    """Return the values of the conditions by the names of their parameters."""
     return {_name(term, place): value for term, values in wanted.items() for place, value in enumerate(values)}
 
 
@@ -146,14 +146,14 @@ def _value(term: Term, place: int, type_: Any, *, several: bool = False) -> sa.B
 
 
 def unindexed(dialect: str) -> Callable[[str], Any]:
-    """Makes expressions for columns of `instances` that keep SQLite, which has no statistics, from their indexes."""
+    """Make expressions for columns of `instances` that keep SQLite, which has no statistics, from their indexes."""
     if dialect == "sqlite":
         return lambda name: paging.unindexed(_I[name])
     return _I.__getitem__
 
 
 def condition(term: Term, column: Callable[[str], Any], dialect: str) -> Any:
-    """The condition for servers. column: makes the expression for a column of `instances`."""
+    """Return the condition for servers. column: makes the expression for a column of `instances`."""
     if term.kind == "changed":
         return in_time(term, sa.func.coalesce(column("updated_at"), column("created_at")))
     if term.on in _I:
@@ -167,7 +167,7 @@ def condition(term: Term, column: Callable[[str], Any], dialect: str) -> Any:
 
 
 def in_time(term: Term, moment: Any) -> sa.ColumnElement[bool]:
-    """The condition of a term `changed` for the time of the change."""
+    """Return the condition of a term `changed` for the time of the change."""
     value = _value(term, 0, _I.updated_at.type)
     found: sa.ColumnElement[bool] = moment >= value if term.on == "since" else moment <= value
     return found

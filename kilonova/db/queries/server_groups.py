@@ -33,26 +33,26 @@ _GROUP_OF = (
 
 
 def get(database: Database, uuid: str) -> Any | None:
-    """A group by uuid, or None."""
+    """Return a group by uuid, or None."""
     with database.read() as connection:
         return connection.execute(_ONE, {"b_uuid": uuid}).first()
 
 
 def members(database: Database, group_id: int) -> list[str]:
-    """The servers of a group, in the order in which they were added."""
+    """Return the servers of a group, in the order in which they were added."""
     with database.read() as connection:
         return list(connection.execute(_MEMBERS, {"b_id": group_id}).scalars())
 
 
 def group_of(database: Database, server: str) -> str | None:
-    """The uuid of a server's group, or None."""
+    """Return the uuid of a server's group, or None."""
     with database.read() as connection:
         found: str | None = connection.execute(_GROUP_OF, {"b_server": server}).scalar()
         return found
 
 
 def count(connection: Connection, uuid: str) -> int:
-    """The number of a group's members, without servers that are being deleted."""
+    """Return the number of a group's members, without servers that are being deleted."""
     return int(connection.execute(_COUNT, {"b_uuid": uuid}).scalar_one())
 
 
@@ -80,7 +80,7 @@ _DELETE = sa.delete(instance_groups).where(_G.uuid == sa.bindparam("b_uuid"))
 
 
 def every(database: Database, project_id: str | None) -> list[Any]:
-    """All groups, or those of a project, oldest first."""
+    """Return all groups, or those of a project, oldest first."""
     with database.read() as connection:
         if project_id is None:
             return list(connection.execute(_PAGE))
@@ -88,7 +88,7 @@ def every(database: Database, project_id: str | None) -> list[Any]:
 
 
 def members_of(database: Database, group_ids: Sequence[int]) -> dict[int, list[str]]:
-    """The servers of several groups by group id, in the order in which they were added."""
+    """Return the servers of several groups by group id, in the order in which they were added."""
     found: dict[int, list[str]] = {}
     with database.read() as connection:
         for group, server in connection.execute(_MEMBERS_OF, {"b_ids": list(group_ids)}):
@@ -97,7 +97,7 @@ def members_of(database: Database, group_ids: Sequence[int]) -> dict[int, list[s
 
 
 def count_of(connection: Connection, project_id: str) -> int:
-    """The number of a project's groups."""
+    """Return the number of a project's groups."""
     return int(connection.execute(_COUNT_OF, {"b_project": project_id}).scalar_one())
 
 

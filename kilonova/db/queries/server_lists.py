@@ -43,7 +43,7 @@ class Order:
         return (*self.keys, *((name, descending) for name in ("created_at", "id") if name not in given))
 
     def sorted(self, servers: Iterable[Server]) -> list[Server]:
-        """The servers in this order."""
+        """Return the servers in this order."""
         return sorted(servers, key=cmp_to_key(self.compare))
 
     def compare(self, left: Server, right: Server) -> int:
@@ -70,7 +70,7 @@ _SOFT_DELETED: Final = Term("is", "vm_state"), (states.SOFT_DELETED,)
 
 
 def _lists(wanted: ServerFilter) -> Iterator[tuple[bool, Terms]]:
-    """The lists that make up the wanted one: whether their servers are deleted, and the other conditions."""
+    """Yield the lists that make up the wanted one: whether their servers are deleted, and the other conditions."""
     terms = server_filters.terms(wanted)
     if wanted.deleted is not False:
         yield True, terms
@@ -96,7 +96,7 @@ def _page(
 
 
 def _parts(order: Order) -> list[tuple[Terms, Order]]:
-    """The parts of a list, in this order: servers without a value of the first sort key, and those with one.
+    """Return the parts of a list, in this order: servers without a value of the first sort key, and those with one.
 
     Databases sort NULL differently, and comparisons with it are never true.
     """
@@ -131,12 +131,12 @@ def _read(
 
 
 def _is_before(server: Server, marker: Server, keys: paging.Keys) -> bool:
-    """Whether a server with the marker's sort keys is the marker itself, or comes before it by its uuid."""
+    """Return whether a server with the marker's sort keys is the marker itself, or comes before it by its uuid."""
     return server.uuid <= marker.uuid and all(getattr(server, name) == getattr(marker, name) for name, _ in keys)
 
 
 def _has_index(keys: paging.Keys) -> bool:
-    """Whether an index has the servers in this order: one key, and the time in the same direction."""
+    """Return whether an index has the servers in this order: one key, and the time in the same direction."""
     descending = keys[0][1]
     return len(keys) <= 3 and tuple(keys[-2:]) == (("created_at", descending), ("id", descending))
 

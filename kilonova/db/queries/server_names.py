@@ -43,7 +43,7 @@ def lock(connection: Connection, project_id: str | None) -> None:
 
 
 def waiting(connection: Connection, names: Collection[str], project_id: str | None) -> dict[str, str]:
-    """The servers without a cell that have one of these names, in a project or in all: uuid to name."""
+    """Return the servers without a cell that have one of these names, in a project or in all: uuid to name."""
     wanted = {name.lower() for name in names}
     statement, values = (_PENDING, {}) if project_id is None else (_PENDING_OF, {"b_project": project_id})
     stored = {uuid: msgspec.json.decode(text, type=_Stored) for uuid, text in connection.execute(statement, values)}
@@ -52,7 +52,7 @@ def waiting(connection: Connection, names: Collection[str], project_id: str | No
 
 @cache
 def _named(count: int, of_project: bool) -> sa.Select[Any]:
-    """The inner query needs only columns that the index of `display_name` has."""
+    """Return the inner query needs only columns that the index of `display_name` has."""
     names = [sa.func.lower(sa.bindparam(f"b_name{number}", type_=sa.String)) for number in range(count)]
     found = sa.select(_I.id).where(_I.deleted == sa.false(), sa.func.lower(_I.display_name).in_(names))
     if of_project:
@@ -61,7 +61,7 @@ def _named(count: int, of_project: bool) -> sa.Select[Any]:
 
 
 def in_cell(connection: Connection, names: Sequence[str], project_id: str | None) -> dict[str, str]:
-    """The servers of a cell that have one of these names, in a project or in all: uuid to name."""
+    """Return the servers of a cell that have one of these names, in a project or in all: uuid to name."""
     values = {f"b_name{number}": name for number, name in enumerate(names)}
     if project_id is not None:
         values["b_project"] = project_id

@@ -25,7 +25,7 @@ _DELETE = [sa.delete(table).where(_WHERE[table]) for table in _OWNERS]  # events
 
 
 def read(connection: Connection, uuid: str) -> Rows:
-    """The rows of a server by table."""
+    """Return the rows of a server by table."""
     return {
         table: [
             dict(zip(map(str, table.c.keys()), row, strict=True)) for row in connection.execute(query, {"b_uuid": uuid})

@@ -76,7 +76,7 @@ def choose(connection: Connection, wanted: Terms, *, deleted: bool, by_time: boo
 
 
 def _has_index(term: Term, deleted: bool) -> bool:
-    """Whether the servers that match a filter alone can be found by an index."""
+    """Return whether the servers that match a filter alone can be found by an index."""
     if term.kind in ("is", "among", "set", "unset"):
         return term.on in _INDEXED[deleted]
     return term.kind in ("tagged", "address_is", "changed")
@@ -87,7 +87,7 @@ def _commonness(term: Term) -> int:
 
 
 def _search(connection: Connection, term: Term, wanted: Terms, deleted: bool) -> list[int] | None:
-    """The ids of the servers that match a pattern; None if they are many."""
+    """Return the ids of the servers that match a pattern; None if they are many."""
     project, dialect, values = Term("is", "project_id"), connection.dialect.name, parameters(wanted)
     within = project if project in wanted else None
     if (connection.execute(_NEWEST).scalar() or 0) > MOST_SEARCHED:  # or there cannot be too many
@@ -118,7 +118,7 @@ def ids_of(term: Term, deleted: bool, dialect: str, *more: sa.ColumnElement[bool
 
 
 def is_deleted(deleted: bool) -> sa.ColumnElement[bool]:
-    """The condition for deleted servers, or for the others."""
+    """Return the condition for deleted servers, or for the others."""
     return _I.deleted == (sa.true() if deleted else sa.false())
 
 

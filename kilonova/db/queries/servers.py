@@ -57,7 +57,7 @@ def from_row(row: Sequence[Any]) -> Server:
 
 
 def read(connection: Connection, uuid: str, *, deleted: bool = False) -> Server | None:
-    """A server by uuid, or None. deleted: also find deleted servers."""
+    """Return a server by uuid, or None. deleted: also find deleted servers."""
     row = connection.execute(_BY_UUID_DELETED if deleted else _BY_UUID, {"b_uuid": uuid}).first()
     return None if row is None else from_row(row)
 
@@ -80,7 +80,7 @@ def several(database: Database, uuids: Sequence[str]) -> list[Server]:
 
 
 def on_host(database: Database, host: str) -> list[Server]:
-    """The servers on a host, without deleted ones."""
+    """Return the servers on a host, without deleted ones."""
     with database.read() as connection:
         return [from_row(row) for row in connection.execute(_ON_HOST, {"b_host": host})]
 
@@ -108,7 +108,7 @@ def insert(connection: Connection, server: Server, extra: ServerExtra, server_ta
 
 
 def taken(error: Exception) -> bool:
-    """Whether an error of `insert` means that the cell has the server already."""
+    """Return whether an error of `insert` means that the cell has the server already."""
     return isinstance(error, sa.exc.IntegrityError)
 
 
@@ -187,7 +187,7 @@ def change(
 
 
 def extras(database: Database, uuids: Sequence[str]) -> dict[str, ServerExtra]:
-    """The extra data of servers by uuid."""
+    """Return the extra data of servers by uuid."""
     with database.read() as connection:
         rows = connection.execute(_EXTRA, {"b_uuids": list(uuids)})
         return {
@@ -231,7 +231,7 @@ def change_extra(connection: Connection, uuid: str, values: Mapping[str, Any]) -
 
 
 def tags_of(database: Database, uuids: Sequence[str]) -> dict[str, list[str]]:
-    """The sorted tags of servers by uuid."""
+    """Return the sorted tags of servers by uuid."""
     found: dict[str, list[str]] = {}
     with database.read() as connection:
         for uuid, tag in connection.execute(_TAGS, {"b_uuids": list(uuids)}):
@@ -240,7 +240,7 @@ def tags_of(database: Database, uuids: Sequence[str]) -> dict[str, list[str]]:
 
 
 def faults_of(database: Database, uuids: Sequence[str]) -> dict[str, Fault]:
-    """The latest fault of each server by uuid."""
+    """Return the latest fault of each server by uuid."""
     with database.read() as connection:
         rows = connection.execute(_FAULTS, {"b_uuids": list(uuids)})
         return {row.instance_uuid: Fault(row.code, row.message, row.details, row.host, row.created_at) for row in rows}
@@ -290,7 +290,7 @@ _HOSTS = sa.select(I.uuid, I.host).where(
 
 
 def hosts_of(database: Database, uuids: Sequence[str]) -> dict[str, str | None]:
-    """The hosts of servers by uuid; None for servers without a host. Deleted servers are left out."""
+    """Return the hosts of servers by uuid; None for servers without a host. Deleted servers are left out."""
     with database.read() as connection:
         return {row[0]: row[1] for row in connection.execute(_HOSTS, {"b_uuids": list(uuids)})}
 

@@ -42,7 +42,7 @@ class Service:
     updated_at: datetime | None
 
     def up(self, now: datetime, down_time: float) -> bool:
-        """Whether the service is up. down_time: see `core.liveness.down_after`."""
+        """Return whether the service is up. down_time: see `core.liveness.down_after`."""
         return liveness.is_up(self.last_seen_up, now, down_time, forced_down=self.forced_down)
 
 
@@ -89,13 +89,13 @@ def list_services(connection: Connection, *, host: str | None = None, binary: st
 
 
 def services_of(connection: Connection, hosts: Sequence[str], binary: str = "nova-compute") -> dict[str, Service]:
-    """The services of a binary on these hosts, by host."""
+    """Return the services of a binary on these hosts, by host."""
     found = connection.execute(_OF_HOSTS, {"hosts": list(hosts), "binary": binary})
     return {row.host: _service(row) for row in found}
 
 
 def get_service(connection: Connection, key: str | int) -> Service | None:
-    """A service by uuid (str) or id (int), or None."""
+    """Return a service by uuid (str) or id (int), or None."""
     row = connection.execute(_BY_ID if isinstance(key, int) else _BY_UUID, {"key": key}).first()
     return None if row is None else _service(row)
 
@@ -109,7 +109,7 @@ def show_service(connection: Connection, key: str | int) -> Service:
 
 
 def find_service(connection: Connection, host: str, binary: str) -> Service:
-    """The service of a binary on a host. Raises ServiceNotFound."""
+    """Return the service of a binary on a host. Raises ServiceNotFound."""
     row = connection.execute(_LISTS[(True, True)], {"host": host, "binary": binary}).first()
     if row is None:
         raise ServiceNotFound(service=f"{binary} on {host}")

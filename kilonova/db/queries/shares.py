@@ -45,7 +45,7 @@ def insert(connection: Connection, share: ServerShare) -> None:
 
 
 def of(database: Database, server: str) -> list[ServerShare]:
-    """The shares of a server, in the order in which they were attached."""
+    """Return the shares of a server, in the order in which they were attached."""
     with database.read() as connection:
         return read(connection, server)
 
@@ -56,7 +56,7 @@ def read(connection: Connection, server: str) -> list[ServerShare]:
 
 
 def of_share(database: Database, share: str) -> list[ServerShare]:
-    """A share as it is attached to each of its servers."""
+    """Return a share as it is attached to each of its servers."""
     with database.read() as connection:
         return _shares(connection, _OF_SHARE, {"b_share": share})
 

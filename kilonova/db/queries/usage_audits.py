@@ -70,12 +70,12 @@ _SERVERS = (
 
 
 def of_period(connection: Connection, start: datetime, end: datetime) -> list[UsageAudit]:
-    """The records of a period."""
+    """Return the records of a period."""
     return [UsageAudit(*row) for row in connection.execute(_SELECT, {"b_start": start, "b_end": end})]
 
 
 def hosts(connection: Connection) -> list[str]:
-    """The hosts that have a compute service."""
+    """Return the hosts that have a compute service."""
     return [str(host) for host in connection.execute(_HOSTS).scalars()]
 
 

@@ -45,7 +45,7 @@ class VolumeUser(NamedTuple):
 
 
 def servers(connection: Connection, after: int) -> list[VolumeUser]:
-    """The next running servers with volumes and an id above `after`."""
+    """Return the next running servers with volumes and an id above `after`."""
     return [VolumeUser(*row) for row in connection.execute(_WITH_VOLUMES, {"b_after": after})]
 
 

@@ -12,7 +12,7 @@ from kilonova.sql.engine import Database
 
 
 def unfinished(database: Database, tables: JournalTables) -> set[tuple[str, int]]:
-    """The id of each unfinished workflow, with the number of its current step."""
+    """Return the id of each unfinished workflow, with the number of its current step."""
     with database.read() as connection:
         return {(row.id, row.step) for row in connection.execute(_unfinished(tables.workflows))}
 

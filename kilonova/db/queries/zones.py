@@ -16,13 +16,13 @@ _ZONE_OF = _ZONES.where(aggregate_hosts.c.host == sa.bindparam("b_host"))
 
 
 def by_host(database: Database) -> dict[str, str]:
-    """The availability zones of hosts by host. Hosts without one are left out."""
+    """Return the availability zones of hosts by host. Hosts without one are left out."""
     with database.read() as connection:
         return {row[0]: row[1] for row in connection.execute(_ZONES)}
 
 
 def of_host(database: Database, host: str) -> str | None:
-    """The availability zone of a host, or None."""
+    """Return the availability zone of a host, or None."""
     with database.read() as connection:
         row = connection.execute(_ZONE_OF, {"b_host": host}).first()
         return None if row is None else row[1]

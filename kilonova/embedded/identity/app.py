@@ -90,13 +90,13 @@ Wsgi = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 def make_identity(
     database: Database, settings: IdentitySettings | None = None, throttle: LoginThrottle | None = None
 ) -> Identity:
-    """The context of the identity service; creates its tables. One per process."""
+    """Return the context of the identity service; creates its tables. One per process."""
     open_tables(database, metadata, "identity")
     return Identity(database, settings or IdentitySettings(), throttle=throttle or LoginThrottle())
 
 
 def make_app(identity: Identity, auth_uri: str = "") -> Wsgi:
-    """The WSGI callable, to be mounted under its prefix. auth_uri: the address for tokens that a 401 names."""
+    """Return the WSGI callable, to be mounted under its prefix. auth_uri: the address for tokens that a 401 names."""
     service = HttpService("identity", (*OPS, *REFUSED), identity, IDENTITY, policy=Policy(), auth_uri=auth_uri)
     return _Authenticated(identity, App(service))
 

@@ -111,7 +111,7 @@ def bootstrap(
 
 
 def _stale(identity: Identity, connection: Connection, name: str, password: str, follows: bool) -> bool:
-    """Whether the user is missing, or has another password than the configured one (where it `follows` that)."""
+    """Return whether the user is missing, or has another password than the configured one (where it `follows` that)."""
     found = USERS.find(connection, {"domain_id": DOMAIN, "name": name})
     return not found or (follows and not identity.verifier.matches(password, found[0]["password_hash"]))
 

@@ -24,7 +24,7 @@ REGION = declare("region", REGIONS, _columns("description", "parent_region_id"))
 
 
 def catalogue(connection: Connection, token: Token) -> list[dict[str, Any]]:
-    """The services with their endpoints, as tokens and `/v3/auth/catalog` show them."""
+    """Return the services with their endpoints, as tokens and `/v3/auth/catalog` show them."""
     places: dict[str, list[dict[str, Any]]] = {}
     project_id = token.project["id"] if token.project else ""
     for row in page(ENDPOINTS.find(connection, {"enabled": True}), sort=(("id", "asc"),))[0]:

@@ -38,7 +38,7 @@ class ResourceNotFound(NotFound):
 
 
 def missing(name: str) -> Callable[..., NotFound]:
-    """Makes the error for a resource of this name that is not there."""
+    """Make the error for a resource of this name that is not there."""
     return partial(ResourceNotFound, name=name)
 
 
@@ -108,7 +108,7 @@ def declare(
     links: Getter | None = None,
     **rules: Any,
 ) -> Resource:
-    """The declaration of a resource, whose keys and paths follow from its name.
+    """Return the declaration of a resource, whose keys and paths follow from its name.
 
     links: shows its address where that is not `/v3/<name>s/<id>`. rules: as `Resource` has them.
     """
@@ -123,7 +123,7 @@ def declare(
 def resource_ops(
     resource: Resource, own: Callable[[Request], bool], given: handlers.Given = handlers.nothing
 ) -> tuple[Op, ...]:
-    """The five operations of a resource that administrators manage.
+    """Return the five operations of a resource that administrators manage.
 
     own: whether the caller, who may not read everything, may see the resource of the path. given: see `handlers`.
     """

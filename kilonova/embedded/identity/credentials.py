@@ -165,7 +165,7 @@ def _delete(req: Request) -> None:
 
 
 def _name_roles(connection: Connection, rows: list[Row]) -> None:
-    """Adds the roles to credentials, which store their ids; those that are gone are left out."""
+    """Add the roles to credentials, which store their ids; those that are gone are left out."""
     roles = {role["id"]: role for role in ROLES.find(connection)}
     for row in rows:
         held = (roles[key] for key in row["role_ids"] if key in roles)
@@ -173,7 +173,7 @@ def _name_roles(connection: Connection, rows: list[Row]) -> None:
 
 
 def _search(req: Request, caller: Caller, resource: Resource) -> Search:
-    """The credentials of the user in the path."""
+    """Return the credentials of the user in the path."""
     name = {"name": req.query["name"]} if "name" in req.query else {}
     return Search(columns_are({"user_id": req.path["user_id"]} | name), (("name", False),))
 

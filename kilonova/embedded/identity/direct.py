@@ -75,7 +75,7 @@ class DirectTokens:
         self._until = float("-inf")
 
     def headers(self) -> Mapping[str, str]:
-        """The `X-Auth-Token` header with a valid token. Raises RemoteUnavailable if identity issues none."""
+        """Return the `X-Auth-Token` header with a valid token. Raises RemoteUnavailable if identity issues none."""
         if clock.monotonic() >= self._until:
             self.renew(self._headers)
         return self._headers
@@ -95,7 +95,7 @@ class DirectTokens:
         return True
 
     def endpoint(self, types: Sequence[str], interfaces: Sequence[str], region: str | None, name: str | None) -> str:
-        """The URL of a service. Earlier types and interfaces are preferred. Raises EndpointNotFound."""
+        """Return the URL of a service. Earlier types and interfaces are preferred. Raises EndpointNotFound."""
         with self._identity.database.read() as connection:
             for kind in types:
                 for service in SERVICES.find(connection, {"type": kind} | ({"name": name} if name else {})):

@@ -42,7 +42,7 @@ def _delete(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def _own(req: Request) -> bool:
-    """Whether it is the domain of the caller's account or project: clients look it up at login."""
+    """Return whether it is the domain of the caller's account or project: clients look it up at login."""
     return req.path["id"] in (req.ctx.user_domain_id, req.ctx.project_domain_id)
 
 

@@ -16,7 +16,7 @@ IMPLIED = {"admin": "manager", "manager": "member", "member": "reader"}
 
 
 def with_implied(role_ids: Iterable[str], roles: Iterable[Row]) -> list[Row]:
-    """The roles of these ids and all that they imply, each once, ordered by name."""
+    """Return the roles of these ids and all that they imply, each once, ordered by name."""
     by_id = {role["id"]: role for role in roles}
     by_name = {role["name"]: role for role in by_id.values()}
     found: dict[str, Row] = {}
@@ -29,7 +29,7 @@ def with_implied(role_ids: Iterable[str], roles: Iterable[Row]) -> list[Row]:
 
 
 def effective(connection: Connection, user_id: str, kind: str, target_id: str) -> list[Row]:
-    """The roles that a user has on a target, implied ones included."""
+    """Return the roles that a user has on a target, implied ones included."""
     granted = GRANTS.find(connection, {"user_id": user_id, "target_kind": kind, "target_id": target_id})
     if not granted:
         return []
@@ -37,11 +37,11 @@ def effective(connection: Connection, user_id: str, kind: str, target_id: str) -
 
 
 def targets(connection: Connection, user_id: str, kind: str) -> list[str]:
-    """The ids of the projects (or domains …) on which a user has any role."""
+    """Return the ids of the projects (or domains …) on which a user has any role."""
     granted = GRANTS.find(connection, {"user_id": user_id, "target_kind": kind})
     return sorted({str(grant["target_id"]) for grant in granted})
 
 
 def key(user_id: str, kind: str, target_id: str, role_id: str) -> dict[str, Any]:
-    """The row (and the condition) of one grant."""
+    """Return the row (and the condition) of one grant."""
     return {"user_id": user_id, "target_kind": kind, "target_id": target_id, "role_id": role_id}

@@ -140,7 +140,7 @@ LIMIT = declare(
 
 
 def _ops(resource: Resource, show: Handler) -> tuple[Op, ...]:
-    """The operations of a kind of limits, of which several are created at once."""
+    """Return the operations of a kind of limits, of which several are created at once."""
 
     def create(req: Request) -> Any:
         rows = changes.create(caller_of(req), resource, req.body[resource.plural])

@@ -79,7 +79,10 @@ def _password(identity: Identity, connection: Connection, how: dict[str, Any], c
 
 
 def _may_log_in(connection: Connection, user: Row) -> bool:
-    """Whether user and domain are enabled. Otherwise every password counts as wrong, so that none can be tried."""
+    """Return whether user and domain are enabled.
+
+    Otherwise every password counts as wrong, so that none can be tried.
+    """
     domain = DOMAINS.get(connection, user["domain_id"])
     return bool(user["enabled"] and domain and domain["enabled"])
 
@@ -114,7 +117,7 @@ def _application_credential(
 
 
 def _credential(connection: Connection, how: dict[str, Any]) -> tuple[Row | None, Account]:
-    """The application credential that a login names, and the account for which wrong secrets are counted."""
+    """Return the application credential that a login names, and the account for which wrong secrets are counted."""
     if isinstance(how.get("id"), str):
         found = CREDENTIALS.get(connection, how["id"])
         return found, Account(("application credential", how["id"]), known=found is not None)
@@ -201,7 +204,7 @@ def _project(connection: Connection, given: Any) -> Scope:
 
 
 def _default_scope(connection: Connection, user: Row) -> Scope:
-    """The user's default project where the user has a role on it, else unscoped."""
+    """Return the user's default project where the user has a role on it, else unscoped."""
     project_id = user["default_project_id"]
     if project_id and grants.effective(connection, user["id"], "project", project_id):
         project = PROJECTS.get(connection, project_id)

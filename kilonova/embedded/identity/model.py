@@ -84,7 +84,7 @@ class Revocation:
     project_id: str | None = None
 
     def covers(self, token: Token) -> bool:
-        """Whether the token is one of those."""
+        """Return whether the token is one of those."""
         if self == Revocation():
             return True
         project_id = token.project["id"] if token.project else None

@@ -45,7 +45,7 @@ class Verifier:
         return hashed
 
     def matches(self, secret: str, hashed: str | None) -> bool:
-        """Whether the secret matches the hash. Without a hash it does not, after the same time."""
+        """Return whether the secret matches the hash. Without a hash it does not, after the same time."""
         if hashed is None:
             _matches(secret, self._decoy())
             return False

@@ -24,7 +24,7 @@ class GrantNotFound(NotFound):
 
 
 def _shown_to_managers(req: Request) -> bool:
-    """Whether the caller is a manager, and the role of the path one that managers may give."""
+    """Return whether the caller is a manager, and the role of the path one that managers may give."""
     if "manager" not in req.ctx.roles:
         return False
     with req.api.database.read() as connection:
@@ -49,7 +49,7 @@ ROLE = declare("role", ROLES, (*named(255), Attribute("domain_id", column="")), 
 
 
 def _grant(req: Request, connection: Connection) -> Row:
-    """The grant of the path. Raises ResourceNotFound when its user, role, project or domain does not exist."""
+    """Return the grant of the path. Raises ResourceNotFound when its user, role, project or domain does not exist."""
     path = req.path
     kind = req.path_info.split("/")[2].removesuffix("s") if "target_id" in path else "system"
     target_id = path.get("target_id", grants.SYSTEM)
@@ -112,7 +112,7 @@ def _grant_ops(path: str) -> Iterable[Op]:
 
 
 def _asked(query: dict[str, list[str]]) -> Row:
-    """The condition on grants from the query's filters, such as `user.id` and `scope.project.id`."""
+    """Return the condition on grants from the query's filters, such as `user.id` and `scope.project.id`."""
     where: Row = {}
     for name, column in (("user.id", "user_id"), ("role.id", "role_id")):
         if name in query:
@@ -126,7 +126,7 @@ def _asked(query: dict[str, list[str]]) -> Row:
 
 
 def _true(query: dict[str, list[str]], name: str) -> bool:
-    """A flag of the query: there, and not `0` or `false`."""
+    """Return a flag of the query: there, and not `0` or `false`."""
     return name in query and query[name][-1].lower() not in ("0", "false")
 
 
@@ -158,7 +158,7 @@ def _effective(found: list[Row], roles: list[Row]) -> list[Row]:
 
 
 def _names(connection: Connection, roles: list[Row]) -> dict[str, Row]:
-    """The names that `include_names` adds, by the id of user, role, project or domain."""
+    """Return the names that `include_names` adds, by the id of user, role, project or domain."""
     domains = {row["id"]: {"id": row["id"], "name": row["name"]} for row in DOMAINS.find(connection)}
     named: dict[str, Row] = {row["id"]: {"name": row["name"]} for row in roles}
     named |= {key: {"name": row["name"]} for key, row in domains.items()}

@@ -18,7 +18,7 @@ def _id() -> sa.Column[Any]:
 
 
 def _open(name: str, *columns: Any) -> Rows:
-    """A table of a resource for which clients may send members of their own (`extra`)."""
+    """Return a table of a resource for which clients may send members of their own (`extra`)."""
     return Rows(
         sa.Table(
             name,

@@ -43,7 +43,7 @@ class Account(NamedTuple):
 
 
 def user_account(user_id: str, *, known: bool = True) -> Account:
-    """The account of a user's password."""
+    """Return the account of a user's password."""
     return Account(("user", user_id), known)
 
 
@@ -65,7 +65,7 @@ class LoginThrottle:
         self._failures: OrderedDict[bytes, _Failures] = OrderedDict()
 
     def check(self, address: str | None, account: Account, matches: Callable[[], bool]) -> bool:
-        """The answer of `matches()`, counted. TooManyWrongPasswords, then the secret has not been looked at.
+        """Return the answer of `matches()`, counted. TooManyWrongPasswords, then the secret has not been looked at.
 
         address None is this process itself, which is neither counted nor refused.
         """

@@ -49,7 +49,7 @@ class TokenNotFound(NotFound):
 
 
 def token_id(secret: str) -> str:
-    """The id of a token: the SHA-256 of its text, in hex."""
+    """Return the id of a token: the SHA-256 of its text, in hex."""
     return hashlib.sha256(secret.encode("utf-8", "surrogatepass")).hexdigest()
 
 
@@ -62,7 +62,7 @@ def issue(
     until: datetime | None = None,
     credential_id: str | None = None,
 ) -> tuple[str, Token]:
-    """A new token: its text, which only the client gets, and its content.
+    """Return a new token: its text, which only the client gets, and its content.
 
     It ends after the configured life, or at `until` when that is sooner. Raises BadCredentials when the user may not
     have that scope.
@@ -95,7 +95,7 @@ def issue(
 
 
 def find(identity: Identity, secret: str, *, allow_expired: bool = False) -> Token | None:
-    """The token with this text, or None when it is not valid.
+    """Return the token with this text, or None when it is not valid.
 
     allow_expired: also tokens that ended within the configured window, with which services finish long operations.
     """
@@ -114,7 +114,7 @@ def find(identity: Identity, secret: str, *, allow_expired: bool = False) -> Tok
 
 
 def get(identity: Identity, secret: str, *, allow_expired: bool = False) -> Token:
-    """The same; raises TokenNotFound."""
+    """Return the same; raises TokenNotFound."""
     found = find(identity, secret, allow_expired=allow_expired)
     if found is None:
         raise TokenNotFound
@@ -136,12 +136,12 @@ def revoke_all(connection: Connection, **of: Any) -> None:
 
 
 def has_any(connection: Connection, user_id: str) -> bool:
-    """Whether a token of the user is kept."""
+    """Return whether a token of the user is kept."""
     return bool(connection.execute(_COUNT, {"user": user_id}).scalar_one())
 
 
 def export(database: Database) -> list[Row]:
-    """The tokens that have not expired, each with the name of its user, for `adopt`."""
+    """Return the tokens that have not expired, each with the name of its user, for `adopt`."""
     with database.read() as connection:
         names = _user_names(connection)
         rows = TOKENS.find(connection, None, _UNEXPIRED, now=clock.utcnow())
@@ -167,7 +167,7 @@ def _user_names(connection: Connection) -> dict[str, tuple[str, str]]:
 
 
 def _assemble(connection: Connection, row: Row) -> Token | None:
-    """The token of a row; None when user, target or roles are gone or switched off."""
+    """Return the token of a row; None when user, target or roles are gone or switched off."""
     user = USERS.get(connection, row["user_id"])
     user_domain = _live(DOMAINS.get(connection, user["domain_id"])) if _live(user) and user else None
     if user is None or user_domain is None:

@@ -33,7 +33,7 @@ def remove_user(connection: Connection, user_id: str) -> None:
 
 
 def _given(req: Request) -> Row:
-    """The domain of a new user, and the hash of a password: hashing takes too long for a transaction."""
+    """Return the domain of a new user, and the hash of a password: hashing takes too long for a transaction."""
     body, verifier = req.body["user"], req.api.verifier
     if "password" not in body:
         return in_domain(req, "user")

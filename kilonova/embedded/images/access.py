@@ -40,17 +40,20 @@ class NotAllowed(Forbidden):
 
 
 def is_admin(ctx: Context) -> bool:
-    """Whether the caller may see and change everybody's images."""
+    """Return whether the caller may see and change everybody's images."""
     return has_role(ctx, "admin")
 
 
 def has_role(ctx: Context, role: str) -> bool:
-    """Whether the token has the role; case does not count, as in other services."""
+    """Return whether the token has the role; case does not count, as in other services."""
     return role in (str(name).lower() for name in ctx.roles or ())
 
 
 def may(rule: str, ctx: Context, project_id: str | None = None) -> bool:
-    """Whether the rule lets the caller do this. project_id: where the role must be held, for rules that say so."""
+    """Return whether the rule lets the caller do this.
+
+    project_id: where the role must be held, for rules that say so.
+    """
     role, where = RULES[rule]
     there = where == _ANY or (project_id is not None and project_id == ctx.project_id)
     return is_admin(ctx) or (there and has_role(ctx, role))

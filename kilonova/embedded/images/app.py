@@ -73,7 +73,7 @@ def _show(req: Request) -> dict[str, Any]:
 
 
 def new_row(body: Row, owner: str | None) -> Row:
-    """The queued record of a create body. Raises ReadOnly and BadProperty."""
+    """Return the queued record of a create body. Raises ReadOnly and BadProperty."""
     now = clock.utcnow()
     given = {name: value for name, value in body.items() if name in SETTABLE}
     properties = {name: value for name, value in body.items() if name not in given and name != "id"}
@@ -149,7 +149,7 @@ def _delete(req: Request) -> None:
 
 
 def _tasks(req: Request) -> dict[str, Any]:
-    """The list of tasks is always empty: nothing is done in the background."""
+    """Return the list of tasks is always empty: nothing is done in the background."""
     return {"tasks": []}
 
 
@@ -207,7 +207,7 @@ REFUSED = refused_creates(NOT_SERVED, NotServed)
 
 
 def make_context(database: Database, data_dir: Path, limits: Limits = lambda project: {}) -> ImageContext:
-    """The context of the image service; creates its tables, and resets uploads that a crash interrupted.
+    """Return the context of the image service; creates its tables, and resets uploads that a crash interrupted.
 
     limits: the unified limits of a project, asked at every create and upload.
     """
@@ -221,7 +221,7 @@ def make_context(database: Database, data_dir: Path, limits: Limits = lambda pro
 
 
 def _deleted(connection: Connection, known: Sequence[str]) -> list[str]:
-    """Those of the ids that belonged to deleted images."""
+    """Return those of the ids that belonged to deleted images."""
     return [
         row["id"]
         for start in range(0, len(known), 1000)
@@ -230,5 +230,5 @@ def _deleted(connection: Connection, known: Sequence[str]) -> list[str]:
 
 
 def make_app(api: ImageContext, auth_uri: str = "") -> App:
-    """The WSGI callable, to be mounted behind the authenticating middleware."""
+    """Return the WSGI callable, to be mounted behind the authenticating middleware."""
     return App(HttpService("image", (*OPS, *REFUSED), api, ERROR_FORMAT, policy=Policy(), auth_uri=auth_uri))

@@ -40,7 +40,7 @@ def bootstrap(api: ImageContext, *, owner: str) -> None:
 
 
 def empty_qcow2(size: int) -> bytes:
-    """An empty disk as a qcow2 file (version 2): header, refcount table, one refcount block, first-level table.
+    """Return an empty disk as a qcow2 file (version 2): header, refcount table, one refcount block, first-level table.
 
     size: of the disk in bytes, at most 1 GiB (the first-level table is one cluster).
     """

@@ -25,7 +25,7 @@ class Key:
     values: tuple[str, ...] = ()
 
     def shown(self) -> dict[str, Any]:
-        """The property as Glance has it."""
+        """Return the property as Glance has it."""
         allowed = {"enum": list(self.values)} if self.values else {}
         return {"title": self.title, "description": self.description, "type": "string", **allowed}
 
@@ -107,7 +107,7 @@ def _view(namespace: Namespace) -> dict[str, Any]:
 
 
 def _list(req: Request) -> dict[str, Any]:
-    """All of them on one page; `resource_types` selects some."""
+    """Return all of them on one page; `resource_types` selects some."""
     wanted = {name for value in req.query.get("resource_types", ()) for name in value.split(",")}
     order = req.query.get("sort_dir", ["asc"])[-1]
     rows = [_view(one) for one in NAMESPACES if not wanted or wanted & one.types.keys()]

@@ -53,7 +53,7 @@ class ImageFiles:
         self._directory = directory
 
     def path(self, image_id: str) -> Path:
-        """The path of an image's file. Raises ValueError for anything but a UUID."""
+        """Return the path of an image's file. Raises ValueError for anything but a UUID."""
         if not _ID.fullmatch(image_id):
             raise ValueError(image_id)
         return self._directory / image_id
@@ -98,7 +98,7 @@ class ImageFiles:
         self.path(image_id).unlink(missing_ok=True)
 
     def pieces(self, image_id: str) -> Iterator[bytes]:
-        """The data in pieces. Raises OSError if it is missing.
+        """Yield the data in pieces. Raises OSError if it is missing.
 
         Opens the file at once, so that a concurrent delete does not break the read.
         """

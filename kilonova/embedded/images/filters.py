@@ -27,7 +27,7 @@ class TooManyFilters(Invalid):
 
 
 def conditions(query: Query) -> tuple[Condition, ...]:
-    """The conditions of a query.
+    """Return the conditions of a query.
 
     Hidden images are left out unless it asks for them. Raises BadQuery and TooManyFilters.
     """
@@ -63,7 +63,7 @@ def _flag(name: str, text: str) -> Condition:
 
 
 def whole(name: str, text: str) -> int:
-    """A number from 0 that 64 bits hold. Raises BadQuery."""
+    """Return a number from 0 that 64 bits hold. Raises BadQuery."""
     if not (text.isascii() and text.isdigit() and len(text) < 19):
         raise BadQuery(name=name, value=text)
     return int(text)

@@ -50,7 +50,7 @@ def _link(query: list[tuple[str, str]]) -> str:
 
 
 def _one_of(query: Query, name: str, allowed: tuple[str, ...]) -> str | None:
-    """The last value of a parameter, None where it is not given."""
+    """Return the last value of a parameter, None where it is not given."""
     if name not in query:
         return None
     value = query[name][-1]
@@ -97,7 +97,7 @@ def _order(query: Query) -> tuple[tuple[str, bool], ...]:
 
 
 def _sources(req: Request, wanted: str | None) -> tuple[Source, ...]:
-    """The groups of images with the wanted visibility that the caller sees.
+    """Return the groups of images with the wanted visibility that the caller sees.
 
     Those of the community are shown to other projects only when they are asked for.
     """

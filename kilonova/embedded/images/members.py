@@ -36,7 +36,7 @@ def _key(req: Request) -> Row:
 
 
 def _membership_of(req: Request) -> Row:
-    """The policy target of a membership: the member project, which alone may accept or reject the image."""
+    """Return the policy target of a membership: the member project, which alone may accept or reject the image."""
     image_of(req)
     return {"project_id": req.path["member"]}
 

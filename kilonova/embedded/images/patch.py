@@ -38,7 +38,7 @@ class FormatFixed(Forbidden):
 
 
 def apply(row: Row, media_type: str, patch: Any) -> Row:
-    """The columns that the patch changes, with their new values.
+    """Return the columns that the patch changes, with their new values.
 
     Raises PatchType, BadPatch, ReadOnly, NoSuchProperty (a property that is not there), and the refusals of the
     attributes' own rules. Nothing is changed unless everything can be.

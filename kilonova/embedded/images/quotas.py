@@ -99,7 +99,7 @@ def check(connection: Connection, quota: Quota, asked: Mapping[str, int]) -> Non
 
 
 def exceeded(connection: Connection, quota: Quota, name: str) -> OverLimit:
-    """The error, with the current usage."""
+    """Return the error, with the current usage."""
     _, unit, what = _NAMES[name]
     used = _used(connection, quota.project)[name] // unit
     return OverLimit(name=name, what=what, project=quota.project, limit=quota.limits[name], used=used)

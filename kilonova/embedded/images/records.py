@@ -37,7 +37,7 @@ def _moment(name: str) -> Getter:
 
 
 def _path(end: str) -> Getter:
-    """Shows a path below the service's prefix, as Glance does."""
+    """Show a path below the service's prefix, as Glance does."""
     return lambda row, req: f"/v2/images/{row['id']}{end}"
 
 
@@ -118,12 +118,12 @@ Request = op.Request[ImageContext, Any]
 
 
 def owns(ctx: Context, row: Row) -> bool:
-    """Whether the image belongs to the caller's project; to administrators all do."""
+    """Return whether the image belongs to the caller's project; to administrators all do."""
     return is_admin(ctx) or (row["owner"] is not None and row["owner"] == ctx.project_id)
 
 
 def find(connection: Connection, ctx: Context, image_id: str) -> Row:
-    """The record, if the caller may see it. Raises ImageNotFound."""
+    """Return the record, if the caller may see it. Raises ImageNotFound."""
     row = IMAGES.get(connection, image_id) if may("get_image", ctx) else None
     if row is None or not (owns(ctx, row) or _shown_to(connection, ctx.project_id, row)):
         raise ImageNotFound(id=image_id)
@@ -131,7 +131,7 @@ def find(connection: Connection, ctx: Context, image_id: str) -> Row:
 
 
 def _shown_to(connection: Connection, project: str | None, row: Row) -> bool:
-    """Whether a project that does not own the image sees it; a member does whether it took the image or not."""
+    """Return whether a project that does not own the image sees it; a member does whether it took the image or not."""
     if row["visibility"] == "shared" and project is not None:
         return bool(MEMBERS.find(connection, {"image_id": row["id"], "member_id": project}))
     return row["visibility"] in ("public", "community")
@@ -148,7 +148,7 @@ def image_of(req: Request) -> Row:
 
 
 def current(connection: Connection, req: Request) -> Row:
-    """The image of the path as it is in this transaction. Raises ImageNotFound when it was deleted since."""
+    """Return the image of the path as it is in this transaction. Raises ImageNotFound when it was deleted since."""
     row = IMAGES.get(connection, req.target["id"])
     if row is None:
         raise ImageNotFound(id=req.target["id"])
@@ -185,7 +185,7 @@ def check_property(name: str, value: Any) -> None:
 
 
 def stamped(changes: Row) -> Row:
-    """The changes with the time of the change."""
+    """Return the changes with the time of the change."""
     return {**changes, "updated_at": clock.utcnow()}
 
 

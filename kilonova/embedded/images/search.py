@@ -73,7 +73,7 @@ class Search:
 
 
 def page(connection: Connection, search: Search) -> list[Row]:
-    """The images of the page in their order."""
+    """Return the images of the page in their order."""
     if not search.sources:
         return []
     params: dict[str, Any] = {

@@ -78,7 +78,7 @@ class Upload:
         return row
 
     def read(self, size: int, /) -> bytes:
-        """The next bytes. Raises OverLimit when the limit leaves no room for them, and DeletedMeanwhile."""
+        """Return the next bytes. Raises OverLimit when the limit leaves no room for them, and DeletedMeanwhile."""
         if self._taken == self.expected:
             return b""
         if self._taken == self._claimed:
@@ -91,7 +91,7 @@ class Upload:
         return piece
 
     def _claim(self, connection: Connection) -> int:
-        """The number of bytes that may be read next; 0 when the quota is used up."""
+        """Return the number of bytes that may be read next; 0 when the quota is used up."""
         row = IMAGES.get(connection, self._id)
         if row is None or row["status"] != "saving":
             raise DeletedMeanwhile(id=self._id)
@@ -152,7 +152,7 @@ def _check(row: Row, stored: Stored, expected: int | None) -> None:
 
 
 def _virtual_size(disk_format: str, head: bytes, size: int) -> int | None:
-    """The size of the disk in the image, where it is known: a qcow2 header has it in bytes 24 to 31."""
+    """Return the size of the disk in the image, where it is known: a qcow2 header has it in bytes 24 to 31."""
     if disk_format == "qcow2" and head[:4] == b"QFI\xfb" and len(head) >= 32:
         return int.from_bytes(head[24:32]) & (2**63 - 1)
     return size if disk_format in ("raw", "iso") else None

@@ -40,7 +40,7 @@ _LOCK_SUBNETS_OF = _SUBNETS_OF.with_for_update()
 
 
 def key_of(address: str | Address | int) -> str:
-    """The address as 32 hex digits, so that text order is numeric order for both families."""
+    """Return the address as 32 hex digits, so that text order is numeric order for both families."""
     number = address if isinstance(address, int) else int(ipaddress.ip_address(address))
     return f"{number:032x}"
 
@@ -54,7 +54,7 @@ def usable(network: Network) -> tuple[int, int]:
 
 
 def default_pools(network: Network, gateway: str | None) -> list[dict[str, str]]:
-    """The pools of a subnet that names none: its whole range without the gateway."""
+    """Return the pools of a subnet that names none: its whole range without the gateway."""
     kind = ipaddress.ip_address
     low, high = usable(network)
     cut = int(kind(gateway)) if gateway else None
@@ -83,7 +83,7 @@ def _spans(pools: Iterable[dict[str, str]]) -> list[tuple[int, int]]:
 
 
 def subnets_of(c: Connection, network_id: str, *, lock: bool = False) -> list[Row]:
-    """The subnets of a network, oldest first."""
+    """Return the subnets of a network, oldest first."""
     found = c.execute(_LOCK_SUBNETS_OF if lock else _SUBNETS_OF, {"network": network_id})
     return [dict(row) for row in found.mappings()]
 
@@ -96,7 +96,7 @@ def choose(
     held: Sequence[FixedIp] = (),
     versions: tuple[int, ...] = (4, 6),
 ) -> list[FixedIp]:
-    """The addresses for a port: the wanted ones, or one of each IP version (of `versions`) that the network has.
+    """Return the addresses for a port: the wanted ones, or one of each IP version (of `versions`) that the network has.
 
     held: addresses that the port has already, which may be wanted again. Writes nothing but the subnets' search places.
     Raises IpAddressInUse, IpAddressGenerationFailure, InvalidIpForNetwork, InvalidIpForSubnet, SubnetNotFound.
@@ -187,7 +187,7 @@ def _gap(c: Connection, subnet_id: str, low: int, high: int) -> int | None:
 
 
 def from_mac(cidr: str, mac: str) -> ipaddress.IPv6Address:
-    """The address that a host derives from its MAC (modified EUI-64, RFC 4291 appendix A)."""
+    """Return the address that a host derives from its MAC (modified EUI-64, RFC 4291 appendix A)."""
     octets = [int(part, 16) for part in mac.split(":")]
     octets[0] ^= 2
     host = int.from_bytes(bytes([*octets[:3], 0xFF, 0xFE, *octets[3:]]))

@@ -112,7 +112,7 @@ def _with_default_group(handler: Handler) -> Handler:
 
 
 def _create(resource: Resource) -> Handler:
-    """Creates the resource of the body, or several (`{"networks": […]}`), all or none."""
+    """Create the resource of the body, or several (`{"networks": […]}`), all or none."""
     one = handlers.creating(resource)
 
     def handler(req: Request) -> Any:
@@ -249,7 +249,7 @@ def make_app(
     guaranteed: Callable[[], None] = lambda: None,
     wired: bool = False,
 ) -> NetworkApp:
-    """The network service on a database. Creates its tables, and corrects the usage of quotas.
+    """Return the network service on a database. Creates its tables, and corrects the usage of quotas.
 
     Events go to `notifier` once the service is started. guaranteed, wired: see `NetworkContext`.
     """

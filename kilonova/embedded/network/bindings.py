@@ -33,7 +33,7 @@ def _active(port: Row) -> Row:
 
 
 def _bindings(c: Connection, port: Row) -> list[Row]:
-    """The bindings of a port: the active one, then the others by host."""
+    """Return the bindings of a port: the active one, then the others by host."""
     others = sorted(inactive_bindings.find(c, {"port_id": port["id"]}), key=lambda row: row["host"])
     active = [_view(_active(port), ACTIVE)] if port["binding_host_id"] else []
     return active + [_view(row, INACTIVE) for row in others]
@@ -66,7 +66,7 @@ def _bind(c: Connection, caller: Caller, port: Row, binding: Row) -> None:
 
 
 def _shown(req: Request, port: Row, binding: Row) -> Row:
-    """A binding that was active once is no longer bound."""
+    """Return a binding that was active once is no longer bound."""
     vif = ports.vif(req.api, port | {"binding_vnic_type": binding["vnic_type"]})
     return {name: binding[name] for name in (*_STORED, "status")} | (ports.UNBOUND if binding["was_active"] else vif)
 
@@ -97,7 +97,7 @@ def _show(req: Request) -> Row:
 
 
 def _create(c: Connection, caller: Caller, port: Row, req: Request) -> Row:
-    """A new binding, which is active only if the port has no active one."""
+    """Return a new binding, which is active only if the port has no active one."""
     _check_owner(port)
     given = req.body["binding"]
     new = {"host": given["host"], "vnic_type": given.get("vnic_type", "normal"), "profile": given.get("profile") or {}}
@@ -113,7 +113,7 @@ def _create(c: Connection, caller: Caller, port: Row, req: Request) -> Row:
 
 
 def _activate(c: Connection, caller: Caller, port: Row, req: Request) -> Row:
-    """The binding that was active becomes inactive. Neutron's answer has no outer key."""
+    """Return the binding that was active becomes inactive. Neutron's answer has no outer key."""
     _check_owner(port)
     binding = _on_host(c, port, req.path["host"])
     if binding["status"] == ACTIVE:
@@ -134,7 +134,7 @@ def _delete(c: Connection, caller: Caller, port: Row, req: Request) -> None:
 
 
 def _changing(change: Callable[[Connection, Caller, Row, Request], Any]) -> Handler:
-    """A handler that makes the change in one transaction, with the port locked."""
+    """Return a handler that makes the change in one transaction, with the port locked."""
 
     def handler(req: Request) -> Any:
         caller = caller_of(req)

@@ -129,7 +129,7 @@ def _value(resource: Resource, caller: Caller, attribute: Attribute, given: Any,
 
 
 def _complete(resource: Resource, caller: Caller, values: Row) -> Row:
-    """The values of a create; with the project that will own the resource, for one that projects own."""
+    """Return the values of a create; with the project that will own the resource, for one that projects own."""
     required = (a for a in resource.attributes if a.default is REQUIRED)
     missing = next((a.name for a in required if (a.stored or a.name) not in values), None)
     if missing:

@@ -38,7 +38,7 @@ ZONE = Converted(Str(max=_LONGEST - 2, format="dns-domain"), str.lower)
 
 
 def assignment(port: Row) -> list[Row]:
-    """The `dns_assignment` of a port: the names of each of its addresses."""
+    """Return the `dns_assignment` of a port: the names of each of its addresses."""
     found = []
     for address in (fixed["ip_address"] for fixed in port["fixed_ips"]):
         name = port["dns_name"] or "host-" + address.replace(".", "-").replace(":", "-")

@@ -62,7 +62,10 @@ _DEFAULT_OF = sa.select(DEFAULT_GROUPS.c.group_id).where(
 
 
 def default_of(c: Connection, project: str) -> str:
-    """The id of the project's default group, made now if it has none. Raises Duplicate when another was faster."""
+    """Return the id of the project's default group, made now if it has none.
+
+    Raises Duplicate when another was faster.
+    """
     found = c.execute(_DEFAULT_OF, {"project": project}).scalar()
     if found is not None:
         return str(found)
@@ -99,7 +102,7 @@ def _standard_rules(c: Connection, group: Row, *, inward: bool) -> None:
 
 
 def of_port(c: Connection, caller: Caller, project: str, asked: Sequence[str] | None) -> list[str]:
-    """The groups of a port: those asked for, or the project's default. Raises SecurityGroupNotFound."""
+    """Return the groups of a port: those asked for, or the project's default. Raises SecurityGroupNotFound."""
     if asked is None:
         return [default_of(c, project)]
     if not asked:
@@ -157,7 +160,7 @@ def _derive_group(c: Connection, rows: list[Row]) -> None:
 
 
 def _is_shared(row: Row, req: Request) -> bool:
-    """Whether the group is shared with the caller's project."""
+    """Return whether the group is shared with the caller's project."""
     return not {req.ctx.project_id, EVERYBODY}.isdisjoint(row.get("shared_with", ()))
 
 
@@ -171,7 +174,7 @@ def _by_sharing(values: Sequence[str]) -> Conditions:
 
 
 def protocol_number(protocol: str | None) -> int | None:
-    """The number of a rule's protocol; None for any."""
+    """Return the number of a rule's protocol; None for any."""
     if protocol is None:
         return None
     return int(protocol) if protocol.isdecimal() else PROTOCOLS[protocol]
@@ -209,7 +212,7 @@ def _meaning(row: Row) -> tuple[Any, ...]:
 
 
 def _normalized(prefix: str | None) -> str | None:
-    """The range without the bits of a host."""
+    """Return the range without the bits of a host."""
     return None if prefix is None else str(ipaddress.ip_network(prefix, strict=False))
 
 

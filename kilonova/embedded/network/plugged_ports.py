@@ -22,7 +22,7 @@ _PLUGGED = (
 
 
 def recently_plugged(database: Database) -> list[Event]:
-    """An event `network-vif-plugged` for each: servers that are being built wait for them."""
+    """Return an event `network-vif-plugged` for each: servers that are being built wait for them."""
     with database.read() as c:
         found = [dict(row) for row in c.execute(_PLUGGED, {"since": clock.after(-_RECENT)}).mappings()]
     return [event("network-vif-plugged", port) for port in found if serves_server(port)]

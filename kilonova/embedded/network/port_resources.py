@@ -33,14 +33,14 @@ _PHYSICAL = sa.select(NETWORKS.c.id, NETWORKS.c.physical_network).where(
 
 
 def network_trait(physical_network: str | None) -> str:
-    """The trait of providers that are connected to a physical network; None for those that carry tunnels."""
+    """Return the trait of providers that are connected to a physical network; None for those that carry tunnels."""
     if physical_network is None:
         return "CUSTOM_NETWORK_TUNNEL_PROVIDER"
     return "CUSTOM_PHYSNET_" + re.sub(r"[^A-Z0-9_]", "_", physical_network.upper())
 
 
 def vnic_trait(vnic_type: str) -> str:
-    """The trait of providers that serve ports of this type."""
+    """Return the trait of providers that serve ports of this type."""
     return "CUSTOM_VNIC_TYPE_" + vnic_type.upper().replace("-", "_")
 
 
@@ -56,13 +56,13 @@ def derive(c: Connection, ports: Sequence[Row]) -> None:
 
 
 def _policy_of(port: Row) -> str | None:
-    """The policy that holds for a port: its own, or its network's."""
+    """Return the policy that holds for a port: its own, or its network's."""
     policy: str | None = port["qos_policy_id"] or port["qos_network_policy_id"]
     return policy
 
 
 def _request(port: Row, physical_network: str | None, rules: Sequence[Row]) -> Row | None:
-    """The request groups of a port, or None."""
+    """Return the request groups of a port, or None."""
     vnic = vnic_trait(port["binding_vnic_type"])
     required = {MINIMUM_BANDWIDTH: [network_trait(physical_network), vnic], MINIMUM_PACKET_RATE: [vnic]}
     groups = []

@@ -60,12 +60,15 @@ VNIC_TYPES = ("normal", "direct", "macvtap", "baremetal", "direct-physical", "vi
 
 
 def bridge_name(network_id: str) -> str:
-    """The Linux bridge of a network, in a cloud with real guests."""
+    """Return the Linux bridge of a network, in a cloud with real guests."""
     return f"brq{network_id[:11]}"
 
 
 def can_bind(vnic_type: str) -> bool:
-    """Whether ports of this type can be bound. Like OVN, the service has no driver for the SmartNICs of Ironic."""
+    """Return whether ports of this type can be bound.
+
+    Like OVN, the service has no driver for the SmartNICs of Ironic.
+    """
     return vnic_type != "smart-nic"
 
 
@@ -83,12 +86,12 @@ def vif(api: NetworkContext, port: Row) -> Row:
 
 
 def event(name: str, port: Row, server: str | None = None) -> Event:
-    """An external event about a port, for the server that has it."""
+    """Return an external event about a port, for the server that has it."""
     return {"name": name, "server_uuid": server or port["device_id"], "tag": port["id"], "status": "completed"}
 
 
 def serves_server(port: Row) -> bool:
-    """Whether compute gets events about the port: it belongs to a server."""
+    """Return whether compute gets events about the port: it belongs to a server."""
     return (
         bool(port["device_id"])
         and not port["device_owner"].startswith(NETWORK_OWNED)
@@ -97,7 +100,7 @@ def serves_server(port: Row) -> bool:
 
 
 def plugged(port: Row) -> bool:
-    """Whether the port should work: it has a device, is bound to a host, and is administratively up."""
+    """Return whether the port should work: it has a device, is bound to a host, and is administratively up."""
     return bool(port["admin_state_up"] and port["device_id"] and _is_bound(port))
 
 
@@ -116,7 +119,7 @@ def _moved(old: Row, new: Row) -> bool:
 
 
 def _begins_to_migrate(old: Row, new: Row) -> bool:
-    """Whether the port is announced on a second host, where it works as soon as it does on the first one."""
+    """Return whether the port is announced on a second host, where it works as soon as it does on the first one."""
     return new["binding_profile"].get("migrating_to") not in (None, old["binding_profile"].get("migrating_to"))
 
 
@@ -166,7 +169,7 @@ def add(c: Connection, network: Row, row: Row, versions: tuple[int, ...] = (4, 6
 
 
 def internal(network: Row, owner: str, device: str, project: str, **values: Any) -> Row:
-    """The row of a port that the network service makes for itself."""
+    """Return the row of a port that the network service makes for itself."""
     given = {
         "project_id": project,
         "network_id": network["id"],
@@ -357,7 +360,7 @@ def _with_address(columns: tuple[str, ...], parts: int) -> sa.Select[Any]:
 
 
 def _like(part: str) -> str:
-    """The pattern for texts with this part."""
+    """Return the pattern for texts with this part."""
     return "%" + re.sub("[/%_]", r"/\g<0>", part) + "%"
 
 

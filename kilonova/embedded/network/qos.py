@@ -70,7 +70,7 @@ def check_usable(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def default_of(c: Connection, project: str) -> str | None:
-    """The id of the project's default policy, which its new networks get."""
+    """Return the id of the project's default policy, which its new networks get."""
     found = qos_policies.find(c, {"project_id": project, "is_default": True})
     return found[0]["id"] if found else None
 
@@ -87,7 +87,7 @@ def check_unreserved(c: Connection, **of: str) -> None:
 
 
 def rules_of(c: Connection, policies: Sequence[str]) -> dict[str, list[Row]]:
-    """The rules of each policy."""
+    """Return the rules of each policy."""
     of: dict[str, list[Row]] = {policy: [] for policy in policies}
     for rule in c.execute(_RULES_OF, {"policies": list(of)}).mappings() if of else ():
         of[rule["qos_policy_id"]].append(dict(rule))
@@ -221,7 +221,7 @@ def _direction(*directions: str) -> Attribute:
 
 
 def _rule(kind: str, *attributes: Attribute) -> Resource:
-    """The rules of a type: resources below their policy."""
+    """Return the rules of a type: resources below their policy."""
     return Resource(
         f"{kind}_rule", f"{kind}_rules", qos_rules, errors.QosRuleNotFound, _OF_POLICIES,
         (Attribute("id"), *attributes),
@@ -257,7 +257,7 @@ RULES: Final[dict[str, Resource]] = {
 
 
 def _target(req: Request, resource: Resource, *, change: bool) -> Row:
-    """The values that are the same for all rules of the request's path; the rule of the path must have them.
+    """Return the values that are the same for all rules of the request's path; the rule of the path must have them.
 
     Raises QosPolicyNotFound, QosRuleNotFound, and PolicyNotAuthorized for a change of another's policy.
     """
@@ -329,7 +329,7 @@ def _show_type(req: Request) -> Row:
 
 
 def _parameter(attribute: Attribute) -> Row:
-    """The values that an attribute of a rule can have, as Neutron describes them."""
+    """Return the values that an attribute of a rule can have, as Neutron describes them."""
     assert attribute.type is not None
     schema = attribute.type.schema(None)
     if "enum" in schema:

@@ -55,14 +55,14 @@ def _may_change(caller: Caller) -> None:
 
 
 def shown(caller: Caller, project: str) -> dict[str, int]:
-    """The limits of a project. Raises PolicyNotAuthorized."""
+    """Return the limits of a project. Raises PolicyNotAuthorized."""
     _may_see(caller, project)
     with caller.api.database.read() as c:
         return LIMITS.of(c, project)
 
 
 def defaults(caller: Caller, project: str) -> dict[str, int]:
-    """The limits of a project that has none of its own. Raises PolicyNotAuthorized."""
+    """Return the limits of a project that has none of its own. Raises PolicyNotAuthorized."""
     _may_see(caller, project)
     return DEFAULTS
 
@@ -76,7 +76,7 @@ def details(caller: Caller, project: str) -> dict[str, dict[str, int]]:
 
 
 def listed(caller: Caller) -> list[Row]:
-    """The limits of every project that has its own. Raises PolicyNotAuthorized."""
+    """Return the limits of every project that has its own. Raises PolicyNotAuthorized."""
     _may_change(caller)
     with caller.api.database.read() as c:
         rows = [row for row in quotas.find(c) if row["limits"]]

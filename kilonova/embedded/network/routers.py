@@ -92,7 +92,7 @@ def delete_router(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def interfaces(c: Connection, router_id: str) -> list[Row]:
-    """The ports by which subnets are connected to the router."""
+    """Return the ports by which subnets are connected to the router."""
     return ports.find(c, {"device_id": router_id, "device_owner": ROUTER_INTERFACE})
 
 
@@ -129,7 +129,7 @@ def _wish(body: Any) -> dict[str, str]:
 
 
 def connect_subnet(c: Connection, caller: Caller, router: Row, subnet_id: str) -> Row:
-    """A new interface of the router with the subnet's gateway address; answers its port."""
+    """Return a new interface of the router with the subnet's gateway address; answers its port."""
     subnet = fetch(c, caller, SUBNET, subnet_id)
     if subnet["gateway_ip"] is None:
         raise errors.HTTPBadRequest(f"Subnet {subnet_id} has no gateway address for the router.")

@@ -28,7 +28,7 @@ def _ref(name: str, target: str, *, cascade: bool = False, **how: Any) -> sa.Col
 
 
 def _qos_policy(table: str) -> sa.Column[Any]:
-    """The policy that a resource names. Its foreign key has a name, because a migration has added it."""
+    """Return the policy that a resource names. Its foreign key has a name, because a migration has added it."""
     key = sa.ForeignKey("qos_policies.id", name=f"fk_{table}_qos_policy_id", ondelete="RESTRICT")
     return sa.Column("qos_policy_id", Uuid, key)
 
@@ -41,10 +41,10 @@ _COMMON = ("created_at", "project_id", "name")
 
 
 def _standard(table: str, *columns: Any, lists: Sequence[str] = (), later: Sequence[Any] = ()) -> sa.Table:
-    """The table of a resource: columns that all resources have, and its own.
+    """Return the table of a resource: columns that all resources have, and its own.
 
-    lists: columns by which lists find resources; by default all, for resources of which servers have one each.
-    later: columns that migrations have appended.
+    lists: columns by which lists find resources; by default all, for resources of which servers have one each. later:
+    columns that migrations have appended.
     """
     made = sa.Table(
         table,

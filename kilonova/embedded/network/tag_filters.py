@@ -24,7 +24,10 @@ TAG_FILTERS: Final = {
 
 
 def by_tags(table: sa.Table, argument: str, values: Sequence[str]) -> Conditions:
-    """The condition of an argument, whose values are tags separated by commas. Raises InvalidInput for too many."""
+    """Return the condition of an argument, whose values are tags separated by commas.
+
+    Raises InvalidInput for too many.
+    """
     tags = sorted({tag for value in values for tag in value.split(",")})
     if len(tags) > MOST_TAGS:
         raise errors.InvalidInput(reason=f"'{argument}' names more than {MOST_TAGS} tags")

@@ -21,7 +21,7 @@ _TAGS = Obj(Field("tags", Arr(_TAG, max=MOST_TAGS, unique=True), required=True))
 
 
 def ops_of(resource: Resource, path: str) -> tuple[Op, ...]:
-    """The operations below the path of one resource."""
+    """Return the operations below the path of one resource."""
     every, one = path + "/tags", path + "/tags/{tag}"
     return (
         Op("GET", every, partial(_list, resource)),

@@ -90,7 +90,7 @@ def can_allocate(caller: Caller, project: str) -> None:
 
 
 def allocate(caller: Caller, project: str) -> str:
-    """The id of the network of the project's auto-allocated topology, which is created first if it is missing.
+    """Return the id of the network of the project's auto-allocated topology, which is created first if it is missing.
 
     Raises AutoAllocationFailure, PolicyNotAuthorized.
     """

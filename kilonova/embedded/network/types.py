@@ -68,7 +68,7 @@ class List:
 
 
 def text(max: int = 255, *, null: bool = False) -> Str:
-    """A string of at most so many characters."""
+    """Return a string of at most so many characters."""
     return Str(max=max, pattern=r"^[^\x00]*$", null=null)
 
 
@@ -77,7 +77,7 @@ def _range(value: str) -> str:
 
 
 def _or_empty(word: str) -> Str:
-    """A string of this format; null and the empty string mean that there is none."""
+    """Return a string of this format; null and the empty string mean that there is none."""
     check = formats.checker(word)
     formats.register(f"{word} or empty", lambda text: not text or check(text), formats.words(word))
     return Str(format=f"{word} or empty", pattern="^[^%]*$", null=True)

@@ -38,7 +38,7 @@ def _document(req: AnyRequest, key: str) -> Row:
 
 
 def empty_lists(rows: Iterable[Absent], document: Callable[[AnyRequest, str], Row] = _document) -> tuple[AnyOp, ...]:
-    """The operations that list absent resources. document: the answer with an empty list of this name."""
+    """Return the operations that list absent resources. document: the answer with an empty list of this name."""
 
     def answer(row: Absent) -> Handler:
         return lambda req: document(req, row.key) | dict(row.more or {})
@@ -52,7 +52,7 @@ def empty_lists(rows: Iterable[Absent], document: Callable[[AnyRequest, str], Ro
 
 
 def refusal(row: Absent, error: type[KilonovaError]) -> Handler:
-    """Refuses an operation on what is absent. error: its message has the `path` and `why`."""
+    """Refuse an operation on what is absent. error: its message has the `path` and `why`."""
 
     def handler(req: AnyRequest) -> Any:
         raise error(path=row.path, why=row.why)
@@ -61,5 +61,5 @@ def refusal(row: Absent, error: type[KilonovaError]) -> Handler:
 
 
 def refused_creates(rows: Iterable[Absent], error: type[KilonovaError]) -> tuple[AnyOp, ...]:
-    """The operations that would create resources whose list is served."""
+    """Return the operations that would create resources whose list is served."""
     return tuple(Op("POST", row.path, refusal(row, error)) for row in rows if row.key)

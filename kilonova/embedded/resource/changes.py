@@ -19,7 +19,7 @@ _NONE: Row = {}
 
 
 def fetch(c: Connection, caller: Caller, resource: Resource, key: str, *, lock: bool = False) -> Row:
-    """The row, if the caller sees it. Raises the resource's NotFound."""
+    """Return the row, if the caller sees it. Raises the resource's NotFound."""
     row = list_queries.one(c, resource.rows.table, caller.sees(resource), key, lock=lock)
     if row is None:
         raise resource.missing(id=key)
@@ -40,7 +40,7 @@ def commit(caller: Caller, work: Callable[[Connection], T]) -> T:
 
 
 def new_row(resource: Resource, values: Row) -> Row:
-    """A complete row: the defaults, the values, and the id and times that the service gives.
+    """Return a complete row: the defaults, the values, and the id and times that the service gives.
 
     Where the table lets `updated_at` be null, it stays so until the first change.
     """
@@ -51,7 +51,7 @@ def new_row(resource: Resource, values: Row) -> Row:
 
 
 def make(c: Connection, caller: Caller, resource: Resource, body: Row) -> Row:
-    """A new resource that the service makes by itself, inside a transaction and outside every quota."""
+    """Return a new resource that the service makes by itself, inside a transaction and outside every quota."""
     row = new_row(resource, resource.conventions.accept(resource, caller, body, "create"))
     _store(c, caller, resource, row)
     return row
@@ -87,7 +87,10 @@ def create(caller: Caller, resource: Resource, bodies: Sequence[Any], given: Row
 
 
 def _named(caller: Caller, resource: Resource, wanted: Sequence[Row], key: str | None = None) -> Duplicate:
-    """The error that names the unique values which another resource has. key: of the resource that was to have them."""
+    """Return the error that names the unique values which another resource has.
+
+    key: of the resource that was to have them.
+    """
     with caller.api.database.read() as c:
         for row in wanted:
             for names in resource.unique:
@@ -110,7 +113,7 @@ def _exists(kind: str, values: Row) -> str:
 
 
 def show(caller: Caller, resource: Resource, key: str) -> Row:
-    """One row with its computed attributes. Raises the resource's NotFound."""
+    """Return one row with its computed attributes. Raises the resource's NotFound."""
     with caller.api.database.read() as c:
         row = fetch(c, caller, resource, key)
         resource.derive(c, [row])

@@ -54,17 +54,17 @@ class Caller:
         return "admin" in self.roles
 
     def sees_all(self, resource: Resource) -> bool:
-        """Whether it sees the resources of every project."""
+        """Return whether it sees the resources of every project."""
         return self.privileged or (resource.services is not None and "service" in self.roles)
 
     def sees(self, resource: Resource, *, everywhere: bool = True) -> Conditions:
-        """The condition for the rows that it sees. everywhere: those of every project, if it may see them."""
+        """Return the condition for the rows that it sees. everywhere: those of every project, if it may see them."""
         if everywhere and self.sees_all(resource):
             return EVERYTHING
         return resource.visible & Conditions(values={"me": self.project_id})
 
     def manages_all(self, resource: Resource) -> bool:
-        """Whether it may change the resources of every project."""
+        """Return whether it may change the resources of every project."""
         return self.privileged or (resource.services == "manage" and "service" in self.roles)
 
 
@@ -106,7 +106,7 @@ class Attribute:
         return self.name if self.column is None else self.column
 
     def settable(self, when: When) -> bool:
-        """Whether a request of this kind may name it."""
+        """Return whether a request of this kind may name it."""
         return self.type is not None and self.set in ("both", when)
 
     def out(self) -> Out:
@@ -222,7 +222,10 @@ class Resource:
         return {a.name: Body(Obj(Field(a.name, a.type)), None) for a in self.attributes if a.type is not None}
 
     def read(self, name: str, value: Any) -> Any:
-        """An attribute's value as it is stored. Raises BodyInvalid, and ValueError for what only reading it shows."""
+        """Return an attribute's value as it is stored.
+
+        Raises BodyInvalid, and ValueError for what only reading it shows.
+        """
         return self._checks[name].read({name: value})[name]
 
     @cached_property
@@ -237,11 +240,11 @@ class Resource:
         return condition("seen", seen) if seen else EVERYTHING
 
     def computes(self, fields: frozenset[str]) -> bool:
-        """Whether showing these attributes (all, if there are none) takes more than the stored row."""
+        """Return whether showing these attributes (all, if there are none) takes more than the stored row."""
         return not fields or any(a.name in fields and a.stored not in self.columns for a in self.attributes)
 
     def members(self, when: When, *, open: bool = False, min: int | None = None) -> Obj:
-        """The attributes that a create or update may have. open: others too; min: how many it must have."""
+        """Return the attributes that a create or update may have. open: others too; min: how many it must have."""
         members = (
             Field(a.name, a.type, required=when == "create" and a.default is REQUIRED)
             for a in self.attributes
@@ -250,7 +253,7 @@ class Resource:
         return Obj(*members, open=open, min=min)
 
     def body(self, when: When, *, open: bool = False, min: int | None = None) -> Obj:
-        """The body of a create or update, `{name: {attributes}}`, for services that check it as a whole."""
+        """Return the body of a create or update, `{name: {attributes}}`, for services that check it as a whole."""
         return Obj(Field(self.name, self.members(when, open=open, min=min), required=True))
 
     def insert(self, c: Connection, row: Row) -> None:
@@ -258,5 +261,5 @@ class Resource:
         self.rows.insert(c, self.only_columns(row))
 
     def only_columns(self, values: Row) -> Row:
-        """The values without those that are computed."""
+        """Return the values without those that are computed."""
         return {name: value for name, value in values.items() if name in self.columns}

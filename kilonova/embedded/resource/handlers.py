@@ -35,7 +35,7 @@ def _only(document: Row, fields: frozenset[str]) -> Row:
 
 
 def listing(resource: Resource, brief: View | None = None, shape: str = "show") -> Handler:
-    """Shows a page of the resources that the caller sees. brief: another view, of stored attributes only."""
+    """Show a page of the resources that the caller sees. brief: another view, of stored attributes only."""
 
     def handler(req: AnyRequest) -> Row:
         caller, conventions = caller_of(req), resource.conventions
@@ -60,12 +60,12 @@ def nothing(req: AnyRequest) -> Row:
 
 
 def showing(resource: Resource) -> Handler:
-    """Shows the resource of the path."""
+    """Show the resource of the path."""
     return lambda req: shown(req, resource, changes.show(caller_of(req), resource, req.path["id"]))
 
 
 def creating(resource: Resource, given: Given = nothing) -> Handler:
-    """Creates the resource of the body; the shape of its view is `create`."""
+    """Create the resource of the body; the shape of its view is `create`."""
 
     def handler(req: AnyRequest) -> Row:
         (row,) = changes.create(caller_of(req), resource, [req.body[resource.name]], given(req))
@@ -85,5 +85,5 @@ def updating(resource: Resource, given: Given = nothing) -> Handler:
 
 
 def deleting(resource: Resource) -> Handler:
-    """Deletes the resource of the path."""
+    """Delete the resource of the path."""
     return lambda req: changes.delete(caller_of(req), resource, req.path["id"])

@@ -17,7 +17,7 @@ _COUNT = re.compile(r"^[0-9]{1,9}$", re.ASCII)
 
 
 def find(c: Connection, caller: Caller, resource: Resource, search: Search) -> Page:
-    """The page that a search asks for. Raises MarkerNotFound."""
+    """Return the page that a search asks for. Raises MarkerNotFound."""
     table, wanted = resource.rows.table, search.conditions & caller.sees(resource, everywhere=search.everywhere)
     end = None if search.size is None else search.skip + search.size
     rows = list_queries.page(c, table, wanted, search.order, None if end is None else end + 1, search.marker)

@@ -18,7 +18,7 @@ class RolePolicy:
     refusal: type[Forbidden]
 
     def allowed(self, rule: str, ctx: Context, target: dict[str, Any]) -> bool:
-        """Whether the caller has one of the rule's roles."""
+        """Return whether the caller has one of the rule's roles."""
         return not self.rules[rule].isdisjoint(str(role).lower() for role in ctx.roles or ())
 
     def authorize(self, rule: str, ctx: Context, target: dict[str, Any]) -> None:

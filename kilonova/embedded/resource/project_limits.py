@@ -32,7 +32,7 @@ class ProjectLimits:
     classes: Rows | None = None
 
     def of_class(self, c: Connection, name: str = EVERYBODY) -> dict[str, int]:
-        """The limits of a quota class; those of `default` hold for projects that have none of their own."""
+        """Return the limits of a quota class; those of `default` hold for projects that have none of their own."""
         row = self.classes.get(c, name) if self.classes else None
         return {**self.defaults, **(row["limits"] if row else {})}
 
@@ -48,7 +48,7 @@ class ProjectLimits:
         return {**self.defaults, **limits}
 
     def of(self, c: Connection, project: str) -> dict[str, int]:
-        """The limits of a project."""
+        """Return the limits of a project."""
         row = self.rows.get(c, project)
         return {**self.of_class(c), **(row["limits"] if row else {})}
 

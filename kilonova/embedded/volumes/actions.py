@@ -27,7 +27,7 @@ _STATUSES = ("available", "in-use", "creating", "deleting", "detaching", "attach
 
 
 def _on_volume(act: Act) -> Callable[[Request], Any]:
-    """A handler that does the action on the locked volume, in one transaction."""
+    """Return a handler that does the action on the locked volume, in one transaction."""
 
     def handler(req: Request) -> Any:
         caller, key = caller_of(req), req.path["id"]

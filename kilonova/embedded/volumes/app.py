@@ -186,7 +186,7 @@ def _in_project(req: Request) -> None:
 
 
 def _everywhere(ops: Iterable[Op]) -> tuple[Op, ...]:
-    """The operations, and the same with the project in the path."""
+    """Return the operations, and the same with the project in the path."""
     rows = tuple(ops)
     inside = (replace(op, path="/v3/{_project}" + op.path.removeprefix("/v3"), target=_in_project) for op in rows)
     return (*rows, *inside)
@@ -221,7 +221,7 @@ def make_app(
     auth_uri: str = "",
     files: FileBackend | None = None,
 ) -> AppWithEvents:
-    """The volume service on a database. Creates its tables and first types, and corrects the usage of quotas.
+    """Return the volume service on a database. Creates its tables and first types, and corrects the usage of quotas.
 
     images: looks images up as the caller. compute: gets events once the application is started. Without it there are no
     servers that could use the volumes. files: keeps the data of volumes; without it they have none.

@@ -75,7 +75,7 @@ def _create(req: Request) -> Row:
 
 
 def attachment_of(volume: Row, **values: Any) -> Row:
-    """The row of a new attachment of the volume."""
+    """Return the row of a new attachment of the volume."""
     return new_row(ATTACHMENT, {"volume_id": volume["id"], "project_id": volume["project_id"]} | values)
 
 
@@ -167,7 +167,7 @@ def drop(c: Connection, volume: Row, row: Row) -> list[Row]:
 
 
 def _connection(row: Row, req: Request) -> Row:
-    """The connection of a host to the volume."""
+    """Return the connection of a host to the volume."""
     if row["connector"] is None:
         return {}
     with req.api.database.read() as c:

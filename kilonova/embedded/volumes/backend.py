@@ -24,7 +24,7 @@ class Backend(Protocol):
     has_data: bool
 
     def connection(self, volume: Row) -> Row:
-        """The `driver_volume_type` and `data` by which a host reaches a volume."""
+        """Return the `driver_volume_type` and `data` by which a host reaches a volume."""
         ...
 
     def allocate(self, volume: Row) -> None:
@@ -52,15 +52,15 @@ class SimulatedBackend:
 
 
 def volume_file(volume: Row) -> str:
-    """The name of a volume's file. After a migration it is the file of the migration's target."""
+    """Return the name of a volume's file. After a migration it is the file of the migration's target."""
     return f"volume-{volume['name_id'] or volume['id']}"
 
 
 def snapshot_file(snapshot: str) -> str:
-    """The name of a snapshot's file."""
+    """Return the name of a snapshot's file."""
     return f"snapshot-{snapshot}"
 
 
 def has_job(c: Connection, row: Row, *statuses: str) -> bool:
-    """Whether a volume or snapshot has one of these statuses because its job has not ended."""
+    """Return whether a volume or snapshot has one of these statuses because its job has not ended."""
     return row["status"] in statuses and jobs.any(c, {"subject": row["id"]})

@@ -43,7 +43,7 @@ class Compute(Notifier, Protocol):
         ...
 
     def attachment_of(self, server: str, volume: str) -> str | None:
-        """The id of the attachment by which a server has a volume; None if it does not have it."""
+        """Return the id of the attachment by which a server has a volume; None if it does not have it."""
         ...
 
 
@@ -74,7 +74,7 @@ Request = op.Request[VolumeContext, Any]
 
 
 def bounded(entries: dict[str, str], what: str = "Metadata") -> dict[str, str]:
-    """The entries of a map that users fill. Raises TooManyEntries."""
+    """Return the entries of a map that users fill. Raises TooManyEntries."""
     if len(entries) > MOST_ENTRIES:
         raise TooManyEntries(what=what, limit=MOST_ENTRIES)
     return entries
@@ -172,12 +172,12 @@ def document(req: Request, resource: Resource, shown: list[Row], found: Page) ->
 
 
 def moment(name: str) -> Getter:
-    """Shows a time as Cinder does: without a zone."""
+    """Show a time as Cinder does: without a zone."""
     return lambda row, req: clock.raw(row[name])
 
 
 def links(kind: str) -> Getter:
-    """Shows the addresses of a resource."""
+    """Show the addresses of a resource."""
 
     def get(row: Row, req: Request) -> list[dict[str, str]]:
         path = f"{row['project_id']}/{kind}/{row['id']}"

@@ -65,7 +65,7 @@ def _create(req: Request) -> Row:
 
 
 def _root_snapshot(image: Mapping[str, Any]) -> str | None:
-    """The image of a server that boots from a volume is empty, and names the snapshot that has the data."""
+    """Return the image of a server that boots from a volume is empty, and names the snapshot that has the data."""
     with suppress(ValueError, TypeError, LookupError):  # users can set the property to anything
         for disk in () if image.get("size") else json.loads(image["block_device_mapping"]):
             if disk["source_type"] == "snapshot" and disk.get("boot_index") == 0:
@@ -100,7 +100,7 @@ def image_of(req: Request, reference: str) -> Mapping[str, Any]:
 
 
 def _fill(c: Connection, caller: Caller, row: Row, image: Mapping[str, Any] | None) -> None:
-    """Adds size, boot flag and image metadata from the source.
+    """Add size, boot flag and image metadata from the source.
 
     Raises InvalidInput where its size is missing or too small.
     """
@@ -140,7 +140,7 @@ def _source(c: Connection, caller: Caller, row: Row) -> Row | None:
 
 
 def _type_of(c: Connection, caller: Caller, row: Row, wanted: str | None) -> Row:
-    """The type asked for; else that of the source; else the default one."""
+    """Return the type asked for; else that of the source; else the default one."""
     origin = row["source_volid"]
     if wanted is None and row["snapshot_id"]:
         origin = (snapshots.get(c, row["snapshot_id"]) or {}).get("volume_id")
@@ -152,14 +152,14 @@ def _type_of(c: Connection, caller: Caller, row: Row, wanted: str | None) -> Row
 
 
 def metadata_of(image: Mapping[str, Any]) -> dict[str, str]:
-    """The metadata of an image that its volumes keep: a server that boots from the volume needs it."""
+    """Return the metadata of an image that its volumes keep: a server that boots from the volume needs it."""
     kept = {"image_id": image["id"], "image_name": image.get("name") or ""}
     kept |= {name: str(image[name]) for name in _IMAGE_KEYS if image.get(name) is not None}
     return kept | {name: value for name, value in image.items() if name not in _IMAGE_OWN and isinstance(value, str)}
 
 
 def properties_of(metadata: Mapping[str, str]) -> dict[str, str]:
-    """The custom properties in a volume's image metadata, which an image of the volume inherits."""
+    """Return the custom properties in a volume's image metadata, which an image of the volume inherits."""
     dropped = _IMAGE_OWN | {"image_id", "image_name"}
     return {name: value for name, value in metadata.items() if name not in dropped and not name.startswith("os_glance")}
 

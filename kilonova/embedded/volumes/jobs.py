@@ -92,7 +92,7 @@ class JobRunner:
             thread.join(_SECONDS_TO_STOP)
 
     def woken_by(self, app: Callable[..., Iterable[bytes]]) -> Callable[..., Iterable[bytes]]:
-        """The WSGI application, with a look for new jobs after each request that may have stored one."""
+        """Return the WSGI application, with a look for new jobs after each request that may have stored one."""
 
         def waking(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
             try:

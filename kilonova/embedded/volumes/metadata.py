@@ -14,7 +14,7 @@ _BODY = wrap("metadata", ENTRIES)
 
 
 def metadata_ops(resource: Resource) -> tuple[Op, ...]:
-    """The six operations on the metadata of a resource."""
+    """Return the six operations on the metadata of a resource."""
 
     def read(req: Request) -> Entries:
         with req.api.database.read() as c:

@@ -27,7 +27,7 @@ SUCCESS, ERROR = "success", "error"
 
 
 def _target_of(volume: str) -> str:
-    """The migration_status of the target of a volume."""
+    """Return the migration_status of the target of a volume."""
     return f"target:{volume}"
 
 

@@ -21,7 +21,7 @@ LIMITS = ProjectLimits(quotas, DEFAULTS, USAGE, quota_classes)
 
 
 def used_by(c: Connection, project: str) -> dict[str, int]:
-    """The usage of a project; sizes in GiB."""
+    """Return the usage of a project; sizes in GiB."""
     return dict.fromkeys(DEFAULTS, 0) | USAGE.of(c, project)
 
 
@@ -55,7 +55,7 @@ def _defaults(req: Request) -> Row:
 
 
 def _visible(req: Request) -> str:
-    """The project of the path. Raises NotAllowed for callers of another project, except administrators."""
+    """Return the project of the path. Raises NotAllowed for callers of another project, except administrators."""
     project: str = req.path["project"]
     if project != req.ctx.project_id and not req.allowed(ADMINS):
         raise NotAllowed(action=_SHOW)

@@ -23,7 +23,7 @@ _EVENTS: Final = {EXTENDING: ("volume-extended", "attached"), REIMAGING: ("volum
 
 
 def events_of(c: Connection, volume: Row) -> list[Event]:
-    """The events that the volume's status stands for, one for each server."""
+    """Return the events that the volume's status stands for, one for each server."""
     name, status = _EVENTS[volume["status"]]
     held = attachments.find(c, {"volume_id": volume["id"], "status": status})
     return [
@@ -34,7 +34,7 @@ def events_of(c: Connection, volume: Row) -> list[Event]:
 
 
 def not_told(database: Database) -> list[Event]:
-    """The events that compute may not have."""
+    """Return the events that compute may not have."""
     with database.read() as c:
         done = [one for one in volumes.find(c, {"status": list(_EVENTS)}) if not has_job(c, one, REIMAGING)]
         return [event for volume in done for event in events_of(c, volume)]

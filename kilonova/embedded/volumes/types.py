@@ -40,7 +40,7 @@ def bootstrap(database: Database) -> None:
 
 
 def named(c: Connection, caller: Caller, key: str | None) -> Row:
-    """The type with this id or name, the default one for None. Raises TypeNotFound."""
+    """Return the type with this id or name, the default one for None. Raises TypeNotFound."""
     key = key or DEFAULT
     row = types.get(c, key) if ids.is_uuid_like(key) else None
     found = row or next(iter(types.find(c, {"name": key})), None)
@@ -50,7 +50,7 @@ def named(c: Connection, caller: Caller, key: str | None) -> Row:
 
 
 def _or_default(handler: Handler) -> Handler:
-    """The same for a type that the caller sees, by the id in the path. To show, `default` is the default one."""
+    """Return the same for a type that the caller sees, by the id in the path. To show, `default` is the default one."""
 
     def with_id(req: Request) -> Any:
         key = None if req.path["id"] == "default" and req.op.method == "GET" else req.path["id"]
@@ -92,7 +92,7 @@ def _all(req: Request, caller: Caller, resource: Resource) -> Search:
 
 
 def _seen_specs(row: Row, req: Request) -> dict[str, str]:
-    """The extra specs that the caller may see. Those that select a backend are for administrators only."""
+    """Return the extra specs that the caller may see. Those that select a backend are for administrators only."""
     every = req.allowed(ADMINS)
     return {key: value for key, value in row["extra_specs"].items() if every or key in _FOR_USERS}
 

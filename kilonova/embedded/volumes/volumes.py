@@ -92,7 +92,7 @@ def remove(caller: Caller, key: str, *, forced: bool = False, cascade: bool = Fa
 
 
 def _derive(c: Connection, rows: list[Row]) -> None:
-    """Adds the name of the type, and the attachments."""
+    """Add the name of the type, and the attachments."""
     names = {row["id"]: row["name"] for row in types.find(c)}
     held: dict[str, list[Row]] = {row["id"]: [] for row in rows}
     for attachment in attachments.find(c, {"volume_id": list(held), "status": "attached"}):

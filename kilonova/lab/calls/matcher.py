@@ -38,7 +38,7 @@ class Matcher:
     request: bool = False
 
     def translate(self, text: str) -> str:
-        """A text of the old run with the ids and addresses of the new one."""
+        """Return a text of the old run with the ids and addresses of the new one."""
         return GENERATED.sub(lambda found: self.partners.get(found[0], found[0]), text)
 
     def pair(self, old: str, new: str) -> bool:
@@ -49,7 +49,7 @@ class Matcher:
         return True
 
     def differences(self, old: Any, new: Any, where: str) -> list[str]:
-        """A line for each difference of two documents. It learns from them only if there is none."""
+        """Return a line for each difference of two documents. It learns from them only if there is none."""
         trial = self._trial()
         found = list(trial._values(old, new, where))
         if not found:
@@ -103,7 +103,7 @@ class Matcher:
                 yield from self._values(before, after, f"{where}.{key}")
 
     def _lists(self, old: list[Any], new: list[Any], where: str) -> Iterator[str]:
-        """The order of items does not count, because many lists are sorted by ids."""
+        """Yield the order of items does not count, because many lists are sorted by ids."""
         named: dict[str, dict[int, Any]] = defaultdict(dict)
         for index, item in enumerate(new):
             named[_name(item)][index] = item

@@ -55,7 +55,7 @@ class Recorder:
         self.active = False
 
     def document(self) -> bytes:
-        """The `Recording` as JSON. Raises NothingRecorded."""
+        """Return the `Recording` as JSON. Raises NothingRecorded."""
         with self._lock:
             if self._names is None:
                 raise NothingRecorded
@@ -74,7 +74,7 @@ class Recorder:
                 self._calls.append(call)
 
     def _call(self, exchange: Exchange) -> Call:
-        """The documents stay JSON text, which takes a fraction of the memory of objects."""
+        """Return the documents stay JSON text, which takes a fraction of the memory of objects."""
         body = masked_json(exchange.body)
         response = masked_json(b"".join(exchange.response)) if isinstance(exchange.response, list | tuple) else None
         return Call(

@@ -54,5 +54,5 @@ class Recording(msgspec.Struct, frozen=True):
 
 
 def portable(masked: bytes | None, base_url: str) -> bytes:
-    """A result of `masked_json` in the form that recordings have."""
+    """Return a result of `masked_json` in the form that recordings have."""
     return (masked or b"null").replace(base_url.encode(), CLOUD.encode())

@@ -35,7 +35,7 @@ class Step:
 
 
 def steps_of(calls: Iterable[Call]) -> list[Step]:
-    """The calls without logins and other calls about tokens. Equal reads between two writes become one step."""
+    """Return the calls without logins and other calls about tokens. Equal reads between two writes become one step."""
     steps: list[Step] = []
     places: dict[tuple[Any, ...], int] = {}
     for number, call in enumerate(calls, 1):
@@ -54,7 +54,7 @@ def steps_of(calls: Iterable[Call]) -> list[Step]:
 
 
 def response_differences(matcher: Matcher, old: Call, status: int, response: Any) -> list[str]:
-    """A line for each difference between the response to a recorded call and another one."""
+    """Return a line for each difference between the response to a recorded call and another one."""
     if status == old.status:
         return matcher.differences(old.response, response, "response")
     if status == 404 and old.method == "GET" and '"deleting"' in json.dump_str(old.response):

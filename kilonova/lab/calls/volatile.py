@@ -41,18 +41,18 @@ _PASSING_STATUSES: Final = frozenset({
 
 
 def blanked(text: str) -> str:
-    """A text without its generated parts."""
+    """Return a text without its generated parts."""
     return GENERATED.sub(lambda found: f"<{found.lastgroup}>", text)
 
 
 def in_transition(value: Any) -> bool:
-    """Whether a value is a server, volume or image on which the cloud is working."""
+    """Return whether a value is a server, volume or image on which the cloud is working."""
     if not isinstance(value, dict):
         return False
     return bool(value.get("OS-EXT-STS:task_state")) or str(value.get("status")) in _PASSING_STATUSES
 
 
 def shows_transition(value: Any) -> bool:
-    """Whether anything in a document is in transition."""
+    """Return whether anything in a document is in transition."""
     inner = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
     return in_transition(value) or any(map(shows_transition, inner))

@@ -50,7 +50,7 @@ class Fault:
         return self.kind.describe(self.parameters)
 
     def selects(self, event: Mapping[str, Collection[str]]) -> bool:
-        """Whether it applies to an event, which lists for some parameters the values that mean this event."""
+        """Return whether it applies to an event, which lists for some parameters the values that mean this event."""
         return all(self.selectors[name] in values for name, values in event.items() if name in self.selectors)
 
 
@@ -92,11 +92,11 @@ class ActiveFaults:
             self.all = ()
 
     def of_kind(self, kind: Kind) -> list[Fault]:
-        """The faults of one kind."""
+        """Return the faults of one kind."""
         return [fault for fault in self.all if fault.kind is kind]
 
     def hit(self, kind: Kind, event: Mapping[str, Collection[str]]) -> Fault | None:
-        """The oldest fault of a kind that applies to an event. This counts as one of its times."""
+        """Return the oldest fault of a kind that applies to an event. This counts as one of its times."""
         with self._lock:
             fault = next((fault for fault in self.of_kind(kind) if fault.selects(event)), None)
             if fault is not None:

@@ -81,7 +81,7 @@ class CommandFaults:
 
 
 def _downloaded_image(request: Any) -> str:
-    """The id of the image that the host needs for a command; empty if it needs none."""
+    """Return the id of the image that the host needs for a command; empty if it needs none."""
     if isinstance(request, Rescue):
         return request.image.id
     return request.guest.image.id if isinstance(request, Spawn | Rebuild) else ""

@@ -37,11 +37,11 @@ class Kind:
     parameters: tuple[Parameter, ...]
 
     def defaults(self) -> dict[str, Any]:
-        """The parameters that have a default, with it."""
+        """Return the parameters that have a default, with it."""
         return {row.name: row.default for row in self.parameters if row.default is not None}
 
     def describe(self, values: Mapping[str, Any]) -> str:
-        """The sentence for a fault with these parameters."""
+        """Return the sentence for a fault with these parameters."""
         return self.sentence.format_map({row.name: values.get(row.name, row.absent) for row in self.parameters})
 
 

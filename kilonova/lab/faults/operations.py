@@ -35,7 +35,7 @@ def canonical(operation: str) -> str:
 
 
 def service_of(operations: Operations, operation: str | None, service: str | None) -> str:
-    """The service that has an operation: the given one, or else the first. Raises OperationUnknown."""
+    """Return the service that has an operation: the given one, or else the first. Raises OperationUnknown."""
     candidates = (service,) if service else SERVICES
     if operation is None:
         return candidates[0]

@@ -51,7 +51,7 @@ def check(report: Report, closing: ExitStack, conf: Any) -> Region:
 
 
 def name_of(cell: Any) -> str:
-    """The name of a cell in the report."""
+    """Return the name of a cell in the report."""
     return str(cell.name or cell.uuid)
 
 

@@ -21,7 +21,10 @@ from kilonova.sql.shared_clock import database_time
 def check(
     report: Report, closing: ExitStack, name: str, setting: str, revisions: str, opener: Callable[[], Database]
 ) -> Database | None:
-    """The open database if it can be used. setting: where its URL is. revisions: the package of its migrations."""
+    """Return the open database if it can be used.
+
+    setting: where its URL is. revisions: the package of its migrations.
+    """
     opened: list[Database] = []
 
     def look() -> str:
@@ -40,7 +43,7 @@ def check(
 
 
 def of_group(conf: Any, group: str) -> Callable[[], Database]:
-    """The opener for a group's database. Unlike a service, it creates no directory."""
+    """Return the opener for a group's database. Unlike a service, it creates no directory."""
     return lambda: databases.opener(conf, group)(databases.address(conf, group))
 
 

@@ -134,7 +134,7 @@ def _look(conf: Any, users: ServiceUsers, access: _Access, embedded: list[str]) 
 
 
 def _versions(document: Any) -> list[Version]:
-    """The newest version of each entry in a list of versions. Keystone nests the list."""
+    """Return the newest version of each entry in a list of versions. Keystone nests the list."""
     entries = document.get("versions", ()) if isinstance(document, dict) else ()
     entries = entries.get("values", ()) if isinstance(entries, dict) else entries
     return [_parse(entry.get("max_version") or entry.get("version") or entry["id"]) for entry in entries]
@@ -166,5 +166,5 @@ def _tokens(users: ServiceUsers, access: _Access) -> str:
 
 
 def service_token_roles(name: str) -> str:
-    """The setting by which a service recognises service tokens."""
+    """Return the setting by which a service recognises service tokens."""
     return f"[keystone_authtoken] service_token_roles in the configuration of {name}"

@@ -47,7 +47,7 @@ def examine(report: Report, conf: Any, placement: Any, boot: trial_server.Wishes
 
 
 def _is_of_agent(conf: Any) -> bool:
-    """Whether the configuration describes hypervisors, and names no API database."""
+    """Return whether the configuration describes hypervisors, and names no API database."""
     simulates = any(conf.get_location(name, "simulated").location.is_user_controlled for name in conf.simulated)
     return bool(conf.compute_driver or simulates) and not conf.api_database.connection
 

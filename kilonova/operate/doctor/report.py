@@ -79,7 +79,7 @@ def finding_of(name: str, fix: str, look: Callable[[], str]) -> Finding:
 
 
 def describe(error: Exception) -> str:
-    """An error as the details of a finding."""
+    """Return an error as the details of a finding."""
     if isinstance(error, KilonovaError):
         return error.text
     if connectivity.is_database_error(error):

@@ -25,7 +25,7 @@ def check_files(conf: Any, group: str) -> None:
 
 
 def no_answer(url: str, reason: str, group: str, address_option: str) -> Problem:
-    """The problem for a request that got no response. reason: the text of the transport's error."""
+    """Return the problem for a request that got no response. reason: the text of the transport's error."""
     cause = _CAUSE.search(reason)
     details = f"{url} does not answer: {(cause[1] if cause else reason).rstrip('.')}."
     if "CERTIFICATE_REQUIRED" in reason:

@@ -35,7 +35,7 @@ class Resources:
     created: list[tuple[str, str]] = field(default_factory=list)
 
     def at(self, kind: str, key: str | None = None) -> tuple[RestClient, str]:
-        """The client and the path of a collection, or of one resource."""
+        """Return the client and the path of a collection, or of one resource."""
         service, path = _COLLECTIONS[kind]
         return self.clients[service], path if key is None else f"{path}/{key}"
 
@@ -47,12 +47,12 @@ class Resources:
         return key
 
     def show(self, kind: str, key: str) -> Doc:
-        """A resource."""
+        """Return a resource."""
         rest, path = self.at(kind, key)
         return dict(rest.get(path)[kind])
 
     def until(self, look: Callable[[], T], seconds: float | None = None) -> T | None:
-        """The first true value; None if there is none in time."""
+        """Return the first true value; None if there is none in time."""
         deadline = clock.monotonic() + min(seconds or self.seconds, self.seconds)
         while not (found := look()):
             if clock.monotonic() >= deadline:
@@ -61,7 +61,7 @@ class Resources:
         return found
 
     def settled(self, kind: str, key: str, *passing: str) -> Doc:
-        """A resource, once it has left these statuses or the time is over."""
+        """Return a resource, once it has left these statuses or the time is over."""
         self.until(lambda: self.show(kind, key)["status"] not in passing)
         return self.show(kind, key)
 
@@ -87,7 +87,7 @@ class Resources:
             raise Problem(f"it is still {self.show(kind, key)['status']}.")
 
     def image(self, wanted: str | None) -> Doc:
-        """The image with this name or id; without one, the smallest public image."""
+        """Return the image with this name or id; without one, the smallest public image."""
         filters = {"status": "active", "visibility": None if wanted else "public"}
         images = pagination.read_all(self.clients["glance"].get, "/v2/images", "images", filters)
         usable = [one for one in _named(images, wanted) if one["disk_format"] not in _NOT_BOOTABLE]
@@ -96,7 +96,7 @@ class Resources:
         return min(usable, key=lambda one: one["size"] or 0)
 
     def flavor(self, wanted: str | None, image: Doc) -> Doc:
-        """The flavor with this name or id; without one, the smallest that the image fits."""
+        """Return the flavor with this name or id; without one, the smallest that the image fits."""
         flavors = _named(pagination.read_all(self.clients["compute"].get, "/flavors/detail", "flavors"), wanted)
         disk = max((image.get("min_disk") or 0) * _GIB, image.get("virtual_size") or 0, image["size"] or 1)
         fitting = [one for one in flavors if one["ram"] >= (image.get("min_ram") or 0) and one["disk"] * _GIB >= disk]
@@ -105,7 +105,7 @@ class Resources:
         return min(usable, key=lambda one: (one["ram"], one["vcpus"], one["disk"]))
 
     def network(self, wanted: str | None) -> str:
-        """The id of the network with this name or id; without one, that of a new, isolated network."""
+        """Return the id of the network with this name or id; without one, that of a new, isolated network."""
         if wanted is None:
             made = self.create("network")
             self.create("subnet", network_id=made, cidr="192.0.2.0/24", ip_version=4)

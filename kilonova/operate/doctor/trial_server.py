@@ -128,7 +128,7 @@ class _Trial:
         return bool(self.resources.until(shown, _EVENT_SECONDS))
 
     def _waits_for_plugging(self) -> Iterator[float]:
-        """The seconds of each wait, from the timelines of the server's workflows."""
+        """Yield the seconds of each wait, from the timelines of the server's workflows."""
         for cell in self._cells:
             for row in journal_history.latest(cell, journal.tables_in(cell_schema.metadata), self._server, 5):
                 log = plan.decode(row.log)

@@ -48,14 +48,14 @@ class ConsumerAllocations:
     amounts: tuple[Amount, ...]
 
     def by_class(self) -> dict[str, int]:
-        """The amounts by class, summed over all providers."""
+        """Return the amounts by class, summed over all providers."""
         sums: dict[str, int] = {}
         for amount in self.amounts:
             sums[amount.resource_class] = sums.get(amount.resource_class, 0) + amount.used
         return sums
 
     def by_provider(self) -> dict[str, dict[str, int]]:
-        """The amounts by provider uuid and class, as in the API."""
+        """Return the amounts by provider uuid and class, as in the API."""
         found: dict[str, dict[str, int]] = {}
         for amount in self.amounts:
             found.setdefault(amount.provider, {})[amount.resource_class] = amount.used

@@ -132,7 +132,7 @@ def compare(
 
 
 def left_out(source: Source) -> list[str]:
-    """A sentence for each kind of rows that are not imported, or not unchanged."""
+    """Return a sentence for each kind of rows that are not imported, or not unchanged."""
     broken = _one(source.all(_ALL_ALLOCATIONS)) - _one(source.all(_IMPORTABLE_ALLOCATIONS))
     idle, unrecorded = _one(source.all(_IDLE)), _one(source.all(_UNRECORDED))
     sentences = (
@@ -144,7 +144,7 @@ def left_out(source: Source) -> list[str]:
 
 
 def allocations(source: Source) -> int:
-    """The number of allocations to import."""
+    """Return the number of allocations to import."""
     return _one(source.all(_SOURCE_COUNTS["allocations"]))
 
 

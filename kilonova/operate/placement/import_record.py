@@ -49,7 +49,7 @@ def prepare(database: Database) -> None:
 
 
 def exists(database: Database) -> bool:
-    """Whether the table is there."""
+    """Return whether the table is there."""
     with database.inspected() as connection:
         return sa.inspect(connection).has_table(_import_marks.name)
 

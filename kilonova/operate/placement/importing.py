@@ -153,7 +153,7 @@ def _import(
 def _providers_to_keep(
     target: ImportTarget, source_providers: list[Provider], record: ImportRecord, total: int, options: ImportOptions
 ) -> set[str]:
-    """The uuids of local providers to keep although the source lacks them. Raises MadeHere and ChangedHere."""
+    """Return the uuids of local providers to keep although the source lacks them. Raises MadeHere and ChangedHere."""
     if options.overwrite:
         return set()
     known = {one.uuid for one in source_providers} | record.names.get("provider", set())

@@ -190,7 +190,7 @@ def _repair_provider(transaction: Transaction, provider_id: int) -> None:
 
 
 def _inventory_without_capacity(row: Any) -> dict[str, Any]:
-    """An inventory without free capacity. It must exist for allocations to be deleted."""
+    """Return an inventory without free capacity. It must exist for allocations to be deleted."""
     now, total = clock.utcnow(), min(int(row.total), MAX_INT)
     return {
         "provider_id": row.provider_id,

@@ -90,7 +90,7 @@ def remove_missing(target: ImportTarget, source: Source, kept: Collection[int]) 
 
 
 def find_local_only(target: ImportTarget, source: Source, providers: Collection[int]) -> set[int]:
-    """The ids of consumers that have allocations from these local providers, but none at the source."""
+    """Return the ids of consumers that have allocations from these local providers, but none at the source."""
     if not providers:
         return set()
     on = set(target.connection.execute(_CONSUMERS_OF, {"ids": list(providers)}).scalars())

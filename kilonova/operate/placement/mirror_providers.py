@@ -48,7 +48,7 @@ _BATCH = 500
 
 
 def local_providers(target: ImportTarget) -> dict[str, Any]:
-    """The providers of this database by uuid."""
+    """Return the providers of this database by uuid."""
     return {row.uuid: row for row in target.connection.execute(_LOCAL_PROVIDERS)}
 
 

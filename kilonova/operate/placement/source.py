@@ -262,7 +262,7 @@ def read_allocations(source: Source, consumers_: Sequence[str]) -> list[tuple[st
 
 
 def with_allocations(source: Source, consumers_: Sequence[str]) -> set[str]:
-    """The given consumers that have allocations."""
+    """Return the given consumers that have allocations."""
     return {row[0] for row in source.all(_WITH_ALLOCATIONS, ids=consumers_)}
 
 

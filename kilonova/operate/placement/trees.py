@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 
 def roots(parents: Mapping[int, int | None]) -> dict[int, int]:
-    """The topmost ancestor of each provider, from the parents by id. Providers in a cycle are left out."""
+    """Return the topmost ancestor of each provider, from the parents by id. Providers in a cycle are left out."""
     found: dict[int, int] = {}
     for start in parents:
         chain: list[int] = []

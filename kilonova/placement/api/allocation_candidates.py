@@ -127,7 +127,7 @@ def _has_sharing(view: PlacementView) -> bool:
 
 
 def _limit(settings: PlacementSettings, wanted: int | None) -> int | None:
-    """The maximum number of candidates, by the request (`wanted`) and the configuration; None without one."""
+    """Return the maximum number of candidates, by the request (`wanted`) and the configuration; None without one."""
     return min((most for most in (wanted, settings.max_candidates) if most is not None and most >= 0), default=None)
 
 

@@ -97,7 +97,7 @@ def _write(req: PlacementRequest, wanted: list[Claim]) -> None:
 
 
 def _known(wanted: list[Claim], view: PlacementView) -> tuple[Names, dict[str, int]]:
-    """The names, and the ids of those requested providers that the snapshot contains."""
+    """Return the names, and the ids of those requested providers that the snapshot contains."""
     snapshot = view.snapshot
     return view.names, {
         uuid: shown.id
@@ -121,7 +121,7 @@ def replace_many(req: PlacementRequest) -> None:
 
 
 def _consumer(req: PlacementRequest) -> str:
-    """The consumer in the path, as a canonical UUID if it is one; any other text matches no consumer."""
+    """Return the consumer in the path, as a canonical UUID if it is one; any other text matches no consumer."""
     consumer = req.path["consumer"]
     return ids.canonical_uuid(consumer) if ids.is_uuid_like(consumer) else consumer
 

@@ -146,7 +146,7 @@ def _check_resources(req: PlacementRequest, by_suffix: Parameters, subtrees: tup
 
 
 def _conditions_without_resources(by_suffix: Parameters, without_resources: list[str]) -> BadRequest:
-    """The error for groups that have conditions but no resources."""
+    """Return the error for groups that have conditions but no resources."""
     for key, what in (("required", "traits"), ("member_of", "member_of")):
         keys = [key + suffix for suffix in without_resources if key in by_suffix[suffix]]
         if keys:

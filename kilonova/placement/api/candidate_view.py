@@ -27,7 +27,7 @@ _MAX_SLOTS_BY_NUMBER = 18  # a pattern of n slots has a number below n!, and 20!
 
 
 def encode(candidates: Candidates, snapshot: Snapshot, names: Names, members: Mapping[str, Any] | None = None) -> bytes:
-    """The response body since microversion 1.34. members: further members of the body."""
+    """Return the response body since microversion 1.34. members: further members of the body."""
     table = _table(candidates)
     requests = _requests(candidates, table, snapshot, names)
     rows = _summary_rows(table, snapshot, True)
@@ -52,7 +52,7 @@ def _body(requests: Iterable[str], summaries: Iterable[bytes], members: Mapping[
 
 
 def _table(candidates: Candidates) -> Rows:
-    """The candidates as an array with one row each."""
+    """Return the candidates as an array with one row each."""
     count, width = len(candidates.rows), len(candidates.slots)
     return np.fromiter(chain.from_iterable(candidates.rows), np.int32, count * width).reshape(count, width)
 
@@ -86,7 +86,7 @@ def _group_positions(numbers: Ints) -> list[list[int]]:
 
 
 def _pattern_ids(table: Rows) -> Ints:
-    """A number for each candidate; candidates have the same number exactly if they have the same pattern."""
+    """Return a number for each candidate; candidates have the same number exactly if they have the same pattern."""
     if table.shape[1] > _MAX_SLOTS_BY_NUMBER:
         seen: dict[Pattern, int] = {}
         return np.array([seen.setdefault(_pattern(rows)[0], len(seen)) for rows in table.tolist()], np.int64)
@@ -109,7 +109,10 @@ def encode_before_1_34(
     traits: bool,
     all_classes: bool,
 ) -> bytes:
-    """The response body before microversion 1.34. Candidates are encoded one by one, because that takes less memory."""
+    """Return the response body before microversion 1.34.
+
+    Candidates are encoded one by one, because that takes less memory.
+    """
     requested = {class_id for slot in candidates.slots for class_id, _ in slot.needs}
     requests = []
     for rows in candidates.rows:
@@ -145,7 +148,7 @@ def _pattern(rows: Sequence[int]) -> tuple[Pattern, list[int]]:
 
 
 def _amounts_by_provider(slots: Sequence[Slot], pattern: Pattern, names: Names) -> list[dict[str, int]]:
-    """The amounts by class for each provider of the pattern, added up over its slots."""
+    """Return the amounts by class for each provider of the pattern, added up over its slots."""
     amounts: list[dict[str, int]] = [{} for _ in set(pattern)]
     for number, slot in zip(pattern, slots, strict=True):
         for class_id, amount in slot.needs:
@@ -155,7 +158,7 @@ def _amounts_by_provider(slots: Sequence[Slot], pattern: Pattern, names: Names) 
 
 
 def _template(slots: Sequence[Slot], pattern: Pattern, names: Names) -> str:
-    """An encoded candidate with the placeholder `<n>` for the UUID of the pattern's n-th provider."""
+    """Return an encoded candidate with the placeholder `<n>` for the UUID of the pattern's n-th provider."""
     allocations = {
         f"<{n}>": {"resources": resources}
         for n, resources in enumerate(_amounts_by_provider(slots, pattern, names))
@@ -170,7 +173,7 @@ def _template(slots: Sequence[Slot], pattern: Pattern, names: Names) -> str:
 
 
 def _summary_rows(table: Rows, snapshot: Snapshot, whole_trees: bool) -> list[int]:
-    """The rows to summarize: those in candidates, or with `whole_trees` all rows of their trees."""
+    """Return the rows to summarize: those in candidates, or with `whole_trees` all rows of their trees."""
     used = np.zeros(len(snapshot), np.bool_)
     used[table] = True
     if whole_trees and not snapshot.flat:

@@ -71,7 +71,7 @@ def required(
 
 
 def _parameter_hint(key: str, unsuffixed: str) -> str:
-    """The name of a suffixed parameter, for messages that do not contain it."""
+    """Return the name of a suffixed parameter, for messages that do not contain it."""
     return "" if key == unsuffixed else f" The parameter is {key}."
 
 

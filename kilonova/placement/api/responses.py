@@ -27,12 +27,15 @@ GENERATION = Int(strict=True)
 
 
 def name(pattern: str) -> Raw:
-    """The schema of a name. `not` is needed because `$` in the pattern also matches before a final line break."""
+    """Return the schema of a name.
+
+    `not` is needed because `$` in the pattern also matches before a final line break.
+    """
     return Raw({"type": "string", "minLength": 1, "maxLength": 255, "pattern": pattern, "not": {"pattern": "\n"}})
 
 
 def text(max_length: int) -> Raw:
-    """The schema of a text of 1 to `max_length` characters, without NUL, which PostgreSQL cannot store."""
+    """Return the schema of a text of 1 to `max_length` characters, without NUL, which PostgreSQL cannot store."""
     return Raw({"type": "string", "minLength": 1, "maxLength": max_length, "not": {"pattern": r"\x00"}})
 
 
@@ -60,7 +63,7 @@ class DatedAnswer:
 
 
 def with_standard_headers(op: PlacementOp) -> PlacementOp:
-    """The operation with a handler that also checks Accept and adds Last-Modified and Cache-Control."""
+    """Return the operation with a handler that also checks Accept and adds Last-Modified and Cache-Control."""
     handler = op.handler
     checks_accept = op.method == "GET" and op.ok == 200
 
@@ -90,7 +93,7 @@ _MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct",
 
 
 def http_date(moment: datetime) -> str:
-    """A naive UTC time in the format of HTTP headers, independent of the locale."""
+    """Return a naive UTC time in the format of HTTP headers, independent of the locale."""
     return (
         f"{_DAYS[moment.weekday()]}, {moment.day:02} {_MONTHS[moment.month - 1]} {moment.year} "
         f"{moment.hour:02}:{moment.minute:02}:{moment.second:02} GMT"
@@ -98,7 +101,7 @@ def http_date(moment: datetime) -> str:
 
 
 def latest(times: Iterable[datetime]) -> datetime | None:
-    """The latest of the times, or None."""
+    """Return the latest of the times, or None."""
     return max(times, default=None)
 
 
@@ -108,7 +111,7 @@ def provider_uuid(req: PlacementRequest) -> str:
 
 
 def by_uuid(given: Mapping[str, T]) -> dict[str, T]:
-    """The members of an object by UUID in lower case. Raises BadRequest if two keys differ in case only."""
+    """Return the members of an object by UUID in lower case. Raises BadRequest if two keys differ in case only."""
     found = {uuid.lower(): value for uuid, value in given.items()}
     if len(found) < len(given):
         duplicate = Counter(uuid.lower() for uuid in given).most_common(1)[0][0]

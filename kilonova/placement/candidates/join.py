@@ -23,7 +23,7 @@ _CHUNK_ROWS = 1 << 17
 
 
 def is_small(problem: Problem) -> Mask:
-    """Whether each scope is small enough to be joined."""
+    """Return whether each scope is small enough to be joined."""
     query = problem.query
     if max(len(problem.slots), len(query.same_subtree), len(problem.joint_traits)) > MAX_SLOTS:
         return np.zeros(len(problem.anchors), np.bool_)
@@ -31,7 +31,7 @@ def is_small(problem: Problem) -> Mask:
 
 
 def combinations(problem: Problem) -> Ints:
-    """The number of ways to choose a row for each slot, by scope; limited to 2**40 to avoid an overflow."""
+    """Return the number of ways to choose a row for each slot, by scope; limited to 2**40 to avoid an overflow."""
     product = np.ones(len(problem.anchors), np.int64)
     for count in problem.count:
         product = np.minimum(product * count, 1 << 40)

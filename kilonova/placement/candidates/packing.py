@@ -141,7 +141,7 @@ class _Search:
         return tuple(packing)
 
     def _state(self, depth: int) -> tuple[object, ...]:
-        """The part of the current assignment on which the slots from `depth` on depend."""
+        """Return the part of the current assignment on which the slots from `depth` on depend."""
         used = frozenset(
             (key, amount) for key, amount in self._used.items() if amount and self._last_use[key[1]] >= depth
         )
@@ -198,7 +198,7 @@ class _Search:
         self._subtrees.unplace(depth)
 
     def _tree_is_free(self, row: int) -> bool:
-        """Whether no other provider of the row's tree is in use."""
+        """Return whether no other provider of the row's tree is in use."""
         return self._row_of_tree.get(self._root(row), row) == row
 
     def _root(self, row: int) -> int:
@@ -208,7 +208,7 @@ class _Search:
         return (1 << len(self._problem.joint_traits)) - 1
 
     def _traits_met(self, row: int) -> int:
-        """The sets of the unsuffixed group's required traits that a row satisfies, as bits."""
+        """Return the sets of the unsuffixed group's required traits that a row satisfies, as bits."""
         known = self._problem.traits_met
         if row not in known:
             self._budget.left -= len(self._problem.joint_traits) // _ITEMS_PER_STEP

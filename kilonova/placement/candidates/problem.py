@@ -54,7 +54,7 @@ class Problem:
     traits_met: dict[int, int] = field(default_factory=dict)
 
     def options(self, slot: int, tree: int) -> list[int]:
-        """The rows that are eligible for a slot in one scope."""
+        """Return the rows that are eligible for a slot in one scope."""
         start = int(self.start[slot][tree])
         found: list[int] = self.rows[slot][start : start + int(self.count[slot][tree])].tolist()
         return found
@@ -139,7 +139,7 @@ def _subset(links: SharingLinks, mask: Mask) -> SharingLinks:
 
 
 def _anchors_of(snapshot: Snapshot, own: Rows, served: SharingLinks) -> Mask:
-    """The anchors whose scope contains at least one of these rows."""
+    """Return the anchors whose scope contains at least one of these rows."""
     mask = np.zeros(len(snapshot), np.bool_)
     mask[snapshot.root[own]] = True
     mask[served.anchors] = True
@@ -147,7 +147,7 @@ def _anchors_of(snapshot: Snapshot, own: Rows, served: SharingLinks) -> Mask:
 
 
 def _in_trees_of(snapshot: Snapshot, anchors: Rows) -> Mask:
-    """The rows of the anchors' trees."""
+    """Return the rows of the anchors' trees."""
     mask = np.zeros(len(snapshot), np.bool_)
     mask[anchors] = True
     return mask[snapshot.root]
@@ -186,7 +186,7 @@ def _limits(snapshot: Snapshot, slots: tuple[Slot, ...]) -> dict[int, Ints]:
 
 
 def contended_classes(slots: tuple[Slot, ...]) -> dict[int, int]:
-    """The total amount of each class that more than one slot requests."""
+    """Return the total amount of each class that more than one slot requests."""
     amounts_of: dict[int, list[int]] = {}
     for slot in slots:
         for class_id, amount in slot.needs:
@@ -195,7 +195,7 @@ def contended_classes(slots: tuple[Slot, ...]) -> dict[int, int]:
 
 
 def _allowed(snapshot: Snapshot, group: RequestGroup, shared: Rows) -> Mask | None:
-    """The rows that satisfy a group's conditions, except the traits that its providers may have jointly.
+    """Return the rows that satisfy a group's conditions, except the traits that its providers may have jointly.
 
     For sharing providers, member_of of the unsuffixed group applies to the provider itself, not to its root.
     """

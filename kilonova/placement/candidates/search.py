@@ -57,7 +57,7 @@ def _search(snapshot: Snapshot, query: Query, slots: tuple[Slot, ...], sharing: 
 
 
 def sharing_rows(snapshot: Snapshot, sharing: int | None) -> Rows:
-    """The rows of all sharing providers. sharing: as for `find`."""
+    """Return the rows of all sharing providers. sharing: as for `find`."""
     if sharing is None or sharing not in snapshot.trait_bits:
         return np.zeros(0, np.int32)
     return np.nonzero(select.with_any_trait(snapshot, (sharing,)))[0].astype(np.int32)
@@ -67,7 +67,7 @@ def sharing_rows(snapshot: Snapshot, sharing: int | None) -> Rows:
 
 
 def _on_one_provider(snapshot: Snapshot, query: Query, slots: tuple[Slot, ...], only: Mask | None) -> Rows:
-    """The rows (among `only`, if given) that can serve all slots."""
+    """Return the rows (among `only`, if given) that can serve all slots."""
     if query.isolate and sum(1 for slot in slots if slot.suffix) > 1:
         return np.zeros(0, np.int32)
     allowed = only
@@ -118,7 +118,7 @@ def _in_trees(snapshot: Snapshot, query: Query, slots: tuple[Slot, ...], shared:
 
 
 def _isolated_roots(snapshot: Snapshot, shared: Rows, links: SharingLinks) -> Mask:
-    """The roots without children that no sharing provider serves and that do not share."""
+    """Return the roots without children that no sharing provider serves and that do not share."""
     single: Mask = np.asarray(snapshot.alive & (snapshot.subtree_size == 1) & (snapshot.parent < 0))
     single[shared] = False
     single[links.anchors] = False
@@ -126,7 +126,7 @@ def _isolated_roots(snapshot: Snapshot, shared: Rows, links: SharingLinks) -> Ma
 
 
 def _packings(problem: Problem, budget: Budget, most: int) -> Iterator[Packing]:
-    """The candidates of all scopes; with a limit and `breadth`, one of each scope in turn."""
+    """Yield the candidates of all scopes; with a limit and `breadth`, one of each scope in turn."""
     is_small = join.is_small(problem)
     small = np.nonzero(is_small)[0]
     searches = _searches(problem, np.nonzero(~is_small)[0], budget)
@@ -156,7 +156,7 @@ def _joined(problem: Problem, small: Ints, budget: Budget) -> Iterator[tuple[Int
 
 
 def _rounds(problem: Problem, small: Ints, budget: Budget, most: int) -> Iterator[Rows]:
-    """The candidates of the small scopes in rounds: the first of each scope, then the second of each, and so on.
+    """Yield the candidates of the small scopes in rounds: the first of each scope, then the second of each, and so on.
 
     Scopes are joined only until there are `most` different candidates in the first round.
     """

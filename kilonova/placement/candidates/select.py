@@ -41,7 +41,7 @@ def eligible(snapshot: Snapshot, slot: Slot, allowed: Mask | None) -> Rows:
 
 
 def allowed_rows(snapshot: Snapshot, group: RequestGroup, *, skip_required: bool) -> Mask | None:
-    """The rows that satisfy a group's conditions on traits, aggregates and tree; None if it has no conditions.
+    """Return the rows that satisfy a group's conditions on traits, aggregates and tree; None if it has no conditions.
 
     skip_required: leave out the required traits, because the group's providers may have them jointly.
     """
@@ -59,7 +59,7 @@ def allowed_rows(snapshot: Snapshot, group: RequestGroup, *, skip_required: bool
 
 
 def allowed_roots(snapshot: Snapshot, query: Query) -> Mask | None:
-    """The rows whose root provider satisfies `root_required`; None without that condition."""
+    """Return the rows whose root provider satisfies `root_required`; None without that condition."""
     masks = [_any_of(snapshot, (trait,)) for trait in query.root_required]
     if query.root_forbidden:
         masks.append(~_any_of(snapshot, query.root_forbidden))
@@ -68,12 +68,15 @@ def allowed_roots(snapshot: Snapshot, query: Query) -> Mask | None:
 
 
 def with_any_trait(snapshot: Snapshot, traits: Iterable[int]) -> Mask:
-    """The rows that have at least one of the traits."""
+    """Return the rows that have at least one of the traits."""
     return _any_of(snapshot, traits)
 
 
 def in_any_aggregate(snapshot: Snapshot, aggregates: Iterable[str], *, through_root: bool) -> Mask:
-    """The rows in at least one of the aggregates. through_root: a provider is also in the aggregates of its root."""
+    """Return the rows in at least one of the aggregates.
+
+    through_root: a provider is also in the aggregates of its root.
+    """
     return _members(snapshot, aggregates, through_root)
 
 

@@ -121,7 +121,7 @@ def make_column(rows: Rows, capacity: Ints, used: Ints, min_unit: Ints, max_unit
 
 
 def empty() -> Snapshot:
-    """A snapshot without providers."""
+    """Return a snapshot without providers."""
     rows = np.zeros(0, np.int32)
     return Snapshot(
         [], np.zeros(0, np.int64), rows, rows, rows, np.zeros(0, np.bool_), {}, {}, {}, {}, [], {}, 0, True, []
@@ -143,7 +143,7 @@ def checksum(snapshot: Snapshot) -> tuple[int, int, int]:
 
 
 def memory_size(snapshot: Snapshot) -> int:
-    """The size of all arrays in bytes."""
+    """Return the size of all arrays in bytes."""
     arrays: list[npt.NDArray[Any]] = [
         snapshot.generation,
         snapshot.root,

@@ -31,12 +31,12 @@ _WORD = 64  # bits
 
 
 def build(providers: Iterable[ProviderRecord]) -> Snapshot:
-    """A snapshot of these providers. Trees must be complete."""
+    """Return a snapshot of these providers. Trees must be complete."""
     return replace_trees(empty(), list(providers), ())
 
 
 def with_usage(snapshot: Snapshot, usages: Mapping[int, Usage]) -> Snapshot:
-    """A snapshot with new generations and `used` values, given by provider id. Unknown ids are ignored."""
+    """Return a snapshot with new generations and `used` values, given by provider id. Unknown ids are ignored."""
     rows = [(snapshot.row_of[id_], usage) for id_, usage in usages.items() if id_ in snapshot.row_of]
     if not rows:
         return snapshot
@@ -92,7 +92,7 @@ def replace_trees(snapshot: Snapshot, trees: Sequence[ProviderRecord], deleted: 
 
 
 def _edit_in_place(old: Snapshot, edited: dict[int, ProviderRecord]) -> Snapshot:
-    """A snapshot with the same rows, of which those in `edited` have new records."""
+    """Return a snapshot with the same rows, of which those in `edited` have new records."""
     by_id = {record.id: record for record in edited.values()}
     info, summaries, generation = old.info.copy(), old.encoded_summaries.copy(), old.generation.copy()
     for row, record in edited.items():
@@ -226,7 +226,7 @@ def _pre_order(
 
 
 def _same_shape(snapshot: Snapshot, tree: list[tuple[ProviderRecord, int, int]], rows: list[int | None]) -> bool:
-    """Whether the snapshot has the same providers in the same positions of this tree.
+    """Return whether the snapshot has the same providers in the same positions of this tree.
 
     UUIDs are compared as well, because a restored database may have given an id to another provider.
     """
@@ -297,7 +297,7 @@ def _column(old: Column | None, dropped: Rows, fresh: list[tuple[int, int, int, 
 
 
 def _with_new_values(old: Column, positions: Ints, block: Ints) -> Column:
-    """A column for the same rows, with the values of `block` at `positions`."""
+    """Return a column for the same rows, with the values of `block` at `positions`."""
     parts = [part.copy() for part in (old.capacity, old.used, old.min_unit, old.max_unit, old.step_size)]
     for n, part in enumerate(parts, 1):
         part[positions] = block[:, n]
@@ -305,7 +305,7 @@ def _with_new_values(old: Column, positions: Ints, block: Ints) -> Column:
 
 
 def _positions(rows: Rows, wanted: Rows) -> Ints:
-    """The positions of the wanted rows in an ascending array; rows that it does not contain are left out."""
+    """Return the positions of the wanted rows in an ascending array; rows that it does not contain are left out."""
     positions: Ints = np.searchsorted(rows, wanted)
     found: Ints = positions[rows[np.minimum(positions, len(rows) - 1)] == wanted]
     return found
@@ -337,7 +337,7 @@ def _traits(
 
 
 def word_masks(bits: Mapping[int, int], traits: Iterable[int]) -> list[tuple[int, int]]:
-    """A set of traits as (index of the word, mask) pairs. `bits` must contain each trait."""
+    """Return a set of traits as (index of the word, mask) pairs. `bits` must contain each trait."""
     found: dict[int, int] = {}
     for trait in traits:
         word, bit = divmod(bits[trait], _WORD)

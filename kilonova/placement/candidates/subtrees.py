@@ -38,7 +38,7 @@ class Subtrees:
             self._at_depth.setdefault(n, []).append(condition)
 
     def count(self, depth: int) -> int:
-        """The number of conditions that include the slot of a depth."""
+        """Return the number of conditions that include the slot of a depth."""
         return len(self._at_depth.get(depth, ()))
 
     def place(self, depth: int, row: int) -> bool:
@@ -63,7 +63,7 @@ class Subtrees:
             condition.ranges.pop()
 
     def state(self, depth: int) -> tuple[tuple[int, int] | None, ...]:
-        """The part of the current state on which the slots from `depth` on depend."""
+        """Return the part of the current state on which the slots from `depth` on depend."""
         return tuple(
             condition.ranges[-1] if condition.ranges and condition.last_depth >= depth else None
             for condition in self._conditions

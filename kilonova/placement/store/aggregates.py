@@ -28,7 +28,7 @@ _REMOVE = sa.delete(provider_aggregates).where(
 
 
 def identity(text: str) -> str:
-    """The form in which an aggregate's UUID is stored and compared: as sent.
+    """Return the form in which an aggregate's UUID is stored and compared: as sent.
 
     Only forms longer than a UUID with hyphens, such as `urn:uuid:…`, are normalized.
     """
@@ -36,7 +36,7 @@ def identity(text: str) -> str:
 
 
 def of(connection: Connection, provider_id: int) -> list[str]:
-    """The provider's aggregates, sorted."""
+    """Return the provider's aggregates, sorted."""
     return list(connection.execute(_OF, {"p": provider_id}).scalars())
 
 

@@ -148,12 +148,12 @@ def of_provider(connection: Connection, provider_id: int) -> list[ConsumerAlloca
 
 
 def provider_usage(connection: Connection, provider_id: int) -> dict[str, int]:
-    """The amounts in use by class, for all inventories of a provider."""
+    """Return the amounts in use by class, for all inventories of a provider."""
     return {row.name: row.used for row in connection.execute(_USED, {"p": provider_id})}
 
 
 def project_usages(connection: Connection, project: str, user: str | None) -> dict[str, Usage]:
-    """The usage of a project, or of one of its users, by consumer type."""
+    """Return the usage of a project, or of one of its users, by consumer type."""
     found: dict[str, Usage] = {}
     statement = _KEPT if user is None else _KEPT_OF_USER
     for type_, class_id, class_name, used in connection.execute(statement, {"project": project, "user": user}):

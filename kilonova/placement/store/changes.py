@@ -102,12 +102,12 @@ def append(connection: Connection, touched: Mapping[int, ChangeKind], *, keep: i
 
 
 def total(connection: Connection) -> int:
-    """The sum of all counters, which is the number of logged transactions so far."""
+    """Return the sum of all counters, which is the number of logged transactions so far."""
     return int(connection.execute(_TOTAL).scalar_one() or 0)
 
 
 def revisions(connection: Connection) -> dict[int, int]:
-    """The current revision of each slot, read in one statement."""
+    """Return the current revision of each slot, read in one statement."""
     return {row.slot: row.revision for row in connection.execute(_REVISIONS)}
 
 

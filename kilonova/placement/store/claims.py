@@ -278,7 +278,7 @@ def _or_null(generation: int | None) -> str:
 
 
 def _usage_changes(locked: Sequence[LockedConsumer], ids: _Ids) -> dict[int, dict[int, _UsageChange]]:
-    """The net changes by provider id and class id."""
+    """Return the net changes by provider id and class id."""
     changes: dict[int, dict[int, _UsageChange]] = {}
     for one in locked:
         for uuid, amounts in one.claim.amounts.items():
@@ -302,7 +302,7 @@ def _change_usage(transaction: Transaction, provider_id: int, changes: Mapping[i
 
 
 def _usage_statement(count: int) -> sa.Update:
-    """The conditional update for `count` classes at once. Each is built once."""
+    """Return the conditional update for `count` classes at once. Each is built once."""
     made = _USAGE_STATEMENTS.get(count)
     if made is None:
         made = _USAGE_STATEMENTS[count] = _build_usage_statement(count)
@@ -431,7 +431,7 @@ def _insert_consumer(
 
 
 def _consumer_row(transaction: Transaction, claim: Claim, ids: _Ids, incomplete: IncompleteConsumer) -> dict[str, Any]:
-    """The values of a new consumer's row."""
+    """Return the values of a new consumer's row."""
     return {
         "uuid": claim.consumer,
         "project_id": claim.project_id or incomplete.project_id,

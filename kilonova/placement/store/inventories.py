@@ -76,7 +76,7 @@ _DELETE_UNUSED = sa.delete(inventories).where(_ONE, inventories.c.used == 0)
 
 
 def of(connection: Connection, provider_id: int) -> list[Stored]:
-    """The inventories of a provider, ordered by class id."""
+    """Return the inventories of a provider, ordered by class id."""
     return [
         Stored(row[0], row[9], Inventory(*row[1:7]), row[7], row[8])
         for row in connection.execute(_OF, {"p": provider_id})
@@ -150,7 +150,7 @@ def remove(transaction: Transaction, uuid: str, name: str) -> None:
 
 
 def _by_class_id(transaction: Transaction, uuid: str, wanted: Mapping[str, Inventory]) -> dict[int, Inventory]:
-    """The inventories by class id. Raises BadRequest for an unknown class in a request body."""
+    """Return the inventories by class id. Raises BadRequest for an unknown class in a request body."""
     ids = class_ids(transaction.connection, wanted) if wanted else {}
     for name in wanted:
         if name not in ids:
@@ -160,7 +160,7 @@ def _by_class_id(transaction: Transaction, uuid: str, wanted: Mapping[str, Inven
 
 
 def _class_id(transaction: Transaction, name: str) -> int:
-    """The id of the class in a request's path. Raises NoSuch."""
+    """Return the id of the class in a request's path. Raises NoSuch."""
     ids = class_ids(transaction.connection, (name,))
     if name not in ids:
         raise NoSuch(f"No such resource class {name}.")

@@ -64,17 +64,17 @@ def load(connection: Connection) -> Names:
 
 
 def class_ids(connection: Connection, wanted: Collection[str]) -> dict[str, int]:
-    """The current ids of resource classes by name. Unknown names are left out."""
+    """Return the current ids of resource classes by name. Unknown names are left out."""
     return {row.name: row.id for row in connection.execute(_CLASS_IDS, {"names": list(wanted)})}
 
 
 def trait_ids(connection: Connection, wanted: Collection[str]) -> dict[str, int]:
-    """The current ids of traits by name, in the order of ids. Unknown names are left out."""
+    """Return the current ids of traits by name, in the order of ids. Unknown names are left out."""
     return {row.name: row.id for row in connection.execute(_TRAIT_IDS, {"names": list(wanted)})}
 
 
 def consumer_type_id(transaction: Transaction, known: Mapping[str, int], name: str) -> int:
-    """The id of a consumer type, which is created if it is missing.
+    """Return the id of a consumer type, which is created if it is missing.
 
     known: ids by name; they may be outdated, since consumer types are never deleted.
     """
@@ -103,19 +103,19 @@ def _all_names(table: sa.Table) -> sa.Select[Any]:
 
 
 def standard_classes() -> list[str]:
-    """The classes of os-resource-classes, in its order, which determines their ids."""
+    """Return the classes of os-resource-classes, in its order, which determines their ids."""
     import os_resource_classes
 
     return list(os_resource_classes.STANDARDS)
 
 
 def standard_traits() -> list[str]:
-    """The traits of os-traits, sorted. Imported here only, because the package has a hundred modules."""
+    """Return the traits of os-traits, sorted. Imported here only, because the package has a hundred modules."""
     import os_traits
 
     return sorted(os_traits.get_traits())
 
 
 def is_custom(name: str) -> bool:
-    """Whether a trait or class is custom, so that the API can create and delete it."""
+    """Return whether a trait or class is custom, so that the API can create and delete it."""
     return name.startswith(CUSTOM)

@@ -51,7 +51,7 @@ def add(connection: Connection, slot: int, changed: Changes) -> None:
 
 
 def _counted() -> sa.Select[Any]:
-    """Adds up all allocations, and counts their consumers."""
+    """Add up all allocations, and counts their consumers."""
     owner = (
         consumers.c.project_id,
         consumers.c.user_id,
@@ -66,7 +66,7 @@ def _counted() -> sa.Select[Any]:
 
 
 def _differences() -> sa.Select[Any]:
-    """The sums that do not agree with the allocations. One statement sees both as they were at one moment."""
+    """Return the sums that do not agree with the allocations. One statement sees both as they were at one moment."""
     kept = sa.select(*(_U[name] for name in _KEY), -_U.used)
     both = sa.union_all(_counted(), kept).subquery().c
     key, missing = [both[name] for name in _KEY], sa.func.sum(both.used)
@@ -80,7 +80,7 @@ _FILL = sa.insert(project_usages).from_select(
 
 
 def differences(connection: Connection) -> list[Any]:
-    """The sums that do not agree with the allocations, each with what is `missing` in it."""
+    """Return the sums that do not agree with the allocations, each with what is `missing` in it."""
     return connection.execute(_DIFFERENCES).all()
 
 
@@ -92,7 +92,7 @@ def recompute(connection: Connection) -> None:
 
 
 def derived_tables(database: Database) -> list[DerivedTable]:
-    """The table of sums, for `sql.derived`."""
+    """Return the table of sums, for `sql.derived`."""
 
     def find() -> list[Any]:
         with database.read() as connection:

@@ -133,17 +133,17 @@ def show(connection: Connection, uuid: str) -> Provider:
 
 
 def named(connection: Connection, name: str) -> list[Provider]:
-    """A list with the provider of this name, or an empty one."""
+    """Return a list with the provider of this name, or an empty one."""
     return [Provider(*row) for row in connection.execute(_BY_NAME, {"n": name})]
 
 
 def with_uuid(connection: Connection, uuid: str) -> list[Provider]:
-    """A list with the provider of this UUID, or an empty one."""
+    """Return a list with the provider of this UUID, or an empty one."""
     return [Provider(*row) for row in connection.execute(_BY_UUID, {"u": uuid})]
 
 
 def tree_of(connection: Connection, uuid: str) -> list[Provider]:
-    """All providers of the tree that contains this provider; empty if there is no such provider."""
+    """Return all providers of the tree that contains this provider; empty if there is no such provider."""
     return [Provider(*row) for row in connection.execute(_TREE, {"u": uuid})]
 
 
@@ -288,7 +288,7 @@ def _set_parent(transaction: Transaction, row: ProviderRow, parent_uuid: str | N
 
 
 def _subtree(connection: Connection, top: int, root: int) -> set[int]:
-    """The ids of `top` and all its descendants. `root` is the root of its tree."""
+    """Return the ids of `top` and all its descendants. `root` is the root of its tree."""
     children: dict[int | None, list[int]] = {}
     for id_, parent_id in connection.execute(_MEMBERS, {"r": root}):
         children.setdefault(parent_id, []).append(id_)

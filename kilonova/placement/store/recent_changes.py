@@ -31,7 +31,7 @@ class RecentChanges:
         return RecentChanges(steps[0][0], steps[1:])
 
     def after(self, position: int) -> frozenset[str] | None:
-        """The root UUIDs of all trees that changed after this position, and perhaps of some that did not.
+        """Return the root UUIDs of all trees that changed after this position, and perhaps of some that did not.
 
         None if that is not known any more, or if they are too many.
         """

@@ -30,7 +30,7 @@ Ratio = sa.Float(53).with_variant(mysql.DOUBLE(asdecimal=False), "mysql", "maria
 
 
 def _numbered(name: str, *parts: sa.schema.SchemaItem) -> sa.Table:
-    """A table with an `id` column whose values are never reused."""
+    """Return a table with an `id` column whose values are never reused."""
     key = sa.Column("id", sa.Integer, primary_key=True, autoincrement=True)
     return sa.Table(name, metadata, key, *parts, sqlite_autoincrement=True)
 

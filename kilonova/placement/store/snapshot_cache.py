@@ -104,7 +104,7 @@ class SnapshotCache:
         return work(self.current())
 
     def current(self) -> PlacementView:
-        """A view that includes all changes committed before the call."""
+        """Return a view that includes all changes committed before the call."""
         with self._lock, self._writer.database.read() as connection:
             before, rebuilds, started = self._view, self.rebuilds, clock.monotonic()
             view = self._refresh(connection)
@@ -130,7 +130,7 @@ class SnapshotCache:
             return True
 
     def _gauges(self) -> Iterator[tuple[Metric, float]]:
-        """The gauges. They are read without the lock, because a rebuild holds it for seconds."""
+        """Yield the gauges. They are read without the lock, because a rebuild holds it for seconds."""
         view = self._view
         if view is not None:
             yield PROVIDERS, view.snapshot.provider_count

@@ -35,12 +35,12 @@ _DELETE = sa.delete(traits).where(traits.c.id == sa.bindparam("t"))
 
 
 def of(connection: Connection, provider_id: int) -> list[str]:
-    """The provider's traits, in the order of their ids."""
+    """Return the provider's traits, in the order of their ids."""
     return list(connection.execute(_OF, {"p": provider_id}).scalars())
 
 
 def associated(connection: Connection) -> set[str]:
-    """The traits that at least one provider has."""
+    """Return the traits that at least one provider has."""
     return set(connection.execute(_ASSOCIATED).scalars())
 
 
@@ -89,7 +89,7 @@ def delete(transaction: Transaction, name: str) -> None:
 
 
 def updated_at(names: Names, name: str) -> datetime:
-    """The time of the trait's last change. Raises NoSuch."""
+    """Return the time of the trait's last change. Raises NoSuch."""
     try:
         return names.trait_updated_at[name]
     except KeyError:

@@ -72,7 +72,7 @@ def _check_supported(wanted: tuple[str | None, str | None, str | None], state: H
 
 
 def _parse_predicate(text: str) -> list[tuple[Callable[[Version, Version], bool], Version]] | None:
-    """The comparisons of a predicate like `>=2.6,<4`; None when it is malformed."""
+    """Return the comparisons of a predicate like `>=2.6,<4`; None when it is malformed."""
     parts = [_PART.match(part) for part in text.split(",")]
     if not all(parts):
         return None

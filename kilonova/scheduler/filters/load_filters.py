@@ -18,7 +18,7 @@ from kilonova.scheduler.verdict import PASS, Verdict, fail
 def _below_limit(
     option: str, count: Callable[[HostState], int], unit: str, *, by_aggregate: bool
 ) -> Callable[[Request], Check]:
-    """A filter function that compares a host's count with the option. unit: of the count, for the verdict."""
+    """Return a filter function that compares a host's count with the option. unit: of the count, for the verdict."""
 
     def prepare(request: Request) -> Check:
         configured = int(getattr(request.settings, option))

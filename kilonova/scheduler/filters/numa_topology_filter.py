@@ -48,7 +48,7 @@ def _prepare(request: Request) -> Check | None:
 
 @lru_cache(maxsize=64)
 def _shared_key(topology: GuestTopology, pack: bool) -> _CacheKey:
-    """One key for all requests with this topology and no PCI devices."""
+    """Return one key for all requests with this topology and no PCI devices."""
     return _CacheKey(HardwareRequest(topology), pack)
 
 
@@ -56,7 +56,7 @@ def _shared_key(topology: GuestTopology, pack: bool) -> _CacheKey:
 def _fit_reported(
     key: _CacheKey, topology: str | None, pools: str | None, cpu_ratio: float, ram_ratio: float
 ) -> Verdict:
-    """The verdict on a host whose free cells and devices are exactly those that its compute node row has."""
+    """Return the verdict on a host whose free cells and devices are exactly those that its compute node row has."""
     return _verdict(fit(read_room(topology, pools), key.wanted, Limits(cpu_ratio, ram_ratio), pack=key.pack))
 
 

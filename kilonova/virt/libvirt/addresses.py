@@ -14,7 +14,7 @@ _OTHER_BUSES: Final = ("scsi", "ide", "usb")  # those that the format of the met
 
 
 def of(spec: GuestSpec, domain: ET.Element) -> tuple[DeviceAddress, ...]:
-    """The addresses of the ports and of the tagged disks in the XML of a defined domain."""
+    """Return the addresses of the ports and of the tagged disks in the XML of a defined domain."""
     ports = [(vif.id, interfaces.element_of(domain, vif)) for vif in spec.vifs]
     tagged = [(disk.device, _element_of(domain, spec, disk)) for disk in spec.disks if disk.tag and disk.device]
     return tuple(found for name, element in ports + tagged if element is not None for found in _address(name, element))

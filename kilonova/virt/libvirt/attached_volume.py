@@ -42,7 +42,7 @@ class AttachedVolume:
         return self._attributes("driver")["type"]
 
     def xml_of(self, drive: Drive) -> str:
-        """The XML of another drive for this guest."""
+        """Return the XML of another drive for this guest."""
         return domain_xml.disk_xml(self.host, domains.record_of(self.domain).spec, drive, ())
 
     def redefine(self, drive: Drive) -> None:

@@ -13,7 +13,7 @@ _SECONDS_TO_END: Final = 60
 
 
 def running(domain: Domain, target: str) -> bool:
-    """Whether the disk has a job."""
+    """Return whether the disk has a job."""
     return bool(domain.blockJobInfo(target, 0))
 
 

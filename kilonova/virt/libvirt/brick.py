@@ -28,7 +28,10 @@ _ADDRESS: Final = ("target_iqn", "target_wwn", "target_lun", "target_nqn", "nqn"
 
 
 def initiators(host: Hypervisor) -> dict[str, Any]:
-    """The host's names for iSCSI, Fibre Channel and NVMe. Empty without os-brick, or for a libvirt without root."""
+    """Return the host's names for iSCSI, Fibre Channel and NVMe.
+
+    Empty without os-brick, or for a libvirt without root.
+    """
     if host.tap_owner is not None or importlib.util.find_spec("os_brick") is None:
         return {}
     with _library(host) as library:

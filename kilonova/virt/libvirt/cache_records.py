@@ -27,7 +27,7 @@ def remove(host: Hypervisor, name: str) -> None:
 
 
 def names(host: Hypervisor) -> list[str]:
-    """The names of the recorded files. Some may not exist."""
+    """Return the names of the recorded files. Some may not exist."""
     return sorted(path.name for path in _files(host).glob("*"))
 
 

@@ -34,7 +34,7 @@ class Connection:
         self._failure = ""
 
     def get(self) -> Any:
-        """A `virConnect` that is alive. Raises HypervisorSilent, at once if the daemon is known to hang."""
+        """Return a `virConnect` that is alive. Raises HypervisorSilent, at once if the daemon is known to hang."""
         with self._lock:
             if self._open is not None and self._open.isAlive():
                 return self._open

@@ -25,7 +25,7 @@ _turns = itertools.count()
 
 
 def console_output(host: Hypervisor, server: str) -> str:
-    """The end of the log, without the sequences by which a guest could control the reader's terminal."""
+    """Return the end of the log, without the sequences by which a guest could control the reader's terminal."""
     domains.get(host, server)
     log = host.directory(server).console_log
     newest = _tail(log, SHOWN_BYTES)
@@ -77,7 +77,7 @@ def console_address(host: Hypervisor, server: str, kind: ConsoleKind) -> Console
 
 
 def free_serial_port(host: Hypervisor) -> int | None:
-    """A TCP port for a serial console, if the host's consoles need one. GuestFailed.
+    """Return a TCP port for a serial console, if the host's consoles need one. GuestFailed.
 
     The ports are tried in turn, so that two guests that are being defined at once get different ones.
     """

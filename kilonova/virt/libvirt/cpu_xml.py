@@ -24,7 +24,7 @@ _EMULATED_FLAGS: Final = ("ssse3", "sse4.1", "sse4.2", "popcnt", "-svm")
 
 
 def cpu_model(settings: LibvirtSettings) -> ET.Element:
-    """The <cpu> that all guests of a host have in common."""
+    """Return the <cpu> that all guests of a host have in common."""
     mode, models, flags = settings.cpu_mode or "host-model", settings.cpu_models, settings.cpu_model_extra_flags
     if settings.emulated and settings.cpu_mode is None:
         mode, models, flags = "custom", (_EMULATED_MODEL,), (*_EMULATED_FLAGS, *flags)

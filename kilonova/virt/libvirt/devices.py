@@ -112,7 +112,7 @@ def _in_use(domain: Domain, device: Device) -> str | None:
 
 
 def _find(domain: Domain, device: Device, *, inactive: bool = False) -> str | None:
-    """The XML of a device in a domain or in its definition."""
+    """Return the XML of a device in a domain or in its definition."""
     xml = domains.xml(domain, inactive=inactive)
     if isinstance(device, Disk):
         found = xml.find(f"devices/disk[serial='{device.volume_id}']")

@@ -21,7 +21,7 @@ _NEEDS_ROUND_SIZE: Final = ("cpu/numa", "memoryBacking", "os[@firmware='efi']", 
 
 
 def made_reliable(host: Hypervisor, xml: str, memory_mb: int) -> str:
-    """The XML of a new domain, with an odd size of memory if it needs one and can have one."""
+    """Return the XML of a new domain, with an odd size of memory if it needs one and can have one."""
     domain = ET.fromstring(xml)
     if is_reliable(host, domain) or any(map(domain.findall, _NEEDS_ROUND_SIZE)):
         return xml
@@ -32,7 +32,10 @@ def made_reliable(host: Hypervisor, xml: str, memory_mb: int) -> str:
 
 
 def is_reliable(host: Hypervisor, domain: ET.Element) -> bool:
-    """Whether QEMU notices all writes of the guest. If it does not, the guest must be paused while it is sent."""
+    """Return whether QEMU notices all writes of the guest.
+
+    If it does not, the guest must be paused while it is sent.
+    """
     if domain.get("type") != "qemu" or domain.findall(_COMMAND_LINE):
         return True
     return bool(host.connection.get().getVersion() >= _FIXED_IN)

@@ -63,7 +63,7 @@ def write_config_drive(host: Hypervisor, spec: GuestSpec, drives: Sequence[Drive
 
 
 def file_name(spec: GuestSpec, disk: Disk) -> str:
-    """The name of a local disk of the spec in the guest's directory."""
+    """Return the name of a local disk of the spec in the guest's directory."""
     ephemeral = _ephemeral_disks(spec)
     if disk in ephemeral:
         return f"disk.eph{ephemeral.index(disk)}"

@@ -30,7 +30,7 @@ def domain_xml(
     cells: Sequence[CellFacts] = (),
     mounts: Mapping[str, Path] = {},
 ) -> str:
-    """The whole domain. serial_port: the TCP port of its serial console. cells: the NUMA nodes of the host.
+    """Return the whole domain. serial_port: the TCP port of its serial console. cells: the NUMA nodes of the host.
 
     mounts: where the host has mounted the guest's shares, by their tags.
     """
@@ -52,17 +52,17 @@ def domain_xml(
 
 
 def disk_xml(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collection[str]) -> str:
-    """One more disk. taken: the targets of the domain's disks, such as vda."""
+    """Return one more disk. taken: the targets of the domain's disks, such as vda."""
     return as_text(storage_xml.disk(host, spec, drive, taken))
 
 
 def interface_xml(host: Hypervisor, spec: GuestSpec, vif: Vif) -> str:
-    """One more interface, on the tap that `interfaces.plug` makes."""
+    """Return one more interface, on the tap that `interfaces.plug` makes."""
     return as_text(_interface(host, spec, vif))
 
 
 def queues(host: Hypervisor, spec: GuestSpec) -> int:
-    """The number of queues of each of the guest's interfaces."""
+    """Return the number of queues of each of the guest's interfaces."""
     if properties.MULTIQUEUE.of(spec) and properties.VIF_MODEL.of(spec) == "virtio":
         return min(spec.vcpus, host.settings.max_queues or spec.vcpus, _MOST_TAP_QUEUES)
     return 1

@@ -22,18 +22,18 @@ _POLL_SECONDS: Final = 0.1
 
 
 def name(server: str) -> str:
-    """The name of a guest's domain. The domain's uuid is the server's."""
+    """Return the name of a guest's domain. The domain's uuid is the server's."""
     return f"kn-{server}"
 
 
 def find(host: Hypervisor, server: str) -> Domain | None:
-    """The domain of a guest, if the host has it."""
+    """Return the domain of a guest, if the host has it."""
     domain = _look_up(host, server)
     return domain if domain is not None and _has_record(domain) else None
 
 
 def is_foreign(host: Hypervisor, server: str) -> bool:
-    """Whether the host has a domain with the server's uuid that Kilonova did not create."""
+    """Return whether the host has a domain with the server's uuid that Kilonova did not create."""
     domain, xml_text = _look_up(host, server), None
     with ignoring(libvirt.VIR_ERR_NO_DOMAIN):
         xml_text = None if domain is None else domain.XMLDesc()
@@ -57,7 +57,7 @@ def _look_up(host: Hypervisor, server: str) -> Domain | None:
 
 
 def get(host: Hypervisor, server: str) -> Domain:
-    """The domain of a guest. Raises GuestNotFound."""
+    """Return the domain of a guest. Raises GuestNotFound."""
     domain = find(host, server)
     if domain is None:
         raise GuestNotFound(server=server)
@@ -65,7 +65,7 @@ def get(host: Hypervisor, server: str) -> Domain:
 
 
 def all_of(host: Hypervisor) -> list[tuple[Domain, Record]]:
-    """The domains of all guests of a host, with their records."""
+    """Return the domains of all guests of a host, with their records."""
     found = []
     for domain in host.connection.get().listAllDomains():
         with ignoring(libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_DOMAIN_METADATA):
@@ -85,18 +85,18 @@ def keep_record(domain: Domain, changed: Record) -> None:
 
 
 def scope(domain: Domain) -> int:
-    """The flags that apply a change to the running domain and to its definition, as far as these exist."""
+    """Return the flags that apply a change to the running domain and to its definition, as far as these exist."""
     live = libvirt.VIR_DOMAIN_AFFECT_LIVE if domain.isActive() else 0
     return int(live | (libvirt.VIR_DOMAIN_AFFECT_CONFIG if domain.isPersistent() else 0))
 
 
 def xml(domain: Domain, *, inactive: bool = False) -> ET.Element:
-    """The domain as it is now, or its definition for the next start."""
+    """Return the domain as it is now, or its definition for the next start."""
     return ET.fromstring(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE if inactive else 0))
 
 
 def disk_files(domain: ET.Element) -> dict[Path, str]:
-    """The targets, such as vda, of the disks in a domain's XML that are files."""
+    """Return the targets, such as vda, of the disks in a domain's XML that are files."""
     return {
         Path(source.attrib["file"]): target.attrib["dev"]
         for disk in domain.iterfind("devices/disk")
@@ -106,7 +106,7 @@ def disk_files(domain: ET.Element) -> dict[Path, str]:
 
 
 def power_state(domain: Domain) -> int:
-    """A number of `core.states`. A domain that is shutting down still runs."""
+    """Return a number of `core.states`. A domain that is shutting down still runs."""
     now, _reason = domain.state()
     if now == libvirt.VIR_DOMAIN_SHUTOFF:
         return states.POWER_SUSPENDED if domain.hasManagedSaveImage() else states.SHUTDOWN
@@ -118,7 +118,7 @@ def power_state(domain: Domain) -> int:
 
 
 def state(domain: Domain) -> GuestState:
-    """The guest of a domain as it is now."""
+    """Return the guest of a domain as it is now."""
     return GuestState(domain.UUIDString(), record_of(domain).spec.name, power_state(domain))
 
 
@@ -142,7 +142,7 @@ def undefine(domain: Domain) -> None:
 
 
 def wait_until(reached: Callable[[], object], seconds: float) -> bool:
-    """Whether a condition comes true within some seconds."""
+    """Return whether a condition comes true within some seconds."""
     deadline = clock.monotonic() + seconds
     while not reached():
         if clock.monotonic() >= deadline:

@@ -43,7 +43,7 @@ T = TypeVar("T")
 
 
 def _asks(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[Concatenate[LibvirtDriver, str, P], T]:
-    """The method for a function of a host."""
+    """Return the method for a function of a host."""
 
     def method(driver: LibvirtDriver, host: str, /, *args: P.args, **kwargs: P.kwargs) -> T:
         with errors.translated(_server(args) if args else host):
@@ -53,7 +53,10 @@ def _asks(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[Concate
 
 
 def _changes(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[Concatenate[LibvirtDriver, str, P], T]:
-    """The method for a function that changes a guest. `Watch` does not tell of the states that it passes through."""
+    """Return the method for a function that changes a guest.
+
+    `Watch` does not tell of the states that it passes through.
+    """
 
     def method(driver: LibvirtDriver, host: str, /, *args: P.args, **kwargs: P.kwargs) -> T:
         hypervisor, server = driver.hypervisor(host), _server(args)
@@ -64,7 +67,7 @@ def _changes(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[Conc
 
 
 def _server(args: Sequence[object]) -> str:
-    """The server that a call is about: that of its spec, or else its first argument."""
+    """Return the server that a call is about: that of its spec, or else its first argument."""
     return next((arg.uuid for arg in args if isinstance(arg, GuestSpec)), None) or str(args[0])
 
 
@@ -92,7 +95,7 @@ class LibvirtDriver:
             threads.start(f"image-cache-{host.name}", partial(image_cache.keep_clean, host, self._closed))
 
     def hypervisor(self, host: str) -> Hypervisor:
-        """The host of a name. Raises HostUnknown."""
+        """Return the host of a name. Raises HostUnknown."""
         if host not in self._hosts:
             raise HostUnknown(host=host)
         return self._hosts[host]

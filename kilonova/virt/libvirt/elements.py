@@ -31,7 +31,7 @@ def put(parent: ET.Element, path: str, value: object) -> None:
 
 
 def as_text(element: ET.Element) -> str:
-    """The document that libvirt takes."""
+    """Return the document that libvirt takes."""
     return ET.tostring(element, encoding="unicode")
 
 

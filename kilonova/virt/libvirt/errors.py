@@ -49,7 +49,7 @@ def ignoring(*codes: int) -> Iterator[None]:
 
 
 def connection_lost(error: Any) -> bool:
-    """Whether the daemon died or hung during a call, which it may or may not have carried out."""
+    """Return whether the daemon died or hung during a call, which it may or may not have carried out."""
     if not isinstance(error, libvirt.libvirtError):
         return isinstance(error, HypervisorSilent)
     of_transport = error.get_error_domain() in (libvirt.VIR_FROM_RPC, libvirt.VIR_FROM_REMOTE)
@@ -58,6 +58,6 @@ def connection_lost(error: Any) -> bool:
 
 
 def reason(error: BaseException) -> str:
-    """The error for the owner of a server, without the paths and addresses of the host."""
+    """Return the error for the owner of a server, without the paths and addresses of the host."""
     text = getattr(error, "stderr", None) or getattr(error, "strerror", None) or error
     return _PLACE.sub("…", " ".join(str(text).split()))[:_LONGEST_REASON]

@@ -47,12 +47,12 @@ def identity(host: Hypervisor) -> HostIdentity:
 
 
 def capabilities(host: Hypervisor) -> frozenset[str]:
-    """The COMPUTE_* traits of the host."""
+    """Return the COMPUTE_* traits of the host."""
     return _machine(host).capabilities
 
 
 def cells(host: Hypervisor) -> tuple[CellFacts, ...]:
-    """The NUMA nodes of the host."""
+    """Return the NUMA nodes of the host."""
     return _machine(host).cells
 
 
@@ -62,7 +62,7 @@ def overhead_mb(host: Hypervisor) -> int:
 
 
 def state(host: Hypervisor) -> HostState:
-    """The sizes, devices and traits of the host."""
+    """Return the sizes, devices and traits of the host."""
     machine = _machine(host)
     disk = shutil.disk_usage(next(filter(Path.exists, (host.instances_path, *host.instances_path.parents))))
     local_gb = host.disk_gb or disk.total // _GIB
@@ -123,7 +123,7 @@ def _identity(host: Hypervisor, version: int, cpu_info: Mapping[str, Any]) -> Ho
 
 
 def _guest_cpu_flags(host: Hypervisor, of_domains: ET.Element) -> set[str]:
-    """The flags of the guests' CPU model, with those that the host and the options add and remove."""
+    """Return the flags of the guests' CPU model, with those that the host and the options add and remove."""
     configured = cpu_model(host.settings)
     like_host = configured.get("mode", "").startswith("host-")
     layers = [*(of_domains.iterfind("cpu/mode[@name='host-model']") if like_host else ()), configured]

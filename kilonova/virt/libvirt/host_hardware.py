@@ -14,7 +14,7 @@ from kilonova.virt.host import CellFacts
 
 
 def cpu_info(capabilities: ET.Element) -> dict[str, Any]:
-    """The host's CPU as the API shows it."""
+    """Return the host's CPU as the API shows it."""
     topology = {"cells": len(cells(capabilities))}
     for found in capabilities.iterfind("host/cpu/topology"):
         topology |= {level: int(found.attrib[level]) for level in ("sockets", "cores", "threads")}
@@ -26,7 +26,7 @@ def cpu_info(capabilities: ET.Element) -> dict[str, Any]:
 
 
 def cells(capabilities: ET.Element) -> tuple[CellFacts, ...]:
-    """The NUMA nodes, with the CPUs that are online."""
+    """Return the NUMA nodes, with the CPUs that are online."""
     return tuple(map(_cell, capabilities.iterfind("host/topology/cells/cell")))
 
 
@@ -44,7 +44,7 @@ def _cell(cell: ET.Element) -> CellFacts:
 
 
 def part_of(cell: CellFacts, fraction: float) -> CellFacts:
-    """A node with a part of its memory, for one of several hosts on a machine."""
+    """Return a node with a part of its memory, for one of several hosts on a machine."""
     pages = tuple((size, int(count * fraction)) for size, count in cell.pages)
     return replace(cell, memory_mb=int(cell.memory_mb * fraction), pages=pages)
 

@@ -51,7 +51,7 @@ _FLAG_OF_TRAIT: Final = {
 
 
 def compute_traits(settings: LibvirtSettings, domain_capabilities: ET.Element) -> frozenset[str]:
-    """The COMPUTE_* traits of what the driver can build on a host."""
+    """Return the COMPUTE_* traits of what the driver can build on a host."""
     paths = _IF_FOUND | (_TPM_IF_FOUND if settings.swtpm_enabled else {})
     names = [*_ALWAYS, *(name for name, path in paths.items() if domain_capabilities.find(path) is not None)]
     names += [f"{prefix}_{choice}" for prefix, row in _OF_CHOICES.items() for choice in row.values.choices]

@@ -56,25 +56,25 @@ class Hypervisor:
     disk_gb: int | None = None
 
     def may_clean(self, leftover: str) -> bool:
-        """Whether a clean-up may delete something. In report-only mode, it is logged instead."""
+        """Return whether a clean-up may delete something. In report-only mode, it is logged instead."""
         if self.settings.report_only:
             LOG.warning("%s on %s would be deleted without [reconcilers] report_only", leftover, self.name)
         return not self.settings.report_only
 
     def tap(self, port: str) -> str:
-        """The name of a port's tap. The network service finds it by the beginning of the port's id."""
+        """Return the name of a port's tap. The network service finds it by the beginning of the port's id."""
         return self.tap_prefix + port[:11]
 
     def directory(self, server: str) -> GuestDirectory:
-        """The files of a guest's current version."""
+        """Return the files of a guest's current version."""
         return GuestDirectory(self.instances_path / server)
 
     def other_versions(self, server: str = "*") -> list[GuestDirectory]:
-        """The versions of a guest, or of all guests, that resizes have set aside on this host."""
+        """Return the versions of a guest, or of all guests, that resizes have set aside on this host."""
         found = (GuestDirectory(path) for path in sorted(self.instances_path.glob(f"{server}.*")) if path.is_dir())
         return [directory for directory in found if directory.owner == self.name]
 
     def console_socket(self, server: str, kind: ConsoleKind) -> Path:
-        """The unix socket of a console, on a host that has a `socket_dir`."""
+        """Return the unix socket of a console, on a host that has a `socket_dir`."""
         assert self.socket_dir is not None
         return self.socket_dir / f"{server}.{kind}"

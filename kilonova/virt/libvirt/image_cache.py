@@ -29,14 +29,17 @@ _LEAST_AGE: Final = 600  # seconds; an image that was just fetched has no overla
 
 
 def path_of(host: Hypervisor, image: str) -> Path:
-    """The place of an image. Raises ImageRefused for a path in place of an id, as a user may put in `kernel_id`."""
+    """Return the place of an image.
+
+    Raises ImageRefused for a path in place of an id, as a user may put in `kernel_id`.
+    """
     if not _ID.fullmatch(image):
         raise checks.ImageRefused(why=f"{image!r} is not the id of an image")
     return host.instances_path / IMAGE_CACHE / image
 
 
 def fetch(host: Hypervisor, image: str, limit: int | None = None) -> Path:
-    """The file of an image, which is downloaded once. limit: the largest disk allowed, in bytes.
+    """Return the file of an image, which is downloaded once. limit: the largest disk allowed, in bytes.
 
     Raises ImageRefused, OSError, and the errors of `Sources.image`.
     """
@@ -62,7 +65,7 @@ def create_overlay(host: Hypervisor, image: str, path: Path, size: int | None) -
 
 
 def image_below(disk: Path) -> str | None:
-    """The id of the image on which a local disk is an overlay."""
+    """Return the id of the image on which a local disk is an overlay."""
     backing = qemu_img.info(disk, "qcow2").backing_file
     return Path(backing).name if backing else None
 
@@ -120,7 +123,7 @@ def remove_unused(host: Hypervisor) -> None:
 
 
 def _is_qcow2_disk(path: Path) -> bool:
-    """Whether a file is a disk that can have a backing file. Config drives and some disks of Nova are raw."""
+    """Return whether a file is a disk that can have a backing file. Config drives and some disks of Nova are raw."""
     if path.suffix == files.PARTIAL or path.is_dir():
         return False
     with path.open("rb") as file:

@@ -66,12 +66,15 @@ def plugged(host: Hypervisor) -> dict[str, tuple[str, str]]:
 
 
 def with_carrier(host: Hypervisor) -> set[str]:
-    """The names of the links that have a carrier. A tap has one while a process has it open."""
+    """Return the names of the links that have a carrier. A tap has one while a process has it open."""
     return {name for name, link in _links(host).items() if "LOWER_UP" in link.get("flags", ())}
 
 
 def element_of(domain: ET.Element, vif: Vif) -> ET.Element | None:
-    """The device of a port in the XML of a domain. Not by its MAC address, which is unique only in its network."""
+    """Return the device of a port in the XML of a domain.
+
+    Not by its MAC address, which is unique only in its network.
+    """
     if vif.vif_type in sr_iov.VIF_TYPES:
         return sr_iov.find(domain, vif)
     for interface in domain.iterfind("devices/interface"):

@@ -40,7 +40,7 @@ def usage(host: Hypervisor) -> Usage:
 
 
 def held(host: Hypervisor) -> list[Held]:
-    """The CPUs, memory pages and devices that guests have for themselves."""
+    """Return the CPUs, memory pages and devices that guests have for themselves."""
     return [
         Held(name, spec.numa_topology, spec.pci_devices)
         for name, spec in _specs(host).items()
@@ -49,7 +49,7 @@ def held(host: Hypervisor) -> list[Held]:
 
 
 def _specs(host: Hypervisor) -> dict[str, GuestSpec]:
-    """The guests by server, and the versions that resizes have set aside by the names of their directories."""
+    """Return the guests by server, and the versions that resizes have set aside by the names of their directories."""
     specs = {noted.spec.uuid: noted.spec for _, noted in domains.all_of(host)}
     for version in host.other_versions():
         with suppress(FileNotFoundError):

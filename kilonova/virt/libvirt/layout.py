@@ -98,7 +98,10 @@ class GuestDirectory:
         self._write(_VERSION, version)
 
     def belongs_to(self, host: str) -> bool:
-        """Whether the host may delete it. One with a guest's files and without an owner was made by someone else."""
+        """Return whether the host may delete it.
+
+        One with a guest's files and without an owner was made by someone else.
+        """
         owner = self.owner
         return owner == host or (owner is None and set(self.data) <= {self.tpm.name})
 

@@ -29,6 +29,9 @@ def sweep(host: Hypervisor) -> None:
 
 
 def with_files(host: Hypervisor) -> set[str]:
-    """The servers of which the host owns a directory. Only the control plane knows whether they still need it."""
+    """Return the servers of which the host owns a directory.
+
+    Only the control plane knows whether they still need it.
+    """
     owned = (path for path in host.instances_path.glob("*/") if layout.GuestDirectory(path).owner == host.name)
     return {server for path in owned if ids.is_uuid_like(server := path.name.partition(".")[0])}

@@ -114,7 +114,7 @@ def define_with(host: Hypervisor, record: Record, drives: Sequence[Drive]) -> Do
 
 
 def describe(host: Hypervisor, record: Record, drives: Sequence[Drive]) -> str:
-    """The XML of a guest's domain on this host."""
+    """Return the XML of a guest's domain on this host."""
     mounts = {share.tag: shares.mount_point(host, share) for share in record.spec.shares}
     port, cells = consoles.free_serial_port(host), host_facts.cells(host)
     xml = domain_xml.domain_xml(host, record, drives, serial_port=port, cells=cells, mounts=mounts)
@@ -194,6 +194,6 @@ def _undone_on_failure(host: Hypervisor, spec: GuestSpec, *, new: bool) -> Itera
 
 
 def _lock(host: Hypervisor, server: str) -> threading.RLock:
-    """Keeps a removal out of the short steps of a start. It is never held while disks are made."""
+    """Keep a removal out of the short steps of a start. It is never held while disks are made."""
     with _locks_lock:
         return _locks.setdefault((host, server), threading.RLock())

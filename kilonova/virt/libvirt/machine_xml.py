@@ -23,7 +23,10 @@ _PRODUCT: Final = "OpenStack Compute"  # cloud-init looks for the metadata servi
 
 
 def machine_type(host: Hypervisor, spec: GuestSpec) -> str:
-    """The image's machine type, else the host's. Raises GuestAborted if the image's lacks what the guest needs."""
+    """Return the image's machine type, else the host's.
+
+    Raises GuestAborted if the image's lacks what the guest needs.
+    """
     asked = properties.MACHINE.of(spec)
     machine: str = asked or lookup(host.settings.hw_machine_type, ARCHITECTURE) or "pc"
     if "q35" in machine or not (properties.SECURE_BOOT.of(spec) == "required" or properties.IOMMU.of(spec)):
@@ -34,7 +37,7 @@ def machine_type(host: Hypervisor, spec: GuestSpec) -> str:
 
 
 def is_q35(host: Hypervisor, spec: GuestSpec) -> bool:
-    """Whether the guest has PCIe, and no IDE."""
+    """Return whether the guest has PCIe, and no IDE."""
     return "q35" in machine_type(host, spec)
 
 

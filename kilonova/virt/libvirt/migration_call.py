@@ -20,7 +20,7 @@ LOG = logging.getLogger(__name__)
 
 
 def parameters(host: Hypervisor, domain: Domain, to: Destination) -> dict[str, Any]:
-    """The parameters of libvirt's call. Raises CannotMigrate."""
+    """Return the parameters of libvirt's call. Raises CannotMigrate."""
     running, directory = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_MIGRATABLE), host.directory(domain.UUIDString())
     xml = migration_xml.for_destination(running, to.domain, str(directory.path), to.directory)
     given = {

@@ -86,7 +86,7 @@ def allowed_downtime(settings: LibvirtSettings, plan: Plan, seconds: float) -> i
 
 
 def _job(domain: Domain) -> Mapping[str, Any]:
-    """The statistics of the domain's migration; none if libvirt is not sending it."""
+    """Return the statistics of the domain's migration; none if libvirt is not sending it."""
     with errors.ignoring(libvirt.VIR_ERR_OPERATION_INVALID):  # the domain is off
         job: dict[str, Any] = domain.jobStats()
         if job.get("operation") == libvirt.VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT:
@@ -154,7 +154,7 @@ class _Look:
         return Progress("post-copy", seconds=self._seconds)
 
     def _verdict(self, error: BaseException | None) -> Progress:
-        """The job is over, and libvirt does not say that it has succeeded."""
+        """Return the job is over, and libvirt does not say that it has succeeded."""
         if self.note.phase == "post-copy" or (there := self._ask_destination()) == "arrived":
             return self._left()
         state, _reason = self.domain.state()

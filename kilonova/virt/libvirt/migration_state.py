@@ -86,7 +86,7 @@ _decode = msgspec.json.Decoder(Note).decode
 
 
 def read_note(path: Path, migration: str | None = None) -> Note | None:
-    """The note in a file, unless it is about another migration."""
+    """Return the note in a file, unless it is about another migration."""
     try:
         note: Note = _decode(path.read_bytes())
     except FileNotFoundError:
@@ -97,7 +97,7 @@ def read_note(path: Path, migration: str | None = None) -> Note | None:
 
 
 def note_path(host: Hypervisor, server: str) -> Path:
-    """The file of a host's note."""
+    """Return the file of a host's note."""
     return host.directory(server).migration_note(host.name)
 
 
@@ -108,13 +108,16 @@ def write_note(host: Hypervisor, server: str, note: Note) -> None:
 
 
 def is_under_way(host: Hypervisor, server: str) -> bool:
-    """Whether the host sends the guest or waits for it."""
+    """Return whether the host sends the guest or waits for it."""
     note = read_note(note_path(host, server))
     return not note.landed if isinstance(note, Incoming) else note is not None
 
 
 def kernel_id() -> str:
-    """The same text for all hosts on one machine. They share a page cache, so any file is safe for them to share."""
+    """Return the same text for all hosts on one machine.
+
+    They share a page cache, so any file is safe for them to share.
+    """
     return _BOOT_ID.read_text().strip()
 
 
@@ -127,7 +130,10 @@ def has_arrived(domain: Domain) -> bool:
 
 
 def in_post_copy(domain: Domain) -> bool:
-    """Whether the guest runs on the destination, which still lacks a part of its memory. For the domain of either."""
+    """Return whether the guest runs on the destination, which still lacks a part of its memory.
+
+    For the domain of either.
+    """
     return post_copy_interrupted(domain) or domain.state() in (
         [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_POSTCOPY],
         [libvirt.VIR_DOMAIN_RUNNING, libvirt.VIR_DOMAIN_RUNNING_POSTCOPY],
@@ -135,7 +141,7 @@ def in_post_copy(domain: Domain) -> bool:
 
 
 def post_copy_interrupted(domain: Domain) -> bool:
-    """Whether the two hosts have lost their connection during post-copy."""
+    """Return whether the two hosts have lost their connection during post-copy."""
     return domain.state() in (
         [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_POSTCOPY_FAILED],
         [libvirt.VIR_DOMAIN_RUNNING, getattr(libvirt, "VIR_DOMAIN_RUNNING_POSTCOPY_FAILED", None)],  # since 8.5

@@ -41,7 +41,7 @@ _DEVICES: Final = (
 
 
 def for_destination(running: str, offered: str, directory: str, new_directory: str) -> str:
-    """The XML of the running domain, rewritten. Raises CannotMigrate if the offer lacks one of its devices."""
+    """Return the XML of the running domain, rewritten. Raises CannotMigrate if the offer lacks one of its devices."""
     domain, offer = ET.fromstring(running), ET.fromstring(offered)
     if _page_sizes(domain) != _page_sizes(offer):
         raise CannotMigrate(reason="the destination offers memory pages of another size")

@@ -91,7 +91,7 @@ def _aside(host: Hypervisor, server: str, mark: str) -> GuestDirectory:
 
 
 def _find(host: Hypervisor, server: str, migration: str, version: Version) -> GuestDirectory | None:
-    """The directory of a version, if it is this host's."""
+    """Return the directory of a version, if it is this host's."""
     mark, current = _mark(migration, version), host.directory(server)
     directory = current if current.version == mark else _aside(host, server, mark)
     return directory if directory.path.exists() and directory.belongs_to(host.name) else None

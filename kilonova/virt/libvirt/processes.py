@@ -23,7 +23,7 @@ def uptime(server: str) -> int | None:
 
 
 def of_guest(server: str) -> Iterator[int]:
-    """The ids of a guest's QEMU processes."""
+    """Yield the ids of a guest's QEMU processes."""
     name = f"\0-name\0guest={domains.name(server)},".encode()
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):

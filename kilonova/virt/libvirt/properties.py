@@ -28,7 +28,7 @@ class Property:
     default: str | None = None
 
     def of(self, spec: GuestSpec) -> Any:
-        """The guest's value, else the default, else None. Raises GuestAborted for an invalid one."""
+        """Return the guest's value, else the default, else None. Raises GuestAborted for an invalid one."""
         for name in self.names.split():
             source = (spec.flavor.get("extra_specs") or {}) if ":" in name else spec.image.properties
             if source.get(name) not in (None, ""):

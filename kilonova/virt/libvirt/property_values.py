@@ -27,13 +27,13 @@ def one_of(*same: str, **renamed: Any) -> Values:
 
 
 def flag(true: Any = True, false: Any = False) -> Values:
-    """A boolean, with what each of its values becomes."""
+    """Return a boolean, with what each of its values becomes."""
     words = dict.fromkeys(_TRUE, true) | dict.fromkeys(_FALSE, false)
     return Values("true, false", lambda text: words[text.lower()], {"true": true, "false": false})
 
 
 def number(least: int = 0, most: int | None = None) -> Values:
-    """An integer within bounds."""
+    """Return an integer within bounds."""
 
     def parse(text: str) -> int:
         value = int(text)
@@ -45,7 +45,7 @@ def number(least: int = 0, most: int | None = None) -> Values:
 
 
 def matching(pattern: str, description: str) -> Values:
-    """A text that matches a regular expression."""
+    """Return a text that matches a regular expression."""
 
     def parse(text: str) -> str:
         if not re.fullmatch(pattern, text):

@@ -31,12 +31,12 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @classmethod
     def of(cls, spec: GuestSpec, rescue_image: str | None = None) -> Record:
-        """The record of a guest that is about to be defined."""
+        """Return the record of a guest that is about to be defined."""
         return cls(_without_secrets(spec), rescue_image)
 
 
 def element(record: Record, *, qualified: bool = True) -> ET.Element:
-    """The child of a domain's <metadata>. libvirt's `setMetadata` takes it without its namespace."""
+    """Return the child of a domain's <metadata>. libvirt's `setMetadata` takes it without its namespace."""
     made = ET.Element(f"{{{NAMESPACE}}}guest" if qualified else "guest")
     public = replace(record, spec=_without_secrets(record.spec))
     made.text = json.dumps(msgspec.to_builtins(public))  # ASCII, since XML forbids some characters that names may have
@@ -44,12 +44,12 @@ def element(record: Record, *, qualified: bool = True) -> ET.Element:
 
 
 def from_element(found: ET.Element) -> Record:
-    """The reverse of `element`."""
+    """Return the reverse of `element`."""
     return msgspec.json.decode(found.text or "", type=Record)
 
 
 def from_xml(domain_xml: str) -> Record | None:
-    """The record in the XML of a domain; None for a domain that this driver has not made."""
+    """Return the record in the XML of a domain; None for a domain that this driver has not made."""
     found = ET.fromstring(domain_xml).find(f"metadata/{{{NAMESPACE}}}guest")
     return None if found is None else from_element(found)
 

@@ -110,18 +110,18 @@ class LibvirtSettings:
         return self.virt_type == "qemu"
 
     def peer_uri(self, address: str) -> str:
-        """The URI by which other hosts reach the libvirt of this one, which has this address."""
+        """Return the URI by which other hosts reach the libvirt of this one, which has this address."""
         template = self.live_migration_uri or f"qemu+{self.live_migration_scheme or 'tcp'}://%s/system"
         return template.replace("%s", bracketed(address))
 
 
 def bracketed(address: str) -> str:
-    """An address as URIs have it."""
+    """Return an address as URIs have it."""
     return f"[{address}]" if ":" in address else address
 
 
 def lookup(pairs: tuple[str, ...], key: str) -> str | None:
-    """The value of a key in an option that is a list of key=value."""
+    """Return the value of a key in an option that is a list of key=value."""
     return dict(pair.split("=", 1) for pair in pairs).get(key)
 
 

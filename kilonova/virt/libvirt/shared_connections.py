@@ -53,7 +53,7 @@ class Use:
 
 
 def uses(host: Hypervisor, server: str, device: str) -> list[Use]:
-    """The recorded uses of a guest. device: a pattern."""
+    """Return the recorded uses of a guest. device: a pattern."""
     return [Use(marker) for marker in _directory(host).glob(f"*/{server}.{device}")]
 
 

@@ -16,7 +16,7 @@ from kilonova.virt.libvirt.shared_connections import Use
 
 
 def mount_point(host: Hypervisor, share: Share) -> Path:
-    """The directory that virtiofsd serves to the guest."""
+    """Return the directory that virtiofsd serves to the guest."""
     return shared_connections.mount_point(host, share.export)
 
 

@@ -16,7 +16,7 @@ _ADDRESS: Final = re.compile(r"(?P<domain>[0-9a-f]{4}):(?P<bus>[0-9a-f]{2}):(?P<
 
 
 def device(vif: Vif) -> ET.Element:
-    """The port in a domain. libvirt gives a virtual function its MAC address and VLAN. GuestAborted."""
+    """Return the port in a domain. libvirt gives a virtual function its MAC address and VLAN. GuestAborted."""
     address = _address(vif)
     if not address or vif.vnic_type not in ("direct", "direct-physical"):
         raise GuestAborted(reason=f"SR-IOV port {vif.id} needs a direct vnic_type and a pci_slot in its profile")
@@ -33,7 +33,7 @@ def device(vif: Vif) -> ET.Element:
 
 
 def find(domain: ET.Element, vif: Vif) -> ET.Element | None:
-    """The device of a port in the XML of a domain."""
+    """Return the device of a port in the XML of a domain."""
     conditions = "".join(f"[@{part}='{value}']" for part, value in _address(vif).items())
     return domain.find(f"devices/*/source/address{conditions}/../..") if conditions else None
 

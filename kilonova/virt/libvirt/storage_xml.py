@@ -53,7 +53,10 @@ def add_shares(domain: ET.Element, mounts: Mapping[str, Path]) -> None:
 
 
 def disk(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collection[str]) -> ET.Element:
-    """A <disk> whose target is none of those that are taken. Raises GuestAborted if its bus has no place for it."""
+    """Return a <disk> whose target is none of those that are taken.
+
+    Raises GuestAborted if its bus has no place for it.
+    """
     settings, bus = host.settings, _bus(host, spec, drive)
     place = _free_place(drive, bus, taken)
     element = ET.Element("disk", type=drive.type, device=drive.device)
@@ -94,7 +97,7 @@ def _bus(host: Hypervisor, spec: GuestSpec, drive: Drive) -> str:
 
 
 def _named_place(drive: Drive) -> int | None:
-    """The place that the device name asks for: 1 for /dev/vdb."""
+    """Return the place that the device name asks for: 1 for /dev/vdb."""
     letters = _DEVICE_PREFIX.sub("", drive.disk.device or "")
     return _LETTERS.index(letters) if letters in _LETTERS else None
 
@@ -108,7 +111,7 @@ def _free_place(drive: Drive, bus: str, taken: Collection[str]) -> int:
 
 
 def _naming_order(drive: Drive) -> tuple[bool, bool, bool, int]:
-    """A rescue disk comes first, unless it names its bus: then the guest's own disks keep their names."""
+    """Return a rescue disk comes first, unless it names its bus: then the guest's own disks keep their names."""
     leads, named = drive.role == "rescue" and not drive.disk.bus, _named_place(drive)
     return not leads, drive.role != "root", named is None, named or 0
 

@@ -32,7 +32,7 @@ class Origin(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, host: Hypervisor, server: str) -> Origin:
-        """The current version of a guest."""
+        """Return the current version of a guest."""
         directory = host.directory(server)
         address = host.settings.migration_inbound_addr or host.settings.my_ip or host.address
         return cls(host.name, address.replace("%s", host.name), str(directory.path), directory.data)

@@ -31,7 +31,7 @@ def shut_down(connections: Sequence[Connection], timeout: float) -> None:
 
 
 def _press_buttons(connection: Connection) -> bool:
-    """Returns whether guests may still run."""
+    """Return whether guests may still run."""
     try:
         active = connection.get().listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE)
     except (HypervisorSilent, libvirt.libvirtError):
@@ -45,7 +45,7 @@ def _press_buttons(connection: Connection) -> bool:
 
 
 def is_migrating(host: Hypervisor) -> bool:
-    """Whether a guest is leaving the host. Its memory cannot be saved then."""
+    """Return whether a guest is leaving the host. Its memory cannot be saved then."""
     for domain, _ in domains.all_of(host):
         with suppress(libvirt.libvirtError):  # it is off, or it arrives and its source has the job
             if domain.jobStats().get("operation") == libvirt.VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT:
@@ -54,7 +54,7 @@ def is_migrating(host: Hypervisor) -> bool:
 
 
 def memory_in_use(host: Hypervisor) -> int:
-    """The bytes that `save` writes at most."""
+    """Return the bytes that `save` writes at most."""
     return sum(record.spec.memory_mb << 20 for domain, record in domains.all_of(host) if domain.isActive())
 
 

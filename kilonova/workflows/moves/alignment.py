@@ -71,7 +71,10 @@ def hold_hosts(api: ApiContext, group: str | None, server: str, *hosts: str | No
 
 
 def compensated(act: StepFunction[Any, MoveState]) -> StepFunction[Any, MoveState]:
-    """The step function `act`. If another conductor adopts the workflow meanwhile, all is aligned after its end."""
+    """Return the step function `act`.
+
+    If another conductor adopts the workflow meanwhile, all is aligned after its end.
+    """
 
     def do(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
         run.on_fenced(partial(_align_all, api, run, run.state), at_end=True)
@@ -102,7 +105,10 @@ def _align_all(api: ApiContext, run: MoveRun, earlier: MoveState) -> None:
 
 
 def _own_allocations(api: ApiContext, server: Server, known: Iterable[Location | None]) -> Mapping[str, Any]:
-    """The allocations that a server needs, if it holds others. A reconciler claims a location that is unknown here."""
+    """Return the allocations that a server needs, if it holds others.
+
+    A reconciler claims a location that is unknown here.
+    """
     if server.deleted or server.host is None:
         return {server.uuid: {}}
     if server.compute_id in api.placement.allocations(server.uuid)["allocations"]:

@@ -13,7 +13,7 @@ from kilonova.workflows.boot import ClaimedTwice
 
 
 def amounts(document: Doc) -> Resources:
-    """The amounts in an allocation request, or in Placement's answer about a consumer."""
+    """Return the amounts in an allocation request, or in Placement's answer about a consumer."""
     return {provider: dict(row["resources"]) for provider, row in document["allocations"].items()}
 
 

@@ -49,12 +49,12 @@ _OF_BINDING: Final = ("vnic_type", "vif_type", "details", "profile", "resources"
 
 
 def disks_at_destination(run: MoveRun) -> tuple[Disk, ...]:
-    """The guest's disks with the connections of the destination."""
+    """Return the guest's disks with the connections of the destination."""
     return tuple(disks.disk_of(device) for device in run.state.devices)
 
 
 def guest_at_destination(api: ApiContext, run: MoveRun) -> GuestSpec:
-    """The guest with the flavor and the connections that it has at the destination."""
+    """Return the guest with the flavor and the connections that it has at the destination."""
     extra = servers.extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
     extra = msgspec.structs.replace(extra, pci_requests=destination_of(run).pci_requests)
     password = api.passwords.open(run.params.sealed_password) if run.params.sealed_password else None
@@ -63,7 +63,7 @@ def guest_at_destination(api: ApiContext, run: MoveRun) -> GuestSpec:
 
 
 def device_providers(run: MoveRun, guest: GuestSpec) -> dict[str, list[str]]:
-    """The providers that were claimed for each of the guest's requests for PCI devices."""
+    """Return the providers that were claimed for each of the guest's requests for PCI devices."""
     mappings = json.loads(selection_of(run).allocation_request).get("mappings") or {}
     return providers_of(guest.pci_requests, mappings) if guest.pci_requests else {}
 
@@ -166,7 +166,7 @@ def disconnect_source(api: ApiContext, run: MoveRun) -> None:
 
 
 def state_after(run: MoveRun, failure: Failure | None = None) -> dict[str, Any]:
-    """The states of a server at its destination. failure: of a step after `switch`."""
+    """Return the states of a server at its destination. failure: of a step after `switch`."""
     if failure is not None and failure.step == RUN.name:
         return {"vm_state": states.ERROR}
     if run.params.stopped:

@@ -124,7 +124,7 @@ def _more_to_come(api: ApiContext, run: BatchRun, batch: Batch) -> bool:
 
 
 def _examined(api: ApiContext, run: BatchRun, batch: Batch, member: Member, server: Server | None) -> Member:
-    """A member whose turn has come. It is ready to move if the result is "waiting" and its `reason` is None."""
+    """Return a member whose turn has come. It is ready to move if the result is "waiting" and its `reason` is None."""
     kind = KINDS[batch.kind]
     if server is None or server.host is None or (server.host == batch.host) == kind.inwards:
         return replace(member, status="gone", reason=None)
@@ -144,7 +144,7 @@ def _busy(member: Member, reason: str) -> Member:
 
 
 def _followed(api: ApiContext, run: BatchRun, member: Member, server: Server | None) -> Member:
-    """A member as its migration is now. A cold migration that has finished is confirmed."""
+    """Return a member as its migration is now. A cold migration that has finished is confirmed."""
     with api.cells.database(run.database).read() as connection:
         migration = migrations.by_uuid(connection, member.migration or "")
     if server is None or migration is None:
@@ -186,7 +186,7 @@ def _store(
 def _started(
     api: ApiContext, run: BatchRun, connection: Connection, batch: Batch, member: Member, server: Server
 ) -> Member:
-    """The member with its move. If its server has changed since it was examined, it goes on waiting."""
+    """Return the member with its move. If its server has changed since it was examined, it goes on waiting."""
     kind, ctx = KINDS[batch.kind], _request(run)
     way = kind.ways[server.vm_state]
     params = Move(ids.new_uuid(), batch.host if kind.inwards else None, stopped=server.vm_state == states.STOPPED)
@@ -202,13 +202,13 @@ def _started(
 
 
 def _request(run: BatchRun) -> Context:
-    """The administrator in a new request, because instance actions are known by the id of theirs."""
+    """Return the administrator in a new request, because instance actions are known by the id of theirs."""
     own = {"request_id": ids.new_request_id(), "global_request_id": run.ctx.request_id}
     return from_message(run.ctx.to_message() | own, overwrite=False)
 
 
 def ended(_api: ApiContext, run: BatchRun, failure: Failure | None = None) -> Write:
-    """The batch is done, cancelled or failed. Servers that have not had their turn stay."""
+    """Return the batch is done, cancelled or failed. Servers that have not had their turn stay."""
 
     def write(connection: Connection) -> None:
         batch = move_batches.read(connection, run.subject, lock=True)

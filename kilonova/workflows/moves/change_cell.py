@@ -100,7 +100,7 @@ def finish(api: ApiContext, run: CellRun, _failure: Failure | None = None) -> Wr
 
 
 def not_frozen(api: ApiContext, run: CellRun, _failure: Failure) -> Write:
-    """The rows stay where they are."""
+    """Return the rows stay where they are."""
     return change_unless_overridden(api, run, {"task_state": None})
 
 

@@ -38,7 +38,7 @@ _VM_STATES: Final = {states.RUNNING: states.ACTIVE, states.POWER_PAUSED: states.
 
 @declare
 def confirm_resize() -> Workflow[NoParams, NoState]:
-    """Deletes the original guest of a resized server. The resize is confirmed even if that has to be done later."""
+    """Delete the original guest of a resized server. The resize is confirmed even if that has to be done later."""
     return Workflow("confirm_resize", NoParams, NoState, (DROP_ORIGINAL,), on_failed=confirmed_with_error)
 
 
@@ -88,7 +88,7 @@ def _confirmed(migration: Migration) -> Write:
 
 
 def confirmed_with_error(api: ApiContext, run: AnyRun, _failure: Failure) -> Write | None:
-    """The original may be half deleted, so the server cannot go back to it."""
+    """Return the original may be half deleted, so the server cannot go back to it."""
     migration = _unconfirmed(api, run)
     if migration is None:
         return None

@@ -127,19 +127,22 @@ def release(api: ApiContext, run: MoveRun) -> None:
 
 
 def evacuated(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> Write:
-    """The server is ACTIVE or STOPPED on its new host."""
+    """Return the server is ACTIVE or STOPPED on its new host."""
     values = arrival.state_after(run, failure) | {"launched_at": clock.utcnow()}
     return arrival.end_task(api, run, values, record(run, status="done"))
 
 
 def evacuated_with_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
-    """The server is on its new host, in ERROR if its guest does not run."""
+    """Return the server is on its new host, in ERROR if its guest does not run."""
     arrival.try_once(api, run, release)
     return evacuated(api, run, failure)
 
 
 def not_evacuated(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
-    """The server is in ERROR, and can be evacuated again. If a forced host has refused it, it keeps its state."""
+    """Return the server is in ERROR, and can be evacuated again.
+
+    If a forced host has refused it, it keeps its state.
+    """
     unscheduled = not run.state.selections
     kept = failure.code in ("cancelled", LeftAlready.code) or (unscheduled and run.params.forced)
     values = {} if kept else {"vm_state": states.ERROR}

@@ -123,7 +123,7 @@ def release_other_host(api: ApiContext, run: MoveRun) -> None:
 
 
 def ended(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> Write:
-    """The server keeps its state, on one host or the other, unless its guest may be lost."""
+    """Return the server keeps its state, on one host or the other, unless its guest may be lost."""
     values, code = live_guest.state_after(run), failure.code if failure else ""
     lost = "vm_state" in values
 
@@ -143,7 +143,7 @@ def _status(run: MoveRun, code: str) -> str:
 
 
 def _notified(run: MoveRun) -> list[str]:
-    """The notifications that depend on how the migration went."""
+    """Return the notifications that depend on how the migration went."""
     names = [f"{how}.{phase}" for how in live_guest.STEERINGS if how in run.notes for phase in ("start", "end")]
     if has_left(run):
         names.append("post.end")

@@ -79,7 +79,7 @@ def _compare_hypervisors(api: ApiContext, run: MoveRun) -> None:
 
 
 def _prepare_port(api: ApiContext, server: Server, vif: Vif, port: dict[str, Any] | None) -> Vif:
-    """The vif on the destination, `server.host`. port: None if the network service does not list it."""
+    """Return the vif on the destination, `server.host`. port: None if the network service does not list it."""
     if port is None:
         return port_binding.updated(vif, None)
     host, kind = server.host or "", vif.get("vnic_type", "normal")

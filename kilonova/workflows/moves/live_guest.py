@@ -48,12 +48,12 @@ class GuestLost(KilonovaError):
 
 
 def has_left(run: MoveRun) -> bool:
-    """Whether the guest belongs to the destination."""
+    """Return whether the guest belongs to the destination."""
     return _LEFT in run.notes
 
 
 def state_after(run: MoveRun) -> dict[str, Any]:
-    """The server's columns at the end. It is in ERROR unless a host has said that it runs the guest."""
+    """Return the server's columns at the end. It is in ERROR unless a host has said that it runs the guest."""
     if not has_left(run):
         return {"vm_state": states.ERROR} if _SILENT in run.notes else {}
     power = run.notes.get(_LANDED, states.NOSTATE)
@@ -155,7 +155,10 @@ def _follow(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
 
 
 def _steering(api: ApiContext, run: MoveRun) -> Steering | None:
-    """A host that is down aborts the migration. If both seem to be, the control plane may just have been away."""
+    """Return a host that is down aborts the migration.
+
+    If both seem to be, the control plane may just have been away.
+    """
     source, destination = (api.agent_of(host or "") for host in (source_host(run), destination_host(run)))
     if run.undoing or bool(source and source.up) != bool(destination and destination.up):
         return "abort"

@@ -60,7 +60,7 @@ _COPY_S = 24 * 3600.0  # large disks take hours, and an agent that is down is no
 
 @declare
 def resize() -> Workflow[Move, MoveState]:
-    """Starts a copy of a guest on another host or with another flavor. Its user then confirms or reverts that."""
+    """Start a copy of a guest on another host or with another flavor. Its user then confirms or reverts that."""
     steps = (
         SETTLE,
         Step("check", check_disks, NOTHING, why="Local disks cannot become smaller.", event="cold_migrate"),
@@ -104,7 +104,7 @@ def resize() -> Workflow[Move, MoveState]:
 
 @declare
 def revert_resize() -> Workflow[Move, MoveState]:
-    """Takes a resized server back to its original guest. After a failure it can still be confirmed or reverted."""
+    """Take a resized server back to its original guest. After a failure it can still be confirmed or reverted."""
     steps = (
         SETTLE,
         Step(
@@ -230,7 +230,7 @@ def release_copy(api: ApiContext, run: MoveRun) -> None:
 
 
 def resized(api: ApiContext, run: MoveRun, power_state: int | None = None) -> Write:
-    """The server waits for its user. The migration record keeps the source, for a revert."""
+    """Return the server waits for its user. The migration record keeps the source, for a revert."""
     _count_flavor(api, run, destination_of(run))
     values = arrival.state_after(run) | {"vm_state": states.RESIZED, "launched_at": clock.utcnow()}
     if power_state is not None:
@@ -246,19 +246,19 @@ def resized(api: ApiContext, run: MoveRun, power_state: int | None = None) -> Wr
 
 
 def resized_with_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
-    """The server waits for its user all the same, who can revert it if the copy does not run."""
+    """Return the server waits for its user all the same, who can revert it if the copy does not run."""
     arrival.try_once(api, run, arrival.disconnect_source)
     return resized(api, run, states.POWER_PAUSED if failure.step == "run" and not run.params.stopped else None)
 
 
 def not_resized(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
-    """The server keeps its state and its flavor."""
+    """Return the server keeps its state and its flavor."""
     _count_flavor(api, run)
     return arrival.end_task(api, run, {}, record(run, status="error"))
 
 
 def reverted(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> Write:
-    """The server is ACTIVE or STOPPED, as before the resize."""
+    """Return the server is ACTIVE or STOPPED, as before the resize."""
     _count_flavor(api, run, destination_of(run))
     return arrival.end_task(
         api, run, arrival.state_after(run, failure), record(run, status="reverted"), _into_cell(api, run)
@@ -266,14 +266,14 @@ def reverted(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> W
 
 
 def reverted_with_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
-    """The server has its original guest. It is in ERROR if that does not run."""
+    """Return the server has its original guest. It is in ERROR if that does not run."""
     guests.send_once(api, run, guest_discard, _discard_old_copy, source_host(run))
     arrival.try_once(api, run, release_copy)
     return reverted(api, run, failure)
 
 
 def not_reverted(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
-    """The server waits for its user again."""
+    """Return the server waits for its user again."""
     _count_flavor(api, run)
     return arrival.end_task(api, run, {}, record(run, status="finished"))
 

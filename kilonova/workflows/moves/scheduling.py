@@ -153,5 +153,5 @@ _CLAIM: Final[MoveStep] = Step(
 
 
 def on_each_host(*steps: MoveStep) -> Alternates[moves.Move, MoveState]:
-    """The step `claim` and these steps, tried on the scheduler's hosts until one takes the server."""
+    """Return the step `claim` and these steps, tried on the scheduler's hosts until one takes the server."""
     return Alternates((_CLAIM, *steps), next_candidate=lambda _api, run: run.attempt < len(run.state.selections))

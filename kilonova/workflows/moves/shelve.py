@@ -74,7 +74,7 @@ def shelve() -> Workflow[Shelve, ShelveState]:
 
 @declare
 def offload() -> Workflow[Move, MoveState]:
-    """Takes a shelved server off its host. After a failure it stays there, shelved."""
+    """Take a shelved server off its host. After a failure it stays there, shelved."""
     steps = (
         SETTLE,
         Step("image", check_image, NOTHING, why="Without the image, the host has the only root disk.", tries=TRIES),
@@ -123,7 +123,10 @@ def run_again(api: ApiContext, run: ShelveRun) -> Outcome[ShelveState]:
 
 
 def shelved(api: ApiContext, run: ShelveRun) -> Write:
-    """The server is SHELVED. It is offloaded next if it boots from a volume, or if `shelved_offload_time` is 0."""
+    """Return the server is SHELVED.
+
+    It is offloaded next if it boots from a volume, or if `shelved_offload_time` is 0.
+    """
 
     def write(connection: Connection) -> None:
         server = None if overridden(api, run, connection) else servers.read(connection, run.subject)
@@ -141,7 +144,7 @@ def shelved(api: ApiContext, run: ShelveRun) -> Write:
 
 
 def not_shelved(api: ApiContext, run: ShelveRun, _failure: Failure) -> Write:
-    """The server keeps its state."""
+    """Return the server keeps its state."""
     return change_unless_overridden(api, run, {"task_state": None})
 
 
@@ -161,17 +164,17 @@ def release(api: ApiContext, run: MoveRun) -> None:
 
 
 def offloaded(api: ApiContext, run: MoveRun) -> Write:
-    """The server is SHELVED_OFFLOADED."""
+    """Return the server is SHELVED_OFFLOADED."""
     return arrival.end_task(api, run, {"vm_state": states.SHELVED_OFFLOADED, "power_state": states.SHUTDOWN})
 
 
 def offloaded_with_error(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
-    """The server has left its host all the same."""
+    """Return the server has left its host all the same."""
     guests.send_once(api, run, guest_destroy, _destroy, source_host(run))
     arrival.try_once(api, run, release)
     return offloaded(api, run)
 
 
 def not_offloaded(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
-    """The server stays SHELVED."""
+    """Return the server stays SHELVED."""
     return arrival.end_task(api, run, {})

@@ -66,17 +66,17 @@ def destination_of(run: MoveRun) -> Location:
 
 
 def source_host(run: MoveRun) -> str | None:
-    """The host that the server comes from."""
+    """Return the host that the server comes from."""
     return source_of(run).host
 
 
 def destination_host(run: MoveRun) -> str | None:
-    """The host that the server goes to."""
+    """Return the host that the server goes to."""
     return destination_of(run).host
 
 
 def selection_of(run: MoveRun) -> Selection:
-    """The scheduler's choice for this attempt."""
+    """Return the scheduler's choice for this attempt."""
     return run.state.selections[run.attempt - 1]
 
 

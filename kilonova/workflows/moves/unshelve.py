@@ -58,7 +58,7 @@ def unshelve() -> Workflow[Move, MoveState]:
 
 @declare
 def unshelve_on_host() -> Workflow[NoParams, NoState]:
-    """Starts the guest of a shelved server that was not offloaded."""
+    """Start the guest of a shelved server that was not offloaded."""
     steps = (
         Step("settle", earlier_ones_end, NOTHING, why="The guest starts with the volumes that are being attached."),
         Step("start", soft_delete.start, NOTHING, why="The guest still has its disks.", tries=TRIES),
@@ -113,13 +113,13 @@ def _forget_shelving(uuid: str, connection: Connection) -> None:
 
 
 def unshelved(api: ApiContext, run: MoveRun) -> Write:
-    """The server is ACTIVE."""
+    """Return the server is ACTIVE."""
     values = arrival.state_after(run) | {"launched_at": clock.utcnow()}
     return arrival.end_task(api, run, values, partial(_forget_shelving, run.subject))
 
 
 def unshelved_with_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
-    """The server is on its new host. If its guest does not run, it is in ERROR and keeps the image."""
+    """Return the server is on its new host. If its guest does not run, it is in ERROR and keeps the image."""
     if failure.step == RUN.name:
         arrival.try_once(api, run, arrival.disconnect_source)
         return arrival.end_task(api, run, arrival.state_after(run, failure))
@@ -133,14 +133,14 @@ def still_shelved(api: ApiContext, run: AnyRun, _failure: Failure) -> Write:
 
 
 def started(api: ApiContext, run: AnyRun) -> Write:
-    """The server is ACTIVE."""
+    """Return the server is ACTIVE."""
     values = {"vm_state": states.ACTIVE, "power_state": states.RUNNING}
     more = (partial(guest_spec.store_connections, run), partial(_forget_shelving, run.subject))
     return arrival.end_task(api, run, values, *more)
 
 
 def started_with_error(api: ApiContext, run: AnyRun, _failure: Failure) -> Write:
-    """The guest runs. An image that cannot be deleted now is left to its owner."""
+    """Return the guest runs. An image that cannot be deleted now is left to its owner."""
     with suppress(Unavailable):
         _delete_image(api, run)
     return started(api, run)

@@ -23,7 +23,7 @@ class UseIronic(Invalid):
 
 
 def _property(name: str) -> Getter:
-    """An amount that the node's owner has entered, as text."""
+    """Return an amount that the node's owner has entered, as text."""
     return lambda found, req: str(found.node["properties"].get(name) or 0)
 
 

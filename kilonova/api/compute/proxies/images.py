@@ -39,7 +39,7 @@ def _links(record: Any, req: ComputeRequest) -> list[dict[str, str]]:
 
 
 def _server(record: Any, req: ComputeRequest) -> Any:
-    """The server from which a snapshot was made."""
+    """Return the server from which a snapshot was made."""
     server = record.get("instance_uuid")
     return ABSENT if server is None else {"id": server, "links": links_to(req, "servers", server)}
 

@@ -29,7 +29,7 @@ PAGE = Query((Param("limit", NONNEG), Param("offset", NONNEG)))
 
 
 def _attachments(volume: Any, req: ComputeRequest) -> list[dict[str, str]]:
-    """The servers that have the volume; for none, a list with an empty object."""
+    """Return the servers that have the volume; for none, a list with an empty object."""
     found = [_attachment(volume["id"], one) for one in volume["attachments"] if one["server_id"]]
     return found or [{}]
 
@@ -62,7 +62,7 @@ def page_of(req: ComputeRequest) -> dict[str, int]:
 
 
 def renamed(body: dict[str, Any]) -> dict[str, Any]:
-    """The members of a request's body under the names of the volume service."""
+    """Return the members of a request's body under the names of the volume service."""
     return {_NAMES.get(name, name): value for name, value in body.items()}
 
 

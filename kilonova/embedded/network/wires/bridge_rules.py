@@ -41,7 +41,7 @@ GUARD: Final = (
 
 
 def table(network: Network, taps: Mapping[str, Sequence[str]]) -> nft.Table:
-    """The network's table. taps: by the id of their port, which has two during a live migration."""
+    """Return the network's table. taps: by the id of their port, which has two during a live migration."""
     ports = [port for port in network.ports if port.id in taps]
     members = {tap: port.id for port in ports for tap in taps[port.id]}
     members |= {leg.link: leg.link for leg in network.legs} | {names.service_link(network.id): "service"}
@@ -154,7 +154,7 @@ def _outside(prefix: Prefix) -> str:
 
 
 def _to_port(network: Network, port: Port) -> nft.Chain:
-    """A port without security also gets the frames for unknown MAC addresses, which may be behind it."""
+    """Return a port without security also gets the frames for unknown MAC addresses, which may be behind it."""
     if not port.secured:
         rules = [f"meta mark {_ROUTED} drop", f"ether daddr {_other_macs(network, port)} drop"]
     else:

@@ -59,7 +59,7 @@ _EXTRA_OPTIONS: Final = (
 
 
 def command(network: Network) -> list[str] | None:
-    """The command line, or None if no subnet needs a server. dnsmasq serves no IPv6 subnet larger than a /64."""
+    """Return the command line, or None if no subnet needs a server. dnsmasq serves no IPv6 subnet larger than a /64."""
     served = [one for one in network.subnets if one.dhcp and (one.prefix.version == 4 or one.prefix.prefixlen >= 64)]
     if not served or not network.ports:
         return None

@@ -30,13 +30,13 @@ _LOCAL_ROUTE: Final = re.compile(r"-- ([\d.]+)\n(?: +/.*\n)*? +/(\d+) host LOCAL
 
 
 def host_addresses() -> frozenset[IPv4Network]:
-    """The addresses that the host has now. The uplink would reach its services through each of them."""
+    """Return the addresses that the host has now. The uplink would reach its services through each of them."""
     routes = Path("/proc/net/fib_trie").read_text()
     return frozenset(IPv4Network(f"{address}/{length}") for address, length in _LOCAL_ROUTE.findall(routes))
 
 
 def links_of(network: Network) -> list[Link]:
-    """The veth pair between the bridge of an external network and the outer namespace."""
+    """Return the veth pair between the bridge of an external network and the outer namespace."""
     if (leg := network.edge) is None:
         return []
     device = names.edge_device(network.id)
@@ -47,7 +47,7 @@ def links_of(network: Network) -> list[Link]:
 
 
 def table(networks: Iterable[Network], host: Iterable[IPv4Network]) -> nft.Table:
-    """The rules of the outer namespace. No guest may connect to it: QEMU and `kilonova inside` listen there."""
+    """Return the rules of the outer namespace. No guest may connect to it: QEMU and `kilonova inside` listen there."""
     edges, out = nft.quoted(names.EDGE_PREFIX + "*"), nft.quoted(uplink.DEVICE)
     public = [one.network for net in networks if net.edge for one in net.edge.addresses if one.version == 4]
     return (

@@ -21,7 +21,7 @@ class Forward(NamedTuple):
 
 
 def read(directory: Path) -> list[Forward]:
-    """The list in the yard's directory."""
+    """Return the list in the yard's directory."""
     try:
         return [Forward(*entry) for entry in json.loads((directory / _FILE).read_bytes())]
     except (OSError, ValueError):

@@ -18,7 +18,7 @@ _ICMP_OF: Final = {4: ("icmp", 1), 6: ("icmpv6", 58)}
 
 
 def chains(ports: Iterable[Port], *, tracked: bool) -> list[nft.Chain]:
-    """The chains of the ports' groups. tracked: the table has connection tracking, so that replies are known."""
+    """Return the chains of the ports' groups. tracked: the table has connection tracking, so that replies are known."""
     groups = {group.id: group for port in ports for group in port.groups}
     remote = {(one.remote_group, one.version): one for group in groups.values() for one in group.rules}
     members = [_members(rule, ingress) for rule in remote.values() if rule.remote_group for ingress in (True, False)]

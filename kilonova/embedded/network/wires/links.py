@@ -60,12 +60,12 @@ class Namespace:
 
 
 def veth(peer: str, namespace: str) -> str:
-    """The kind of a link whose peer is in a namespace."""
+    """Return the kind of a link whose peer is in a namespace."""
     return f"veth peer name {peer} netns {namespace}"
 
 
 def link_commands(wanted: Iterable[Link], seen: Mapping[str, Seen]) -> list[str]:
-    """The commands that make and configure links. seen: the existing ones, by name."""
+    """Return the commands that make and configure links. seen: the existing ones, by name."""
     return [command for link in wanted for command in _mend(link, seen.get(link.name, {}))]
 
 
@@ -90,7 +90,7 @@ def _automatic(address: Interface) -> bool:
 
 
 def route_commands(wanted: Sequence[Route], seen: Iterable[Seen]) -> tuple[list[str], list[str]]:
-    """The commands that delete routes, and those that add them."""
+    """Return the commands that delete routes, and those that add them."""
     held = [_route(one) for one in seen if one.get("protocol") == "static" and "gateway" in one]
     return (
         [f"route del {one.destination} via {one.nexthop}" for one in held if one not in wanted],

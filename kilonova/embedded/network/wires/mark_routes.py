@@ -19,7 +19,7 @@ _FIRST: Final = 256  # lower numbers include the kernel's own tables
 
 
 def marks(macs: Iterable[str]) -> dict[str, int]:
-    """A mark for each MAC address. It stays when ports come and go, because packets may be on their way."""
+    """Return a mark for each MAC address. It stays when ports come and go, because packets may be on their way."""
     owners: dict[int, str] = {}
     for mac in macs:
         mark = _FIRST + int(mac.replace(":", "")[-6:], 16)
@@ -29,7 +29,7 @@ def marks(macs: Iterable[str]) -> dict[str, int]:
 
 
 def commands(version: int, wanted: Mapping[str, int], rules: Iterable[Seen]) -> list[str]:
-    """The commands of `ip` for one IP version. rules: the routing rules that exist."""
+    """Return the commands of `ip` for one IP version. rules: the routing rules that exist."""
     held = {int(rule["fwmark"], 16) for rule in rules if "fwmark" in rule}
     device, hops = f"dev {SERVICE_DEVICE}", NEIGHBOURS[version]
     found = [f"route replace default {device}"]  # for the namespace's own packets

@@ -129,7 +129,7 @@ def _owners(networks: Iterable[Network]) -> dict[tuple[str, str], Port]:
 
 
 def _read(connection: socket.socket) -> _Request | None:
-    """The first request of a connection; None if it is malformed or too long. Raises TimeoutError."""
+    """Return the first request of a connection; None if it is malformed or too long. Raises TimeoutError."""
     request, room, deadline = _Request(), _MOST_BYTES, clock.monotonic() + _SECONDS
     parser = httptools.HttpRequestParser(request)
     while not request.complete:

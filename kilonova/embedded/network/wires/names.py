@@ -29,35 +29,35 @@ def short(uuid: str) -> str:
 
 
 def namespace_of(network_id: str) -> str:
-    """The network's namespace. Security groups do not apply to connections from there to a fixed IP."""
+    """Return the network's namespace. Security groups do not apply to connections from there to a fixed IP."""
     return f"network-{network_id}"
 
 
 def router_namespace(router_id: str) -> str:
-    """The namespace that is a router."""
+    """Return the namespace that is a router."""
     return f"router-{router_id}"
 
 
 def service_link(network_id: str) -> str:
-    """The bridge port that leads to the network's namespace."""
+    """Return the bridge port that leads to the network's namespace."""
     return f"ns-{short(network_id)}"
 
 
 def router_link(router_id: str, port_id: str) -> str:
-    """The bridge port that leads to a port of a router."""
+    """Return the bridge port that leads to a port of a router."""
     return f"r{router_id[:7]}{port_id[:7]}"
 
 
 def edge_link(network_id: str) -> str:
-    """The bridge port that leads from an external network to the outer namespace."""
+    """Return the bridge port that leads from an external network to the outer namespace."""
     return f"ex-{short(network_id)}"
 
 
 def edge_device(network_id: str) -> str:
-    """The other end of `edge_link`, which has the gateway addresses of the network."""
+    """Return the other end of `edge_link`, which has the gateway addresses of the network."""
     return EDGE_PREFIX + short(network_id)
 
 
 def dhcp_daemon(network_id: str) -> str:
-    """The name under which the yard keeps the network's DHCP server running."""
+    """Return the name under which the yard keeps the network's DHCP server running."""
     return DHCP_PREFIX + short(network_id)

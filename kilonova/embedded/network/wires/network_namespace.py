@@ -23,14 +23,17 @@ _SYSCTLS: Final = {
 
 
 def own_addresses(network: Network) -> tuple[Interface, ...]:
-    """The addresses of the namespace. dnsmasq needs one in each IPv6 subnet: it is the first, which no port has."""
+    """Return the addresses of the namespace.
+
+    dnsmasq needs one in each IPv6 subnet: it is the first, which no port has.
+    """
     ipv6 = [ip_interface(subnet.prefix.with_prefixlen) for subnet in network.subnets if subnet.prefix.version == 6]
     usable = [one for one in ipv6 if one.network.num_addresses > 2 and not (one.is_multicast or one.ip.is_unspecified)]
     return ip_interface(names.SERVICE_IPV4), *([ip_interface(f"{names.SERVICE_IPV6}/64")] if ipv6 else []), *usable
 
 
 def describe(network: Network) -> Namespace:
-    """The namespace of a network that has ports of servers."""
+    """Return the namespace of a network that has ports of servers."""
     name, link = names.namespace_of(network.id), names.service_link(network.id)
     mtu, addresses, marks = max(network.mtu, IPV6_MIN_MTU), own_addresses(network), mark_routes.marks(network.macs)
     return Namespace(
@@ -91,7 +94,7 @@ def _services(network: Network, marks: dict[str, int]) -> nft.Table:
 
 
 def _groups(network: Network, marks: dict[str, int]) -> nft.Table:
-    """A packet passes the groups of its sender, and then those of its receiver."""
+    """Return a packet passes the groups of its sender, and then those of its receiver."""
     chains = group_rules.chains(network.ports, tracked=True)
     for mac, mark in marks.items():
         ports = [port for port in network.ports if port.secured and mac in port.macs]

@@ -22,12 +22,12 @@ Table = tuple[Chain, ...]
 
 
 def chain(name: str, *rules: str) -> Chain:
-    """A chain that others call. Empty rules are left out."""
+    """Return a chain that others call. Empty rules are left out."""
     return Chain(name, tuple(filter(None, rules)))
 
 
 def hook(name: str, *rules: str, priority: int = 0, kind: str = "filter", device: str = "") -> Chain:
-    """A chain at the hook of this name. It accepts what its rules do not drop."""
+    """Return a chain at the hook of this name. It accepts what its rules do not drop."""
     place = f"{name} device {device}" if device else name
     return chain(f"{kind}_{name}_{abs(priority)}", *rules)._replace(
         hook=f"type {kind} hook {place} priority {priority};"
@@ -35,26 +35,26 @@ def hook(name: str, *rules: str, priority: int = 0, kind: str = "filter", device
 
 
 def one_of(values: Iterable[object]) -> str:
-    """A set, which must not be empty."""
+    """Return a set, which must not be empty."""
     return "{ " + ", ".join(dict.fromkeys(map(str, values))) + " }"
 
 
 def ranges(prefixes: Iterable[Any]) -> str:
-    """A set of address ranges of one IP version. They may overlap."""
+    """Return a set of address ranges of one IP version. They may overlap."""
     return one_of(collapse_addresses(prefixes))
 
 
 def when(key: str, values: Iterable[object], then: str) -> str:
-    """A rule for packets whose key has one of the values; no rule if there are none."""
+    """Return a rule for packets whose key has one of the values; no rule if there are none."""
     listed = list(values)
     return f"{key} {one_of(listed)} {then}" if listed else ""
 
 
 def lookup(statement: str, entries: Mapping[Any, object]) -> str:
-    """A rule that ends in a map; no rule if the map is empty."""
+    """Return a rule that ends in a map; no rule if the map is empty."""
     return f"{statement} {one_of(f'{key} : {value}' for key, value in entries.items())}" if entries else ""
 
 
 def quoted(link: str) -> str:
-    """The name of a link."""
+    """Return the name of a link."""
     return f'"{link}"'

@@ -62,7 +62,7 @@ class Reconciler:
         self._built: dict[str, Namespace] = {}
 
     def mend(self, topology: Topology, *, thorough: bool) -> Result:
-        """One pass. Raises OSError if the outer namespace cannot be read or protected.
+        """Return one pass. Raises OSError if the outer namespace cannot be read or protected.
 
         thorough: look also into the namespaces and tables whose description has not changed. The first pass must.
         """
@@ -111,7 +111,7 @@ class Reconciler:
         return self._look(None, "netns list")[0] if commands else seen
 
     def _half_made(self, namespaces: set[str]) -> set[str]:
-        """Those that are only the empty file which an interrupted `ip netns add` leaves."""
+        """Return those that are only the empty file which an interrupted `ip netns add` leaves."""
         files = [f"/run/netns/{name}" for name in namespaces]
         kinds = self._yard.run(["stat", "--file-system", "--format=%T", *files]).splitlines() if files else []
         return {name for name, kind in zip(namespaces, kinds, strict=True) if kind == "tmpfs"}
@@ -152,7 +152,7 @@ class Reconciler:
         self._built[space.name] = space
 
     def _look(self, netns: str | None, listing: str) -> tuple[dict[str, Seen], list[Seen]]:
-        """The links of a namespace by name, and the result of another command of `ip`."""
+        """Return the links of a namespace by name, and the result of another command of `ip`."""
         answer = self._yard.run(["ip", "-json", "-batch", "-"], netns=netns, input=f"address show\n{listing}\n")
         seen, _, listed = answer.strip().partition("\n")
         return {link["ifname"]: link for link in json.loads(seen)}, json.loads(listed or "[]")
@@ -169,7 +169,7 @@ class Reconciler:
 
 
 def _taps(network: Network, seen: Mapping[str, Seen]) -> dict[str, list[str]]:
-    """The taps of the network's ports that are up."""
+    """Return the taps of the network's ports that are up."""
     ports = {names.short(port.id): port.id for port in network.ports if port.up}
     found: dict[str, list[str]] = {}
     for name in seen:

@@ -20,7 +20,7 @@ _SYSCTLS: Final = {
 
 
 def describe(router: Router) -> Namespace:
-    """The namespace of a router. Its `lo` stays down, or else it would take all of 127.0.0.0/8."""
+    """Return the namespace of a router. Its `lo` stays down, or else it would take all of 127.0.0.0/8."""
     name = names.router_namespace(router.id)
     floating = tuple(ip_interface(one.address) for one in router.floating)
     return Namespace(

@@ -47,14 +47,14 @@ class Tables:
 
 
 def read(database: Database) -> Tables:
-    """The tables as of one moment."""
+    """Return the tables as of one moment."""
     with database.write() as c:  # only writers have a transaction
         found = [getattr(tables, table.name).find(c) for table in fields(Tables)]
     return Tables(*(sorted(rows, key=lambda row: (row["created_at"], row["id"])) for rows in found))
 
 
 def topology(rows: Tables) -> Topology:
-    """The networks and routers that the rows describe."""
+    """Return the networks and routers that the rows describe."""
     groups = _groups(rows)
     subnets, ports = _by("network_id", rows.subnets), _by("network_id", rows.ports)
     routers = {row["id"]: row for row in rows.routers if row["admin_state_up"]}
@@ -135,7 +135,7 @@ def _network(
 
 
 def _edge(network: Row, subnets: list[Row], ports: list[Row]) -> Leg | None:
-    """The outer namespace is the gateway of external subnets, unless a port is."""
+    """Return the outer namespace is the gateway of external subnets, unless a port is."""
     if not (network["external"] and network["admin_state_up"]):
         return None
     held = {address for port in ports for address in _fixed(port)}
@@ -223,7 +223,7 @@ def _router(row: Row, ports: list[Row], legs: dict[str, tuple[Leg, Network]], fl
 
 
 def _usable(route: Route, held: list[Interface]) -> bool:
-    """Whether the next hop is a neighbour of a router with these addresses, and the destination is not."""
+    """Return whether the next hop is a neighbour of a router with these addresses, and the destination is not."""
     if any(route.nexthop == own.ip or route.destination == own.network for own in held):
         return False
     return any(route.nexthop in own.network for own in held)
@@ -242,7 +242,7 @@ def _fixed(port: Row) -> tuple[Address, ...]:
 
 
 def _address(text: str) -> Address:
-    """The address without a zone, which may be any text."""
+    """Return the address without a zone, which may be any text."""
     return ip_address(ip_address(text).packed)
 
 
