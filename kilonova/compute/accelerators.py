@@ -1,4 +1,4 @@
-"""Device profiles of flavors: reads a profile and turns its groups into resource groups of a request."""
+"""Accelerator device profiles of flavors, and their conversion to resource request groups."""
 
 from __future__ import annotations
 
@@ -34,29 +34,29 @@ def requester(group: int) -> str:
 
 
 def groups_of(api: ApiContext, ctx: Context, flavor: FlavorSpec) -> tuple[ResourceGroup, ...]:
-    """Return the resource groups that the flavor's device profile requests, read from the accelerator service now.
+    """Fetch the flavor's device profile from Cyborg and return its resource groups.
 
-    Raises DeviceProfileUnusable, and RemoteUnavailable when the service does not answer.
+    Raises DeviceProfileUnusable, and RemoteUnavailable if the service is unreachable.
     """
     profile = profile_of(flavor.extra_specs)
     if profile is None:
         return ()
     try:
-        found = api.accelerators.as_user(ctx).device_profiles(profile)
+        profiles = api.accelerators.as_user(ctx).device_profiles(profile)
     except EndpointNotFound:
         raise DeviceProfileUnusable(profile=profile, why="this cloud has no accelerator service") from None
-    if len(found) != 1:
-        why = f"there are {len(found)} of that name" if found else "there is none of that name"
+    if len(profiles) != 1:
+        why = f"there are {len(profiles)} of that name" if profiles else "there is none of that name"
         raise DeviceProfileUnusable(profile=profile, why=why)
-    groups = [_group(profile, number, row) for number, row in enumerate(found[0]["groups"])]
-    wanted = tuple(group for group in groups if group.resources)
-    if not wanted:
+    groups = [_group(profile, number, row) for number, row in enumerate(profiles[0]["groups"])]
+    device_groups = tuple(group for group in groups if group.resources)
+    if not device_groups:
         raise DeviceProfileUnusable(profile=profile, why="it asks for no devices")
-    return wanted
+    return device_groups
 
 
 def without_profile(groups: Iterable[ResourceGroup]) -> tuple[ResourceGroup, ...]:
-    """Return the groups that do not come from a device profile."""
+    """Return the resource groups that do not come from a device profile."""
     return tuple(group for group in groups if not group.requester.startswith(_REQUESTER_PREFIX))
 
 

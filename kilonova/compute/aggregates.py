@@ -27,7 +27,7 @@ LOG = logging.getLogger(__name__)
 
 
 class AggregateNotFound(NotFound):
-    """There is no such aggregate."""
+    """The aggregate does not exist."""
 
     code, message = "aggregate_not_found", "Aggregate {aggregate} could not be found."
 
@@ -39,13 +39,13 @@ class AggregateIdInvalid(Invalid):
 
 
 class AggregateExists(Conflict):
-    """There is an aggregate of this name."""
+    """An aggregate with this name already exists."""
 
     code, message = "aggregate_exists", "Aggregate {name} already exists."
 
 
 class AggregateHasHosts(Invalid):
-    """Only an empty aggregate can be deleted."""
+    """The aggregate cannot be deleted because it still has hosts."""
 
     code, message = "aggregate_has_hosts", "Cannot delete aggregate {aggregate}: it has hosts ({hosts})."
 
@@ -69,7 +69,7 @@ class ZoneConflict(Conflict):
 
 
 class ZoneEmpty(Invalid):
-    """The name of an availability zone cannot be empty."""
+    """The availability zone name is empty."""
 
     code, message = "zone_empty", "Aggregate {aggregate} does not support an empty availability zone."
 
@@ -80,38 +80,38 @@ def every(api: ApiContext) -> list[Aggregate]:
 
 
 def parse_id(text: str) -> int:
-    """Return the aggregate id in a path.
+    """Parse the aggregate id from a URL path.
 
-    Raises AggregateIdInvalid, and AggregateNotFound if no aggregate can have it.
+    Raises AggregateIdInvalid if it is not an integer, and AggregateNotFound if it is out of range.
     """
-    number = ids.row_number(text)
-    if number is None:
+    aggregate_id = ids.row_number(text)
+    if aggregate_id is None:
         raise AggregateIdInvalid(value=text)
-    if number < 0:
+    if aggregate_id < 0:
         raise AggregateNotFound(aggregate=text)
-    return number
+    return aggregate_id
 
 
-def find(api: ApiContext, number: int) -> Aggregate:
-    """Return one aggregate. Raises AggregateNotFound."""
-    found = aggregates.get(api.cells.api, number)
-    if found is None:
-        raise AggregateNotFound(aggregate=number)
-    return found
+def find(api: ApiContext, aggregate_id: int) -> Aggregate:
+    """Return the aggregate with this id. Raises AggregateNotFound."""
+    aggregate = aggregates.get(api.cells.api, aggregate_id)
+    if aggregate is None:
+        raise AggregateNotFound(aggregate=aggregate_id)
+    return aggregate
 
 
 def create(api: ApiContext, name: str, zone: str | None) -> Aggregate:
     """Create an aggregate, which is an availability zone if `zone` is given. Raises AggregateExists."""
     try:
         with api.cells.api.write() as connection:
-            number = aggregates.insert(connection, ids.new_uuid(), name)
+            aggregate_id = aggregates.insert(connection, ids.new_uuid(), name)
             if zone is not None:
-                aggregates.set_metadata(connection, number, {ZONE: zone})
+                aggregates.set_metadata(connection, aggregate_id, {ZONE: zone})
     except Exception as error:
         if not aggregates.taken(error):
             raise
         raise AggregateExists(name=name) from None
-    return find(api, number)
+    return find(api, aggregate_id)
 
 
 def update(api: ApiContext, aggregate: Aggregate, name: str | None, changes: Mapping[str, str | None]) -> Aggregate:
@@ -144,13 +144,13 @@ def delete(api: ApiContext, aggregate: Aggregate) -> None:
             raise AggregateHasHosts(aggregate=aggregate.name, hosts=", ".join(aggregate.hosts))
 
 
-def add_host(api: ApiContext, number: int, host: str) -> Aggregate:
+def add_host(api: ApiContext, aggregate_id: int, host: str) -> Aggregate:
     """Add a host to an aggregate.
 
-    Raises HostNotFound, before it looks for the aggregate, AggregateNotFound, HostInAggregate and ZoneConflict.
+    Raises HostNotFound (checked first), AggregateNotFound, HostInAggregate and ZoneConflict.
     """
     node = hosts.node_of(api, host)
-    aggregate = find(api, number)
+    aggregate = find(api, aggregate_id)
     if host in aggregate.hosts:
         raise HostInAggregate(aggregate=aggregate.name, host=host)
     what = f"add host {host} to aggregate {aggregate.name}"
@@ -170,21 +170,23 @@ def add_host(api: ApiContext, number: int, host: str) -> Aggregate:
     hosts.notify_scheduler(api, [host])
     if mirroring is not None:
         _join_provider(api, mirroring, aggregate, host)
-    return find(api, number)
+    return find(api, aggregate_id)
 
 
 def _journal_mirroring(connection: Connection, api: ApiContext, provider: str, host: str) -> JournaledCall:
-    """Journal the change of a provider's aggregates in Placement that this request is about to make."""
+    """Journal a `mirror_aggregates` workflow that completes the Placement update if this request fails."""
     ctx = service_context(overwrite=False)
-    new = NewWorkflow(ids.new_uuid(), "mirror_aggregates", provider, hosts.MirrorAggregates(host), ctx.to_message())
-    return hold(connection, api, ctx, API, new)
+    workflow = NewWorkflow(
+        ids.new_uuid(), "mirror_aggregates", provider, hosts.MirrorAggregates(host), ctx.to_message()
+    )
+    return hold(connection, api, ctx, API, workflow)
 
 
 def _join_provider(api: ApiContext, call: JournaledCall, aggregate: Aggregate, host: str) -> None:
     """Mirror the new membership to Placement. The host stays in the aggregate even if that fails."""
     try:
         with call.made():
-            hosts.change_aggregates(api, call.workflow.subject, lambda known: known | {aggregate.uuid})
+            hosts.change_aggregates(api, call.workflow.subject, lambda current_uuids: current_uuids | {aggregate.uuid})
         call.finish()
     except Unavailable as error:
         LOG.warning(
@@ -202,22 +204,22 @@ def _join_provider(api: ApiContext, call: JournaledCall, aggregate: Aggregate, h
         )
 
 
-def remove_host(api: ApiContext, number: int, host: str) -> Aggregate:
+def remove_host(api: ApiContext, aggregate_id: int, host: str) -> Aggregate:
     """Remove a host from an aggregate. Raises AggregateNotFound, HostNotInAggregate, HostNotFound and ZoneConflict."""
-    aggregate = find(api, number)
+    aggregate = find(api, aggregate_id)
     if host not in aggregate.hosts:
         raise HostNotInAggregate(aggregate=aggregate.name, host=host)
     if aggregate.zone is not None:
         what = f"remove host {host} from aggregate {aggregate.name}"
         _check_servers_stay(api, aggregate, None, [host], what)
     drop_host(api, aggregate, host)
-    return find(api, number)
+    return find(api, aggregate_id)
 
 
 def drop_host(api: ApiContext, aggregate: Aggregate, host: str) -> None:
-    """Remove a host without looking at its servers, from Placement first.
+    """Remove a host from an aggregate without checking whether its servers would change zone.
 
-    Raises HostNotFound, HostNotInAggregate and ZoneConflict.
+    Placement is updated first. Raises HostNotFound, HostNotInAggregate and ZoneConflict.
     """
     node = hosts.node_of(api, host)
 
@@ -239,9 +241,9 @@ def drop_host(api: ApiContext, aggregate: Aggregate, host: str) -> None:
 
 def _leave_provider(api: ApiContext, provider: str, aggregate: Aggregate, host: str) -> None:
     try:
-        hosts.change_aggregates(api, provider, lambda known: known - {aggregate.uuid})
+        hosts.change_aggregates(api, provider, lambda current_uuids: current_uuids - {aggregate.uuid})
     except ProviderNotFound:
-        LOG.warning("Host %s leaves aggregate %s and has no provider in placement", host, aggregate.name)
+        LOG.warning("Host %s is removed from aggregate %s but has no provider in Placement", host, aggregate.name)
     except ProviderConflict as error:
         raise ZoneConflict(
             what=f"remove host {host} from aggregate {aggregate.name}", why=error.text.rstrip(".")
@@ -250,40 +252,41 @@ def _leave_provider(api: ApiContext, provider: str, aggregate: Aggregate, host: 
 
 def of_host(api: ApiContext, host: str) -> list[Aggregate]:
     """Return the aggregates that a host is in."""
-    return [find(api, number) for number in aggregates.with_host(api.cells.api, host)]
+    return [find(api, aggregate_id) for aggregate_id in aggregates.with_host(api.cells.api, host)]
 
 
 # -- checks: a host is in one zone, and a host with servers does not change its zone
 
 
-def _locked(connection: Connection, number: int) -> Aggregate:
-    found = aggregates.locked(connection, number)
-    if found is None:
-        raise AggregateNotFound(aggregate=number)
-    return found
+def _locked(connection: Connection, aggregate_id: int) -> Aggregate:
+    aggregate = aggregates.locked(connection, aggregate_id)
+    if aggregate is None:
+        raise AggregateNotFound(aggregate=aggregate_id)
+    return aggregate
 
 
 def _check_one_zone(connection: Connection, aggregate: Aggregate, zone: str, members: Sequence[str], what: str) -> None:
     """Raise ZoneConflict when another aggregate puts one of the hosts in another zone."""
     aggregates.lock_hosts(connection, members)
-    for host, other in sorted(aggregates.zones_by_other_aggregates(connection, members, aggregate.id).items()):
-        if other != zone:
-            raise ZoneConflict(what=what, why=f"host {host} is in availability zone {other}")
+    for host, other_zone in sorted(aggregates.zones_by_other_aggregates(connection, members, aggregate.id).items()):
+        if other_zone != zone:
+            raise ZoneConflict(what=what, why=f"host {host} is in availability zone {other_zone}")
 
 
 def _check_servers_stay(
     api: ApiContext, aggregate: Aggregate, zone: str | None, members: Sequence[str], what: str
 ) -> None:
-    """Raise ZoneConflict when a host with servers would change its zone.
+    """Raise ZoneConflict if a host with servers would change its availability zone.
 
-    zone: the aggregate's new one, None for none.
+    zone: the aggregate's new zone, or None if it will have no zone.
     """
     default = api.settings.default_availability_zone
     with api.cells.api.read() as connection:
-        beside = aggregates.zones_by_other_aggregates(connection, members, aggregate.id)
-    now = {
-        host: beside.get(host) or (aggregate.zone if host in aggregate.hosts else None) or default for host in members
+        other_zones = aggregates.zones_by_other_aggregates(connection, members, aggregate.id)
+    old_zones = {
+        host: other_zones.get(host) or (aggregate.zone if host in aggregate.hosts else None) or default
+        for host in members
     }
-    later = {host: zone or beside.get(host) or default for host in members}
-    for host in sorted(hosts.with_servers(api, [host for host in members if now[host] != later[host]])):
+    new_zones = {host: zone or other_zones.get(host) or default for host in members}
+    for host in sorted(hosts.with_servers(api, [host for host in members if old_zones[host] != new_zones[host]])):
         raise ZoneConflict(what=what, why=f"host {host} has servers, which would be in another availability zone")

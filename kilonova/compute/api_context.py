@@ -1,4 +1,4 @@
-"""The context of use cases and workflows: databases, bus, settings, and clients of the other services."""
+"""ApiContext: the databases, bus, settings and service clients shared by API operations and workflows."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ _CELL_JOURNAL = tables_in(cell_schema.metadata)
 
 @dataclass(frozen=True)
 class ApiContext:
-    """Everything that use cases, workflow steps and reconcilers depend on; one object per process.
+    """The dependencies of API operations, workflow steps and reconcilers; one object per process.
 
-    agent_of: finds the agent of a host. resources_of: what a server of a request needs in Placement, by resource class.
-    passwords: encrypts the administrator passwords of new servers. journals: names of the databases whose workflows
-    this process runs; None for all. notifications: sends those of this process.
+    agent_of: finds the agent of a host. resources_of: returns the Placement resources that a request spec needs, by
+    resource class. passwords: encrypts the administrator passwords of new servers. journals: names of the databases
+    whose workflows this process runs; None for all. notifications: sends this process's notifications.
     """
 
     cells: Cells
@@ -55,7 +55,7 @@ class ApiContext:
     notifications: Notifications = field(default_factory=lambda: Notifications(None))
 
     def databases(self) -> Sequence[str]:
-        """Names of the databases whose workflows this process runs."""
+        """Return the names of the databases whose workflows this process runs."""
         return self.cells.names() if self.journals is None else self.journals
 
     def database(self, name: str) -> tuple[Database, JournalTables]:

@@ -1,8 +1,8 @@
-"""Archives deleted servers, so that they cost nothing any more, and deletes what was archived.
+"""Archiving of deleted servers, and purging of the archive.
 
 Deleted servers stay in the tables of their cell: lists with `deleted=true`, instance actions, usage reports and
-`changes-since` show them. `archive` moves them to a table that nobody reads, in small transactions. It can be stopped
-at any time and run on several hosts at once.
+`changes-since` show them. `archive` moves them to a separate archive table, in small transactions. It can be stopped at
+any time and run on several hosts at once.
 """
 
 from __future__ import annotations
@@ -22,36 +22,36 @@ Pause = Callable[[], bool]
 """Called between two transactions. Returns True to stop."""
 
 
-def archive(cells: Cells, before: datetime, most: int, pause: Pause = lambda: False) -> int:
-    """Archive up to `most` servers that were deleted before this time. Returns their number."""
+def archive(cells: Cells, before: datetime, limit: int, pause: Pause = lambda: False) -> int:
+    """Archive up to `limit` servers deleted before `before`, and return how many were archived."""
     count = 0
     for cell in cells.every():
-        while count < most and not (count and pause()):
+        while count < limit and not (count and pause()):
             with cell.database.read() as connection:
-                found = queries.deleted(connection, before, min(SERVERS_AT_ONCE, most - count))
-            if not found:
+                uuids = queries.deleted(connection, before, min(SERVERS_AT_ONCE, limit - count))
+            if not uuids:
                 break
-            _forget(cells, cell, found)
+            _forget(cells, cell, uuids)
             with cell.database.write() as connection:
-                count += queries.move(connection, found)
+                count += queries.move(connection, uuids)
     return count
 
 
 def _forget(cells: Cells, cell: Cell, uuids: list[str]) -> None:
     """Delete the mappings, request specs and group memberships of servers.
 
-    This comes first: the next run finds the servers in the cell again, if this process dies before they are moved.
+    This runs before the servers are moved: if the process dies in between, the next run still finds them in the cell.
     """
     with cells.api.write() as connection:
-        here, still_counted = queries.counted(connection, uuids, cell.uuid)
+        mapped_to_cell, still_counted = queries.counted(connection, uuids, cell.uuid)
         for uuid in still_counted:
             requests.queue_delete(connection, uuid)
-        if here:
-            queries.forget(connection, here)
+        if mapped_to_cell:
+            queries.forget(connection, mapped_to_cell)
 
 
 def purge(cells: Cells, before: datetime, pause: Pause = lambda: False) -> int:
-    """Delete from the archives what belongs to servers deleted before this time. Returns the number of rows."""
+    """Delete the archived rows of servers deleted before `before`, and return the number of rows."""
     count = 0
     for cell in cells.every():
         while not (count and pause()):

@@ -1,7 +1,7 @@
-"""Snapshots of attached volumes that are files, which the volume service cannot take without the hypervisor.
+"""Hypervisor-assisted snapshots of attached file-backed volumes.
 
-The volume service asks for them. The workflow `assisted_snapshot` has the agent take or merge a snapshot, and reports
-the result to the volume service.
+Cinder requests them because it cannot snapshot such a volume without the hypervisor. In the workflow
+`assisted_snapshot`, the agent creates or merges the snapshot and the result is reported to Cinder.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class VolumeNotAttached(Invalid):
 
 
 class VolumeSharedByServers(Invalid):
-    """Several servers write to the volume."""
+    """The volume is attached to several servers."""
 
     code = "volume_shared_by_servers"
     message = "Volume {volume} is attached to several instances, which cannot take a snapshot of it together."
@@ -43,28 +43,28 @@ class AssistedSnapshot(msgspec.Struct, frozen=True, omit_defaults=True):
     into: str | None = None
 
 
-def begin(api: ApiContext, ctx: Context, wanted: AssistedSnapshot) -> None:
-    """Start to take or merge a snapshot.
+def begin(api: ApiContext, ctx: Context, parameters: AssistedSnapshot) -> None:
+    """Start the workflow that creates or merges an assisted volume snapshot.
 
     Raises VolumeNotAttached, VolumeSharedByServers, ServerHasNoHost, and WrongState while the server has a task.
     """
-    server, cell = _server_with(api, wanted.volume)
+    server, cell = _server_with(api, parameters.volume)
     row = actions.ROWS["volume-snapshot"]
     actions.check(api, row, server, ctx)
     order = Order(row.name, row.action, host=server.host)
-    new = NewWorkflow(ids.new_uuid(), "assisted_snapshot", server.uuid, wanted, ctx.to_message(), order)
+    workflow = NewWorkflow(ids.new_uuid(), "assisted_snapshot", server.uuid, parameters, ctx.to_message(), order)
     database, tables = api.database(cell)
     with database.write() as connection:
-        journal.insert(connection, tables, new)
-    wake(api, cell, new.id, ctx)
+        journal.insert(connection, tables, workflow)
+    wake(api, cell, workflow.id, ctx)
 
 
 def _server_with(api: ApiContext, volume: str) -> tuple[Server, str]:
-    """Return the server that has the volume, and its cell."""
-    found = [(uuid, cell.uuid) for cell in api.cells for uuid in block_devices.servers_with(cell.database, volume)]
-    if len(found) > 1:
+    """Return the server that the volume is attached to, and the server's cell."""
+    matches = [(uuid, cell.uuid) for cell in api.cells for uuid in block_devices.servers_with(cell.database, volume)]
+    if len(matches) > 1:
         raise VolumeSharedByServers(volume=volume)
-    present = in_cells(api, [uuid for uuid, _ in found])
-    if not present:
+    live_servers = in_cells(api, [uuid for uuid, _ in matches])
+    if not live_servers:
         raise VolumeNotAttached(volume=volume)
-    return present[0], found[0][1]
+    return live_servers[0], matches[0][1]

@@ -26,7 +26,7 @@ class Zone:
 
 
 def zone_of_host(api: ApiContext, host: str | None) -> str | None:
-    """Return the zone of a host: the default zone if its aggregates name none; None without a host."""
+    """Return a host's availability zone: the default zone if no aggregate sets one, None if host is None."""
     if host is None:
         return None
     return zones.of_host(api.cells.api, host) or api.settings.default_availability_zone
@@ -40,7 +40,7 @@ def allowed_zones(api: ApiContext, ctx: Context | None) -> frozenset[str]:
 
 
 def every_zone(api: ApiContext, ctx: Context | None = None) -> list[Zone]:
-    """Return all zones with the internal one, available ones first, then by name.
+    """Return all availability zones, including the internal zone: available zones first, then by name.
 
     ctx: the caller. Zones that its project may not use are listed as unavailable.
     """
@@ -60,8 +60,8 @@ def _every_zone(api: ApiContext) -> list[Zone]:
     settings = api.settings
     enabled: dict[str, dict[str, list[Service]]] = {}
     disabled: set[str] = set()
-    for _, found in read_each(api, services.list_services):
-        for service in found or ():
+    for _, cell_services in read_each(api, services.list_services):
+        for service in cell_services or ():
             if service.binary in HIDDEN_SERVICES:
                 continue
             internal = service.binary != "nova-compute"

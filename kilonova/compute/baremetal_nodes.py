@@ -1,4 +1,4 @@
-"""The nodes of the bare metal service, which administrators see through the Compute API."""
+"""Ironic nodes, for the Compute API's os-baremetal-nodes proxy."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from kilonova.core.errors import NotFound
 
 
 class NoBareMetal(NotFound):
-    """The catalogue has no bare metal service."""
+    """The service catalog has no bare metal service."""
 
     code, message = "no_baremetal_service", "This cloud has no bare metal service."
 
@@ -25,7 +25,7 @@ class NodeWithPorts:
 
 
 def listed(api: ApiContext) -> list[NodeWithPorts]:
-    """Return all nodes, without their ports. Raises NoBareMetal."""
+    """Return all nodes, without their ports. Raises BareMetalServiceNotFound."""
     try:
         return [NodeWithPorts(node) for node in api.baremetal.list_nodes()]
     except EndpointNotFound:
@@ -33,7 +33,7 @@ def listed(api: ApiContext) -> list[NodeWithPorts]:
 
 
 def find(api: ApiContext, node_id: str) -> NodeWithPorts:
-    """Return one node. Raises NodeNotFound and NoBareMetal."""
+    """Return a node with the MAC addresses of its ports. Raises NodeNotFound and BareMetalServiceNotFound."""
     try:
         node = api.baremetal.show_node(node_id)
     except EndpointNotFound:

@@ -1,4 +1,7 @@
-"""The board "who may land where": builds a request for each flavor, image and project, and asks the scheduler."""
+"""The eligibility matrix, which shows the hosts that each flavor, image and project can be scheduled to.
+
+Builds one request spec for each flavor, image and project, and has the scheduler evaluate them.
+"""
 
 from __future__ import annotations
 
@@ -20,9 +23,11 @@ from kilonova.core.request_spec import FlavorSpec, ImageSpec, RequestSpec
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BoardRequest:
-    """flavors, images, projects: the rows, by id or name. aggregates: the columns. None means the first ones.
+    """A request for the eligibility matrix.
 
-    flavor, image, project_id: the base request, of which each row changes one part. filters: switched on or off.
+    flavors, images, projects: the rows, by id or name. aggregates: the columns. None selects the first available
+    entries. flavor, image, project_id: the base request, of which each row replaces one part. filters: scheduler
+    filters to enable or disable.
     """
 
     flavors: Sequence[str] | None = None
@@ -36,17 +41,20 @@ class BoardRequest:
 
 
 def filters(api: ApiContext, ctx: Context) -> tuple[FilterSwitch, ...]:
-    """Return the filters and request filters that dry runs can switch, as the scheduler is configured."""
+    """Return the scheduler's filters and request filters that a dry run can enable or disable."""
     return api.bus.call(list_filters, ListFilters(), ctx=ctx).filters
 
 
 def board(api: ApiContext, ctx: Context, request: BoardRequest) -> tuple[RequestSpec, Board]:
-    """Return the base request and its board. Raises Invalid for an unknown name, and BoardBusy."""
-    flavor = request.flavor or _plainest(_flavors(api, ctx, None))
-    asked = dry_run.DryRunRequest(flavor=flavor, image=request.image, project_id=request.project_id)
-    base = dry_run.spec_of(api, ctx, asked)
+    """Compute the eligibility matrix, and return it with the base request spec.
 
-    def subject(kind: str, id: str, name: str | None, **part: Any) -> Subject:
+    Raises Invalid for an unknown name, and BoardBusy.
+    """
+    flavor = request.flavor or _plainest(_flavors(api, ctx, None))
+    base_request = dry_run.DryRunRequest(flavor=flavor, image=request.image, project_id=request.project_id)
+    base = dry_run.spec_of(api, ctx, base_request)
+
+    def build_subject(kind: str, id: str, name: str | None, **part: Any) -> Subject:
         try:
             return Subject(kind, id, name or id, dry_run.with_devices(api, ctx, replace(base, **part)))
         except (Invalid, Forbidden) as error:
@@ -55,13 +63,13 @@ def board(api: ApiContext, ctx: Context, request: BoardRequest) -> tuple[Request
     by_flavor, by_image = _flavors(api, ctx, request.flavors), _images(api, ctx, request.images)
     by_project = _projects(api, ctx, request.projects)
     subjects = (
-        *(subject("flavor", row.flavorid, row.name, flavor=row) for row in by_flavor[:MOST_ROWS]),
-        *(subject("image", row.id or "", row.name, image=row) for row in by_image[:MOST_ROWS]),
-        *(subject("project", row["id"], row.get("name"), project_id=row["id"]) for row in by_project[:MOST_ROWS]),
+        *(build_subject("flavor", row.flavorid, row.name, flavor=row) for row in by_flavor[:MOST_ROWS]),
+        *(build_subject("image", row.id or "", row.name, image=row) for row in by_image[:MOST_ROWS]),
+        *(build_subject("project", row["id"], row.get("name"), project_id=row["id"]) for row in by_project[:MOST_ROWS]),
     )
-    found = api.bus.call(compute_board, ComputeBoard(subjects, request.aggregates, request.filters), ctx=ctx)
-    missing = len(by_flavor) + len(by_image) + len(by_project) - len(found.rows)
-    return base, replace(found, omitted=replace(found.omitted, rows=missing))
+    matrix = api.bus.call(compute_board, ComputeBoard(subjects, request.aggregates, request.filters), ctx=ctx)
+    missing = len(by_flavor) + len(by_image) + len(by_project) - len(matrix.rows)
+    return base, replace(matrix, omitted=replace(matrix.omitted, rows=missing))
 
 
 def _plainest(choices: Sequence[FlavorSpec]) -> str | None:
@@ -72,9 +80,11 @@ def _plainest(choices: Sequence[FlavorSpec]) -> str | None:
 def _flavors(api: ApiContext, ctx: Context, references: Sequence[str] | None) -> list[FlavorSpec]:
     if references is not None:
         return [dry_run.find_flavor(api, ctx, reference) for reference in references]
-    wanted = FlavorFilter(public=None, disabled=False, sort="memory_mb")
+    flavor_filter = FlavorFilter(public=None, disabled=False, sort="memory_mb")
     return [
-        row for row in flavors.page(api, ctx, wanted, api.settings.max_limit, None) if flavors.visible(api, ctx, row)
+        row
+        for row in flavors.page(api, ctx, flavor_filter, api.settings.max_limit, None)
+        if flavors.visible(api, ctx, row)
     ]
 
 
@@ -95,9 +105,9 @@ def _projects(api: ApiContext, ctx: Context, references: Sequence[str] | None) -
 
 
 def _project(api: ApiContext, reference: str) -> dict[str, Any]:
-    if (found := api.identity.project(reference)) is not None:
-        return found
-    named = api.identity.list_projects(reference)
-    if len(named) != 1:
+    if (project := api.identity.project(reference)) is not None:
+        return project
+    matches = api.identity.list_projects(reference)
+    if len(matches) != 1:
         raise ProjectUnknown(project=reference)
-    return named[0]
+    return matches[0]

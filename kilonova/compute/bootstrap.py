@@ -1,4 +1,4 @@
-"""First contents of the API database: default flavors, cell0 and one cell."""
+"""Initial contents of the API database: the default flavors, cell0 and cell1."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ FLAVORS: Final = (
 
 
 def bootstrap_flavors(api: Database) -> None:
-    """Create the default flavors on the first start only, so that those an operator deletes stay deleted."""
+    """Create the default flavors on the first start only, so that deleted flavors do not come back."""
     if flavors.any_exist(api):
         return
     with api.write() as connection:
@@ -34,7 +34,7 @@ def bootstrap_flavors(api: Database) -> None:
 
 
 def bootstrap_cells(api: Database, cell0_url: str, cell1_url: str, transport_url: str) -> str:
-    """Register cell0 and cell1, or update their addresses. Returns the UUID of cell1."""
+    """Register cell0 and cell1, or update their URLs. Returns the UUID of cell1."""
     cell_mappings.ensure(api, CELL0, "cell0", "none:///", cell0_url)
     known = {row.name: row.uuid for row in cell_mappings.every(api)}
     uuid = known.get("cell1") or ids.new_uuid()

@@ -1,4 +1,4 @@
-"""Images that the hosts of an aggregate load before servers need them."""
+"""Image pre-caching on the hosts of an aggregate."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class ImagesRepeated(Invalid):
 
 
 def cache(api: ApiContext, ctx: Context, aggregate: Aggregate, images: Sequence[str]) -> None:
-    """Have the hosts of an aggregate load images. Hosts whose agent does not answer are left out.
+    """Ask the hosts of an aggregate to pre-cache images, skipping hosts whose agent is unreachable.
 
     Raises ImagesRepeated.
     """
@@ -31,11 +31,11 @@ def cache(api: ApiContext, ctx: Context, aggregate: Aggregate, images: Sequence[
         raise ImagesRepeated(images=", ".join(repeated))
     by_agent: dict[str, list[str]] = {}
     for host in aggregate.hosts:
-        served = api.agent_of(host)
-        if served is not None and served.up:
-            by_agent.setdefault(served.agent, []).append(host)
+        host_agent = api.agent_of(host)
+        if host_agent is not None and host_agent.up:
+            by_agent.setdefault(host_agent.agent, []).append(host)
     for agent, hosts in by_agent.items():
         try:
             api.bus.cast(calls.cache_images, CacheImages(tuple(hosts), tuple(images)), to=agent, ctx=ctx)
         except Unavailable as error:
-            LOG.warning("Images are not cached on %s hosts: %s", len(hosts), error.text)
+            LOG.warning("Failed to request image caching on %s hosts: %s", len(hosts), error.text)

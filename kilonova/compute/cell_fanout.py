@@ -1,6 +1,6 @@
-"""Reads from the databases of all cells, leaving out those that are down.
+"""Scatter-gather reads from the cell databases, skipping cells that are down.
 
-A cell whose database hangs counts as down after a few seconds (`sql.server_watch`).
+A cell whose database hangs counts as down after a few seconds (`sql.watchdog`).
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 
 def read_cell(cell: Cell, read: Callable[[Connection], T]) -> T | None:
-    """The result of `read` on a cell's database; None, with a line in the log, if the database cannot be reached."""
+    """Call `read` with a connection to a cell's database; log and return None if it is unreachable."""
     try:
         with cell.database.read() as connection:
             return read(connection)
@@ -34,9 +34,10 @@ def read_cell(cell: Cell, read: Callable[[Connection], T]) -> T | None:
 
 
 def query_cell(cell: Cell, query: Callable[[Database], T]) -> T | None:
-    """Return the same for servers, with a function that opens a connection itself.
+    """Call `query` with a cell's database; log and return None if the cell is down.
 
-    Users take a server that is not listed for deleted. So a lack in this process is an error, and no cell that is down.
+    Used for server lists. Users assume that an unlisted server was deleted, so a resource shortage in this process is
+    raised as an error instead of being treated as a down cell.
     """
     try:
         return query(cell.database)
@@ -52,11 +53,11 @@ def _log(cell: Cell, error: Exception) -> None:
 
 
 def is_down(error: Exception) -> bool:
-    """Whether an error says that a cell's database cannot be reached, and not that this process lacks something."""
+    """Return whether an error means that a cell's database is unreachable, rather than a local resource shortage."""
     return unreachable(error) and not is_local(error)
 
 
 def read_each(api: ApiContext, read: Callable[[Connection], T]) -> Iterator[tuple[Cell, T | None]]:
-    """Each cell with the result of `read_cell`."""
+    """Yield each cell with the result of `read` on its database, or None if the cell is unreachable."""
     for cell in api.cells:
         yield cell, read_cell(cell, read)

@@ -1,4 +1,4 @@
-"""Look-up of scheduling decisions: in pages, or one by its number, its server or its request id."""
+"""Lookup of stored scheduling decisions: paginated, or by decision number, server or request id."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ class DecisionMarkerInvalid(Invalid):
 
 @dataclass(frozen=True, slots=True)
 class FoundDecision:
-    """The newest decision that was found. older: numbers of earlier ones, newest first."""
+    """The newest matching scheduling decision. older: numbers of the earlier matches, newest first."""
 
     number: int
     decision: Decision
     older: tuple[int, ...] = ()
 
 
-def page(api: ApiContext, wanted: DecisionFilter, limit: int, marker: str | None) -> list[Listed]:
+def page(api: ApiContext, filters: DecisionFilter, limit: int, marker: str | None) -> list[Listed]:
     """Return one page of the decisions that match, newest first. marker: the last number of the previous page.
 
     Raises DecisionMarkerInvalid.
@@ -48,7 +48,7 @@ def page(api: ApiContext, wanted: DecisionFilter, limit: int, marker: str | None
     below = _number(marker) if marker is not None else None
     if marker is not None and below is None:
         raise DecisionMarkerInvalid(marker=marker)
-    return decisions.every(api.cells.api, wanted, limit, below) if limit else []
+    return decisions.every(api.cells.api, filters, limit, below) if limit else []
 
 
 def find(api: ApiContext, reference: str) -> FoundDecision:
@@ -68,7 +68,10 @@ def find(api: ApiContext, reference: str) -> FoundDecision:
 
 
 def find_own(api: ApiContext, ctx: Context, reference: str) -> Decision:
-    """As `find`, but only administrators find the decisions of other projects. Raises DecisionNotFound."""
+    """Find a scheduling decision of the caller's project, or of any project for an administrator.
+
+    reference: a decision number, server id or request id. Raises DecisionNotFound.
+    """
     decision = find(api, reference).decision
     if not ctx.is_admin and decision.project_id != ctx.project_id:
         raise DecisionNotFound(reference=reference)

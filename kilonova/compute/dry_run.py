@@ -26,7 +26,7 @@ from kilonova.db.queries import requests
 
 
 class NothingAsked(Invalid):
-    """There is neither a flavor nor a request spec to schedule."""
+    """The dry run names no flavor, request spec or server."""
 
     code = "nothing_asked"
     message = "There is nothing to schedule: name a flavor, a request spec or an existing server."
@@ -39,16 +39,18 @@ class SpecUnreadable(Invalid):
 
 
 class RequestNotKept(Invalid):
-    """There is no stored request spec of this server."""
+    """The server has no stored request spec."""
 
     code, message = "request_not_kept", "The request of server {server} was not found: there is no such server."
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DryRunRequest:
-    """The server to schedule. flavor, image: id or name. spec: a full request spec. server: a server whose stored
-    request spec is used. Other fields replace values of that spec. project_id: the caller's own if None. filters:
-    switched on or off for this request.
+    """The description of a hypothetical server for a scheduling dry run.
+
+    flavor, image: id or name. spec: a full request spec. server: a server whose stored request spec is used. The other
+    fields override values of that spec. project_id: None for the caller's project. filters: scheduler filters to enable
+    or disable for this request.
     """
 
     flavor: str | None = None
@@ -68,26 +70,26 @@ def simulate(api: ApiContext, ctx: Context, request: DryRunRequest, count: int) 
 
 
 def capacity(api: ApiContext, ctx: Context, request: DryRunRequest) -> Capacity:
-    """How many more of these servers fit on the hosts."""
+    """Return how many more servers of this description fit on the hosts."""
     return api.bus.call(measure_capacity, MeasureCapacity(spec_of(api, ctx, request), request.filters), ctx=ctx)
 
 
 def spec_of(api: ApiContext, ctx: Context, request: DryRunRequest) -> RequestSpec:
-    """Return the request spec that such a server would have."""
+    """Build the request spec for a dry-run request."""
     spec = _base_spec(api, ctx, request)
     changes: dict[str, Any] = {}
     if request.flavor is not None:
         changes["flavor"] = find_flavor(api, ctx, request.flavor)
     if request.image is not None:
         changes["image"] = find_image(api, ctx, request.image)
-    fresh = request.spec is None and request.server is None
-    if fresh or request.availability_zone is not None:
-        placed = destination.resolve(api, request.availability_zone, None, None, may_force=True)
+    is_new_server = request.spec is None and request.server is None
+    if is_new_server or request.availability_zone is not None:
+        target = destination.resolve(api, request.availability_zone, None, None, may_force=True)
         changes |= {
-            "availability_zone": placed.zone,
-            "force_hosts": placed.force_hosts,
-            "force_nodes": placed.force_nodes,
-            "requested_destination": placed.destination,
+            "availability_zone": target.zone,
+            "force_hosts": target.force_hosts,
+            "force_nodes": target.force_nodes,
+            "requested_destination": target.destination,
         }
     if request.hints:
         changes |= {"scheduler_hints": request.hints, "group": group_of_hint(api, ctx, request.hints.get("group"))}
@@ -115,13 +117,13 @@ def _base_spec(api: ApiContext, ctx: Context, request: DryRunRequest) -> Request
             raise SpecUnreadable(reason=str(error).replace("`", "")) from None
     if request.server is not None:
         server = ids.canonical_uuid(request.server)
-        found = requests.specs(api.cells.api, [server])
-        if server not in found:
+        specs = requests.specs(api.cells.api, [server])
+        if server not in specs:
             raise RequestNotKept(server=server)
-        return found[server]
+        return specs[server]
     if request.flavor is None:
         raise NothingAsked
-    placeholder = FlavorSpec(id=0, flavorid="", name="", memory_mb=0, vcpus=0, root_gb=0)  # `spec_of` replaces it
+    placeholder = FlavorSpec(id=0, flavorid="", name="", memory_mb=0, vcpus=0, root_gb=0)  # set by `build_spec`
     return RequestSpec(project_id=ctx.project_id, user_id=ctx.user_id, flavor=placeholder)
 
 
@@ -130,11 +132,11 @@ def find_flavor(api: ApiContext, ctx: Context, reference: str) -> FlavorSpec:
     try:
         return flavors.for_boot(api, ctx, reference)
     except FlavorUnusable:
-        named = FlavorFilter(public=None, name=f"^{re.escape(reference)}$")
-        found = [row for row in flavors.page(api, ctx, named, 2, None) if row.name == reference]
-        if not found:
+        name_filter = FlavorFilter(public=None, name=f"^{re.escape(reference)}$")
+        matches = [row for row in flavors.page(api, ctx, name_filter, 2, None) if row.name == reference]
+        if not matches:
             raise
-        return flavors.for_boot(api, ctx, found[0].flavorid)
+        return flavors.for_boot(api, ctx, matches[0].flavorid)
 
 
 def find_image(api: ApiContext, ctx: Context, reference: str) -> ImageSpec:
@@ -145,8 +147,8 @@ def find_image(api: ApiContext, ctx: Context, reference: str) -> ImageSpec:
         record = None
     if record is not None:
         return images.to_spec(record)
-    found = api.images.as_user(ctx).list_images(name=reference)
-    if len(found) != 1:
-        why = f"is the name of {len(found)} images" if found else "could not be found"
+    matches = api.images.as_user(ctx).list_images(name=reference)
+    if len(matches) != 1:
+        why = f"is the name of {len(matches)} images" if matches else "could not be found"
         raise ImageUnusable(image=reference, why=why)
-    return images.to_spec(found[0])
+    return images.to_spec(matches[0])

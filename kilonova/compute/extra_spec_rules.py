@@ -1,6 +1,6 @@
-"""Known extra specs of flavors and their valid values: one row per key or family of keys.
+"""Validation rules for flavor extra specs: one rule per key or family of keys.
 
-Checked from microversion 2.86 on. A key without a row is refused if it begins with a known namespace, and is free
+Applied from microversion 2.86 on. A key without a rule is rejected if it is in a known namespace, and accepted
 otherwise.
 """
 
@@ -22,11 +22,11 @@ class ExtraSpecInvalid(Invalid):
 
 
 Check = Callable[[str], str | None]
-"""Returns why a value is refused, or None."""
+"""A validator: returns the reason why a value is rejected, or None if it is valid."""
 
 
 def integer(low: int | None = None, high: int | None = None) -> Check:
-    """Accept integers from `low` to `high`."""
+    """Return a validator that accepts integers from `low` to `high`."""
 
     def check(value: str) -> str | None:
         try:
@@ -46,23 +46,23 @@ _BOOLEANS = frozenset(("1", "t", "true", "on", "y", "yes", "0", "f", "false", "o
 
 
 def boolean(value: str) -> str | None:
-    """Accept words for true and false."""
+    """Validate a boolean extra spec value, such as "true", "no" or "1"."""
     return None if value.strip().lower() in _BOOLEANS else "it is not a boolean-like value"
 
 
 def one_of(*values: str) -> Check:
-    """Accept these words."""
+    """Return a validator that accepts only the given values."""
     return lambda value: None if value in values else f"it is not one of {', '.join(values)}"
 
 
 def matching(pattern: str) -> Check:
-    """Accept values that a regular expression matches from start to end."""
+    """Return a validator that accepts values that fully match a regular expression."""
     compiled = re.compile(pattern)
     return lambda value: None if compiled.fullmatch(value) else f"it does not match {pattern}"
 
 
 def free(_value: str) -> None:
-    """Accept any value."""
+    """Accept any extra spec value."""
 
 
 MASK: Final = matching(r"\^?\d+((-\d+)?(,\^?\d+(-\d+)?)?)*")
@@ -82,7 +82,7 @@ _NESTED = (
 
 @dataclass(frozen=True, slots=True)
 class SpecRule:
-    """Valid values of an extra spec. key: the exact key, or a regular expression for all of it if `pattern` is set."""
+    """The validation rule for an extra spec. key: the exact key, or a regular expression if `pattern` is set."""
 
     key: str
     check: Check
@@ -188,9 +188,9 @@ def _standard_names(kind: str) -> frozenset[str]:
 
 
 def _check_of(key: str) -> Check | None:
-    found = _exact().get(key)
-    if found is not None:
-        return found
+    validator = _exact().get(key)
+    if validator is not None:
+        return validator
     for kind, pattern, check in (
         ("resource", _RESOURCE, integer()),
         ("trait", _TRAIT, one_of("required", "forbidden")),

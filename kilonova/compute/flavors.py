@@ -29,7 +29,7 @@ class FlavorUnusable(Invalid):
 
 
 class FlavorExists(Conflict):
-    """There is a flavor of this name or id."""
+    """A flavor with this name or id already exists."""
 
     code, message = "flavor_exists", "Flavor with {what} {value} already exists."
 
@@ -53,7 +53,7 @@ class AccessNotFound(NotFound):
 
 
 class AccessToPublic(Conflict):
-    """A public flavor takes no projects, from 2.7 on."""
+    """Project access cannot be added to a public flavor, from microversion 2.7 on."""
 
     code, message = "access_to_public", "Can not add access to a public flavor."
 
@@ -65,18 +65,18 @@ class ProjectUnknown(Invalid):
 
 
 def for_boot(api: ApiContext, ctx: Context, reference: str | int) -> FlavorSpec:
-    """Return the flavor of a new server. reference: an id, or a URL that ends with it. Raises FlavorUnusable."""
+    """Return the flavor for a new server. reference: its id, or a URL ending in the id. Raises FlavorUnusable."""
     flavorid = str(reference).rstrip("/").rpartition("/")[2]
-    found = flavors.get(api.cells.api, flavorid)
-    if found is None or not visible(api, ctx, found):
+    flavor = flavors.get(api.cells.api, flavorid)
+    if flavor is None or not visible(api, ctx, flavor):
         raise FlavorUnusable(flavor=flavorid, why="could not be found")
-    if found.disabled:
+    if flavor.disabled:
         raise FlavorUnusable(flavor=flavorid, why="is disabled")
-    return found
+    return flavor
 
 
 def visible(api: ApiContext, ctx: Context, flavor: FlavorSpec) -> bool:
-    """Whether the caller may use a flavor: it is public, granted to the project, or the caller is an administrator."""
+    """Return whether the flavor is public or granted to the caller's project, or the caller is an admin."""
     if flavor.is_public or ctx.is_admin:
         return True
     return ctx.project_id in flavors.projects_of(api.cells.api, flavor.id)
@@ -84,27 +84,27 @@ def visible(api: ApiContext, ctx: Context, flavor: FlavorSpec) -> bool:
 
 def find(api: ApiContext, ctx: Context, flavorid: str) -> FlavorSpec:
     """Return a flavor that the caller may see, by its id. Raises FlavorNotFound."""
-    found = _stored(api, flavorid)
-    if not visible(api, ctx, found):
+    flavor = _stored(api, flavorid)
+    if not visible(api, ctx, flavor):
         raise FlavorNotFound(flavor=flavorid)
-    return found
+    return flavor
 
 
 def _stored(api: ApiContext, flavorid: str) -> FlavorSpec:
-    found = flavors.get(api.cells.api, flavorid)
-    if found is None:
+    flavor = flavors.get(api.cells.api, flavorid)
+    if flavor is None:
         raise FlavorNotFound(flavor=flavorid)
-    return found
+    return flavor
 
 
-def page(api: ApiContext, ctx: Context, wanted: FlavorFilter, limit: int, marker: str | None) -> list[FlavorSpec]:
+def page(api: ApiContext, ctx: Context, filters: FlavorFilter, limit: int, marker: str | None) -> list[FlavorSpec]:
     """Return a page of the flavors that match. Raises MarkerNotFound."""
     after = None
     if marker is not None:
         after = flavors.get(api.cells.api, marker)
         if after is None:
             raise MarkerNotFound(marker=marker)
-    return flavors.page(api.cells.api, wanted, limit, after) if limit else []
+    return flavors.page(api.cells.api, filters, limit, after) if limit else []
 
 
 def create(api: ApiContext, values: Mapping[str, Any]) -> FlavorSpec:
@@ -120,21 +120,21 @@ def create(api: ApiContext, values: Mapping[str, Any]) -> FlavorSpec:
     except Exception as error:
         if not flavors.taken(error):
             raise
-        known = flavors.get(api.cells.api, row["flavorid"])
-        what, value = ("ID", row["flavorid"]) if known else ("name", row["name"])
+        existing = flavors.get(api.cells.api, row["flavorid"])
+        what, value = ("ID", row["flavorid"]) if existing else ("name", row["name"])
         raise FlavorExists(what=what, value=value) from None
     return _stored(api, row["flavorid"])
 
 
 def set_description(api: ApiContext, ctx: Context, flavor: FlavorSpec, text: str | None) -> FlavorSpec:
-    """Change the description."""
+    """Change a flavor's description and return the updated flavor."""
     with api.cells.api.write() as connection:
         flavors.describe(connection, flavor.id, text)
     return find(api, ctx, flavor.flavorid)
 
 
 def delete(api: ApiContext, flavor: FlavorSpec) -> None:
-    """Delete a flavor. Servers have a copy of theirs."""
+    """Delete a flavor. Existing servers are unaffected, as each stores a copy of its flavor."""
     with api.cells.api.write() as connection:
         flavors.delete(connection, flavor.id)
 
@@ -162,14 +162,14 @@ def drop_spec(api: ApiContext, flavor: FlavorSpec, key: str) -> None:
 
 
 def access(api: ApiContext, flavor: FlavorSpec) -> list[str]:
-    """Return the projects that may use a private flavor. Raises AccessNotFound for a public one."""
+    """Return the projects that may use a private flavor. Raises AccessNotFound if the flavor is public."""
     if flavor.is_public:
         raise AccessNotFound("Access list not available for public flavors.")
     return flavors.projects_of(api.cells.api, flavor.id)
 
 
 def grant(api: ApiContext, flavor: FlavorSpec, project: str, *, refuse_public: bool) -> list[str]:
-    """Let a project use a flavor; returns all projects that may.
+    """Grant a project access to a flavor, and return all projects that have access.
 
     Raises ProjectUnknown, AccessToPublic and AccessExists.
     """
@@ -189,7 +189,7 @@ def grant(api: ApiContext, flavor: FlavorSpec, project: str, *, refuse_public: b
 
 
 def revoke(api: ApiContext, flavor: FlavorSpec, project: str) -> list[str]:
-    """Take a project's access away; returns the projects that still have it. Raises AccessNotFound."""
+    """Revoke a project's access to a flavor, and return the remaining projects. Raises AccessNotFound."""
     with api.cells.api.write() as connection:
         if not flavors.revoke(connection, flavor.id, project):
             raise AccessNotFound(flavor=flavor.flavorid, project=project)

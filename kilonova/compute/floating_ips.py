@@ -1,4 +1,4 @@
-"""The floating IPs of a project at the network service, and the pools (external networks) from which they come."""
+"""Floating IPs and their pools (external networks), for the Compute API's Neutron proxy."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, NotFound
 
 _SERVERS = "compute:"
-"""The beginning of a port's `device_owner` if its device is a server."""
+"""The `device_owner` prefix of ports that belong to servers."""
 
 
 class PoolNotFound(NotFound):
@@ -28,7 +28,7 @@ class PoolAmbiguous(Invalid):
 
 @dataclass(frozen=True, slots=True)
 class FloatingIp:
-    """A floating IP. pool: the name of its network. server: the id of the server to which it leads, if any."""
+    """A floating IP. pool: the name of its network. server: the id of the associated server, if any."""
 
     id: str
     address: str
@@ -38,7 +38,7 @@ class FloatingIp:
 
 
 def pools(api: ApiContext, ctx: Context) -> list[str]:
-    """Return the names of the pools."""
+    """Return the names of the floating IP pools."""
     return [_name(network) for network in _external(api.network.as_user(ctx))]
 
 
@@ -51,10 +51,10 @@ def listed(api: ApiContext, ctx: Context) -> list[FloatingIp]:
 def find(api: ApiContext, ctx: Context, floating_ip: str) -> FloatingIp:
     """Return one floating IP. Raises FloatingIpNotFound."""
     network = api.network.as_user(ctx)
-    found = network.list_floatingips(id=floating_ip)
-    if not found:
+    rows = network.list_floatingips(id=floating_ip)
+    if not rows:
         raise FloatingIpNotFound(floatingip=floating_ip)
-    return _described(network, found)[0]
+    return _described(network, rows)[0]
 
 
 def allocate(api: ApiContext, ctx: Context, pool: str | None) -> FloatingIp:
@@ -63,18 +63,18 @@ def allocate(api: ApiContext, ctx: Context, pool: str | None) -> FloatingIp:
     Raises PoolNotFound, PoolAmbiguous, NoMoreFixedIps and QuotaExceeded.
     """
     network = api.network.as_user(ctx)
-    wanted = pool or api.settings.default_floating_pool
-    known = _external(network)
-    chosen = [one for one in known if wanted in (one["id"], one["name"])]
-    if not chosen:
-        raise PoolNotFound(pool=wanted, known=", ".join(map(_name, known)) or "none")
-    if len(chosen) > 1:
-        raise PoolAmbiguous(pool=wanted)
-    return _described(network, [network.create_floatingip({"floating_network_id": chosen[0]["id"]})])[0]
+    reference = pool or api.settings.default_floating_pool
+    networks = _external(network)
+    matches = [candidate for candidate in networks if reference in (candidate["id"], candidate["name"])]
+    if not matches:
+        raise PoolNotFound(pool=reference, known=", ".join(map(_name, networks)) or "none")
+    if len(matches) > 1:
+        raise PoolAmbiguous(pool=reference)
+    return _described(network, [network.create_floatingip({"floating_network_id": matches[0]["id"]})])[0]
 
 
 def release(api: ApiContext, ctx: Context, floating_ip: str) -> None:
-    """Take a floating IP from its server, if it has one, and from the project. Raises FloatingIpNotFound."""
+    """Disassociate a floating IP from its server, if any, and delete it. Raises FloatingIpNotFound."""
     if not api.network.as_user(ctx).delete_floatingip(floating_ip):
         raise FloatingIpNotFound(floatingip=floating_ip)
 
@@ -89,10 +89,12 @@ def _name(network: dict[str, Any]) -> str:
 
 
 def _described(network: Network, rows: list[dict[str, Any]]) -> list[FloatingIp]:
-    """Add the names of the networks, and the servers of the ports."""
-    names = {one["id"]: _name(one) for one in network.list_networks(ids={row["floating_network_id"] for row in rows})}
-    bound = sorted({row["port_id"] for row in rows if row["port_id"]})
-    ports = network.list_ports(id=bound)
+    """Convert Neutron's floating IPs to FloatingIp objects, looking up network names and servers."""
+    names = {
+        pool["id"]: _name(pool) for pool in network.list_networks(ids={row["floating_network_id"] for row in rows})
+    }
+    port_ids = sorted({row["port_id"] for row in rows if row["port_id"]})
+    ports = network.list_ports(id=port_ids)
     servers = {port["id"]: port["device_id"] for port in ports if port["device_owner"].startswith(_SERVERS)}
     return [
         FloatingIp(

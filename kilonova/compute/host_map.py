@@ -1,6 +1,7 @@
-"""The map of the cloud that the web page draws: zones, hosts with their fill, and the servers on them.
+"""Data for the web UI's map of the cloud: zones, hosts with their utilization, and their servers.
 
-Clients poll it. A cheap `version` tells them whether it has changed, so no request waits and no process keeps state.
+Clients poll it. A cheap version string tells them whether it has changed, so there is no long polling and no process
+keeps state.
 """
 
 from __future__ import annotations
@@ -23,17 +24,18 @@ from kilonova.db.queries.host_map import HostRow, ServerRow
 Doc = dict[str, Any]
 
 MOST_HOSTS: Final = 1000
-_MOST_SERVERS: Final = 20_000  # of each cell
+_MOST_SERVERS: Final = 20_000  # per cell
 _RESOURCES: Final = ("vcpus", "memory_mb", "disk_gb")
 _VERSION_SECONDS: Final = 15
-"""The longest life of a version. Some changes leave no newer time in the tables, for example a missing heartbeat."""
+"""Maximum lifetime of a version. Some changes, such as a missed heartbeat, update no timestamp in the tables."""
 
 
 @dataclass(frozen=True, slots=True)
 class Excerpt:
-    """The hosts to list: those in a zone, with a text in their names, from an offset on.
+    """The selection of hosts for the map: by zone, by a substring of the name, and from an offset.
 
-    A cloud of more than MOST_HOSTS hosts is grouped if neither zone nor text is given: only `named` are listed then.
+    If the cloud has more than MAX_HOSTS hosts and neither `zone` nor `search` is given, the map is grouped by zone and
+    lists only the hosts in `named`.
     """
 
     zone: str = ""
@@ -43,26 +45,26 @@ class Excerpt:
 
 
 def version(api: ApiContext) -> str:
-    """Return a text that changes when the map may have changed."""
-    changes = [found for _, found in read_each(api, host_map.last_changes)]
+    """Return a version string that changes whenever the host map may have changed."""
+    changes = [cell_changes for _, cell_changes in read_each(api, host_map.last_changes)]
     period = clock.utcnow().timestamp() // _VERSION_SECONDS
     return hashlib.sha256(repr((changes, period)).encode()).hexdigest()[:16]
 
 
-def read(api: ApiContext, wanted: Excerpt) -> Doc:
-    """Return the sums of all zones, and the wanted hosts by zone and name.
+def read(api: ApiContext, selection: Excerpt) -> Doc:
+    """Return the host map: totals for all zones, and the selected hosts sorted by zone and name.
 
-    Cells that are down are left out, and named.
+    Cells that are down are skipped and listed in `cells_down`.
     """
     zone_of = defaultdict(lambda: api.settings.default_availability_zone, zones.by_host(api.cells.api))
     cells = list(read_each(api, host_map.hosts))
     hosts = sorted((row for _, rows in cells for row in rows or ()), key=lambda row: (zone_of[row.name], row.name))
-    grouped = len(hosts) > MOST_HOSTS and not wanted.zone and not wanted.search
-    text = wanted.search.lower()
-    matching = [row.name for row in hosts if wanted.zone in ("", zone_of[row.name]) and text in row.name.lower()]
+    grouped = len(hosts) > MOST_HOSTS and not selection.zone and not selection.search
+    text = selection.search.lower()
+    matching = [row.name for row in hosts if selection.zone in ("", zone_of[row.name]) and text in row.name.lower()]
     if grouped:
-        matching = sorted(set(wanted.named).intersection(matching))
-    servers = _servers(api, matching[wanted.offset : wanted.offset + MOST_HOSTS])
+        matching = sorted(set(selection.named).intersection(matching))
+    servers = _servers(api, matching[selection.offset : selection.offset + MOST_HOSTS])
     if sum(map(len, servers.values())) < _MOST_SERVERS:
         hosts = [_up_to_date(row, servers[row.name]) if row.name in servers else row for row in hosts]
     listed, state_of = [row for row in hosts if row.name in servers], _states(api, hosts)
@@ -86,17 +88,17 @@ def _states(api: ApiContext, hosts: list[HostRow]) -> dict[str, str]:
 
 
 def _servers(api: ApiContext, hosts: list[str]) -> dict[str, list[ServerRow]]:
-    found: dict[str, list[ServerRow]] = {name: [] for name in hosts}
+    by_host: dict[str, list[ServerRow]] = {name: [] for name in hosts}
     for _, rows in read_each(api, partial(host_map.servers, names=hosts, limit=_MOST_SERVERS)):
         for row in rows or ():
-            found[row.host].append(row)
-    return found
+            by_host[row.host].append(row)
+    return by_host
 
 
 def _up_to_date(host: HostRow, servers: list[ServerRow]) -> HostRow:
-    """Return a host reports its use only with its heartbeats.
+    """Return the host row with its usage recomputed from its servers' flavors, if the reported usage is stale.
 
-    While its report is behind, its servers' flavors count.
+    A host reports its usage only with its heartbeats.
     """
     if host.servers == len(servers):
         return host
@@ -109,12 +111,15 @@ def _up_to_date(host: HostRow, servers: list[ServerRow]) -> HostRow:
 
 
 def _host(host: HostRow, zone: str, state: str, servers: list[ServerRow]) -> Doc:
-    shown = [{"id": row.id, "name": row.name, "status": status_of(row.vm_state, row.task_state)} for row in servers]
-    return {"name": host.name, "zone": zone, "state": state, "servers": shown, **_use([host])}
+    entries = [{"id": row.id, "name": row.name, "status": status_of(row.vm_state, row.task_state)} for row in servers]
+    return {"name": host.name, "zone": zone, "state": state, "servers": entries, **_use([host])}
 
 
 def _zone(name: str, hosts: list[HostRow], state_of: dict[str, str]) -> Doc:
-    """hosts_by_fill: the numbers of hosts that are less than a tenth full, less than two tenths, and so on."""
+    """Build the map entry of a zone.
+
+    `hosts_by_fill` is a histogram: the number of hosts in each 10% band of utilization.
+    """
     tenths = Counter(min(int(10 * _fill(row)), 9) for row in hosts)
     return {
         "name": name,
@@ -126,13 +131,13 @@ def _zone(name: str, hosts: list[HostRow], state_of: dict[str, str]) -> Doc:
 
 
 def _use(hosts: list[HostRow]) -> Doc:
-    """Return the number of servers, and each resource as [used, total]."""
+    """Return the hosts' total server count, and each resource as [used, total]."""
     column = dict(zip(HostRow._fields, zip(*hosts, strict=True), strict=True))
     amounts = {name: [sum(column[f"{name}_used"]), int(sum(column[name]))] for name in _RESOURCES}
     return {"server_count": sum(column["servers"]), **amounts}
 
 
 def _fill(row: HostRow) -> float:
-    """Return the used share of the host's scarcest resource."""
+    """Return the used fraction of the host's most utilized resource."""
     pairs = ((row.vcpus_used, row.vcpus), (row.memory_mb_used, row.memory_mb), (row.disk_gb_used, row.disk_gb))
     return max(used / total if total else 1.0 for used, total in pairs)

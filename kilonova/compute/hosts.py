@@ -43,10 +43,10 @@ class ForgetHost(msgspec.Struct, frozen=True):
 def cell_of(api: ApiContext, host: str) -> Cell:
     """Return the cell that a host is mapped to. Raises HostNotFound."""
     with api.cells.api.read() as connection:
-        found = hosts.cells_of(connection, [host]).get(host)
-    if found is None:
+        cell_uuid = hosts.cells_of(connection, [host]).get(host)
+    if cell_uuid is None:
         raise HostNotFound(host=host)
-    return api.cells.cell(found)
+    return api.cells.cell(cell_uuid)
 
 
 def node_of(api: ApiContext, host: str) -> ComputeNode | None:
@@ -56,7 +56,7 @@ def node_of(api: ApiContext, host: str) -> ComputeNode | None:
 
 
 def agent_now(api: ApiContext, host: str) -> hosts.ServedBy | None:
-    """Return the agent of a host, read anew, because an administrator may have forced the host down a moment ago."""
+    """Return a host's agent from the database, bypassing the cache in case the host was just forced down."""
     try:
         with cell_of(api, host).database.read() as connection:
             return hosts.agent_of(connection, host, api.settings.service_down_time)
@@ -65,18 +65,18 @@ def agent_now(api: ApiContext, host: str) -> hosts.ServedBy | None:
 
 
 def with_servers(api: ApiContext, names: Sequence[str]) -> set[str]:
-    """Return the hosts among these that have servers, in any cell."""
-    found: set[str] = set()
+    """Return the subset of the named hosts that have servers, in any cell."""
+    occupied: set[str] = set()
     for cell in api.cells:
         with cell.database.read() as connection:
-            found |= host_use.busy_hosts(connection, names)
-    return found
+            occupied |= host_use.busy_hosts(connection, names)
+    return occupied
 
 
 def notify_scheduler(api: ApiContext, names: Sequence[str]) -> None:
-    """Notify the scheduler that rows of these hosts changed.
+    """Notify the scheduler that the records of these hosts changed.
 
-    If the message is lost, it reads them itself within seconds.
+    If the message is lost, the scheduler's polling picks up the change within seconds.
     """
     if names:
         try:
@@ -86,21 +86,21 @@ def notify_scheduler(api: ApiContext, names: Sequence[str]) -> None:
 
 
 def request_report(api: ApiContext, host: str) -> None:
-    """Have the agent of a host report at once: it learns whether the host is disabled and updates Placement."""
-    served = api.agent_of(host)
-    if served is not None:
+    """Ask a host's agent to report now, so that it learns whether the host is disabled and updates Placement."""
+    host_agent = api.agent_of(host)
+    if host_agent is not None:
         try:
-            api.bus.cast(calls.refresh_hosts, Refresh((host,)), to=served.agent)
+            api.bus.cast(calls.refresh_hosts, Refresh((host,)), to=host_agent.agent)
         except Unavailable as error:
             LOG.info(
-                "The agent of host %s could not be asked to report now; its next regular report will do: %s",
+                "The agent of host %s could not be asked to report now; waiting for its next periodic report: %s",
                 host,
                 error.text,
             )
 
 
 def change_aggregates(api: ApiContext, provider: str, change: Callable[[set[str]], set[str]]) -> None:
-    """Change the Placement aggregates of a provider. Repeats the change when somebody else changes them meanwhile.
+    """Change the Placement aggregates of a provider, retrying on a generation conflict.
 
     Raises ProviderNotFound, and ProviderConflict after four attempts.
     """
@@ -123,13 +123,16 @@ def mirror_aggregates(api: ApiContext, provider: str, host: str) -> None:
     Aggregates that exist in Placement only are left alone. Raises ProviderNotFound, and ProviderConflict after four
     attempts.
     """
-    known = aggregates.every(api.cells.api)
-    ours, joined = {one.uuid for one in known}, {one.uuid for one in known if host in one.hosts}
-    change_aggregates(api, provider, lambda before: before - ours | joined)
+    host_aggregates = aggregates.every(api.cells.api)
+    managed, joined = (
+        {aggregate.uuid for aggregate in host_aggregates},
+        {aggregate.uuid for aggregate in host_aggregates if host in aggregate.hosts},
+    )
+    change_aggregates(api, provider, lambda before: before - managed | joined)
 
 
 def _delete_provider(api: ApiContext, provider: str) -> None:
-    """Delete a provider. If others are below it, such as those for its bandwidth, they go first."""
+    """Delete a resource provider, deleting its child providers (such as bandwidth providers) first."""
     try:
         api.placement.delete_provider(provider)
         return
@@ -144,9 +147,9 @@ def _delete_provider(api: ApiContext, provider: str) -> None:
 
 
 def forget(api: ApiContext, cell: str, host: str, providers: Iterable[str]) -> None:
-    """Remove a host that was deleted from its cell from Placement and from the API database.
+    """Remove a deleted host's resource providers from Placement and its mapping from the API database.
 
-    A provider that cannot be deleted is logged and left in Placement. Does nothing if the host has come back.
+    A provider that cannot be deleted is logged and left in Placement. Does nothing if the host has registered again.
     """
     with api.cells.database(cell).read() as connection:
         if compute_nodes.nodes_of(connection, [host]):
@@ -155,6 +158,10 @@ def forget(api: ApiContext, cell: str, host: str, providers: Iterable[str]) -> N
         try:
             _delete_provider(api, provider)
         except (ProviderConflict, ProviderNotFound) as error:
-            LOG.warning("The resource provider %s of a removed host stays in placement: %s", provider, error.text)
+            LOG.warning(
+                "The resource provider %s of a removed host could not be deleted from Placement: %s",
+                provider,
+                error.text,
+            )
     with api.cells.api.write() as connection:
         hosts.unmap_host(connection, host)

@@ -29,7 +29,7 @@ class HypervisorIdInvalid(Invalid):
 
 
 class PatternWithPages(Invalid):
-    """A search by pattern returns all matches and cannot be paged."""
+    """A search by hostname pattern was combined with pagination, which is not supported."""
 
     code = "pattern_with_pages"
     message = "Paging over hypervisors with the hypervisor_hostname_pattern query parameter is not supported."
@@ -49,7 +49,7 @@ class UptimeUnsupported(Unsupported):
 
 @dataclass(frozen=True, slots=True)
 class ServerOnHypervisor:
-    """A server in the list of a hypervisor. name: the name of its guest."""
+    """An entry in a hypervisor's server list. name: the guest name, such as `instance-00000001`."""
 
     uuid: str
     name: str
@@ -65,7 +65,7 @@ class Hypervisor:
 
     @property
     def uptime(self) -> str | None:
-        """As the command `uptime` begins its line. None if the host is down, or its driver does not tell."""
+        """The host's uptime, formatted like the start of `uptime` output; None if down or not reported."""
         booted_at = self.node.stats.get("booted_at")
         if not self.up or booted_at is None:
             return None
@@ -83,14 +83,14 @@ def page(
     """
     cells = list(api.cells)
     first, after = (0, 0) if marker is None else _marker_position(api, marker)
-    found: list[Hypervisor] = []
+    hypervisors: list[Hypervisor] = []
     for cell in cells[first:]:
-        left = None if limit is None else limit - len(found)
-        if left == 0:
+        remaining = None if limit is None else limit - len(hypervisors)
+        if remaining == 0:
             break
-        found += read_cell(cell, partial(_read_page, api, left, after, with_servers)) or []
+        hypervisors += read_cell(cell, partial(_read_page, api, remaining, after, with_servers)) or []
         after = 0
-    return found
+    return hypervisors
 
 
 def _read_page(
@@ -114,10 +114,10 @@ def matching(api: ApiContext, pattern: str, *, with_servers: bool = False) -> li
     def read(connection: Connection) -> list[Hypervisor]:
         return _with_servers(api, connection, compute_nodes.search_nodes(connection, pattern), with_servers)
 
-    found = [one for _, several in read_each(api, read) for one in several or ()]
-    if not found:
+    hypervisors = [hypervisor for _, in_cell in read_each(api, read) for hypervisor in in_cell or ()]
+    if not hypervisors:
         raise HypervisorNotFound(hypervisor=pattern)
-    return found
+    return hypervisors
 
 
 def by_uuid(api: ApiContext, text: str, *, with_servers: bool = False) -> Hypervisor:
@@ -139,26 +139,26 @@ def _one(api: ApiContext, key: str | int, with_servers: bool) -> Hypervisor:
         node = compute_nodes.get_node(connection, key)
         return [] if node is None else _with_servers(api, connection, [node], with_servers)
 
-    for _, found in read_each(api, read):
-        if found:
-            return found[0]
+    for _, hypervisors in read_each(api, read):
+        if hypervisors:
+            return hypervisors[0]
     raise HypervisorNotFound(hypervisor=key)
 
 
 def _with_servers(
     api: ApiContext, connection: Connection, nodes: Sequence[ComputeNode], with_servers: bool
 ) -> list[Hypervisor]:
-    on_them = host_use.servers_on(connection, [node.host for node in nodes]) if with_servers else None
+    servers_by_host = host_use.servers_on(connection, [node.host for node in nodes]) if with_servers else None
     now, down_time = clock.utcnow(), api.settings.service_down_time
     return [
         Hypervisor(
             node,
             node.up(now, down_time),
             None
-            if on_them is None
+            if servers_by_host is None
             else tuple(
                 ServerOnHypervisor(server.uuid, api.settings.instance_name_template % server.id)
-                for server in on_them.get(node.host, ())
+                for server in servers_by_host.get(node.host, ())
             ),
         )
         for node in nodes
@@ -166,7 +166,7 @@ def _with_servers(
 
 
 def statistics(api: ApiContext) -> dict[str, int]:
-    """Sums over the hypervisors of enabled services; `count` is the number of hypervisors."""
+    """Return resource totals over the hypervisors of enabled services; `count` is the number of hypervisors."""
     total = dict.fromkeys(compute_nodes.SUMMED, 0)
     for _, sums in read_each(api, compute_nodes.statistics):
         for name, value in (sums or {}).items():
@@ -175,9 +175,9 @@ def statistics(api: ApiContext) -> dict[str, int]:
 
 
 def uptime(hypervisor: Hypervisor) -> str:
-    """For how long the host has been running. Raises HypervisorDown and UptimeUnsupported."""
+    """Return the uptime of a hypervisor's host. Raises HypervisorDown and UptimeUnsupported."""
     if not hypervisor.up:
         raise HypervisorDown(host=hypervisor.node.host)
-    if (told := hypervisor.uptime) is None:
+    if (text := hypervisor.uptime) is None:
         raise UptimeUnsupported(kind=hypervisor.node.hypervisor_type)
-    return told
+    return text

@@ -1,4 +1,4 @@
-"""Metadata of images: their custom properties at the image service."""
+"""Image metadata (custom Glance properties), for the Compute API's image proxy."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from kilonova.core.errors import Invalid
 
 
 class NotMetadata(Invalid):
-    """The key names an attribute of the image service, such as `status` or `min_ram`."""
+    """The key is a reserved image attribute, such as `status` or `min_ram`, and cannot be used as metadata."""
 
     code, message = "not_metadata", "{key!r} is an attribute of the image itself, and cannot be a key of its metadata."
 
@@ -23,25 +23,28 @@ def of(api: ApiContext, ctx: Context, image_id: str) -> dict[str, str]:
 
 
 def item(api: ApiContext, ctx: Context, image_id: str, key: str) -> str:
-    """Return one value. Raises ImageNotFound and MetadataItemNotFound."""
-    found = of(api, ctx, image_id)
-    if key not in found:
+    """Return the value of one image metadata key. Raises ImageNotFound and MetadataItemNotFound."""
+    metadata = of(api, ctx, image_id)
+    if key not in metadata:
         raise MetadataItemNotFound
-    return found[key]
+    return metadata[key]
 
 
 def merge(api: ApiContext, ctx: Context, image_id: str, metadata: Mapping[str, str]) -> dict[str, str]:
-    """Set these keys, and keep the others. Returns all metadata. Raises the errors of `replace`."""
+    """Set the given image metadata keys, keep the others, and return all metadata. Raises as `replace` does."""
     return _change(api, ctx, image_id, lambda before: {**before, **metadata})
 
 
 def replace(api: ApiContext, ctx: Context, image_id: str, metadata: Mapping[str, str]) -> dict[str, str]:
-    """Replace all metadata. Raises ImageNotFound, NotMetadata, MetadataOverQuota and RemoteForbidden."""
+    """Replace all metadata of an image.
+
+    Raises ImageNotFound, MetadataKeyReserved, MetadataOverQuota and RemoteForbidden.
+    """
     return _change(api, ctx, image_id, lambda before: dict(metadata))
 
 
 def remove(api: ApiContext, ctx: Context, image_id: str, key: str) -> None:
-    """Remove a key. Raises ImageNotFound, MetadataItemNotFound and RemoteForbidden."""
+    """Remove an image metadata key. Raises ImageNotFound, MetadataItemNotFound and RemoteForbidden."""
 
     def without(before: dict[str, str]) -> dict[str, str]:
         if key not in before:
