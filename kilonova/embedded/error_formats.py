@@ -1,6 +1,6 @@
-"""The error bodies of the embedded services, in the forms of Keystone, Glance, Neutron and Cinder.
+"""Error response bodies of the embedded services, in the formats of Keystone, Glance, Neutron and Cinder.
 
-Knows no error by name.
+The formats are generic: this module does not refer to any specific error class.
 """
 
 from __future__ import annotations
@@ -18,18 +18,18 @@ Render = Callable[[int, str, "KilonovaError | None"], "dict[str, Any]"]
 
 @dataclass(frozen=True, slots=True)
 class EmbeddedErrorFormat:
-    """A service whose errors are JSON objects, made by `render(status, text, error)`."""
+    """The JSON error format of one embedded service; `render(status, text, error)` builds the body."""
 
     render: Render
     media_types: tuple[str, ...] = ("application/json",)
     wrong_method_is_404: bool = False
 
     def fault(self, status: int, text: str, environ: dict[str, Any], error: KilonovaError | None) -> ErrorResponse:
-        """Return the answer with the error's status and body."""
+        """Return the HTTP error response (status, headers and JSON body) for an error."""
         return status, (("Content-Type", "application/json"),), json.dumps(self.render(status, text, error))
 
     def unmatched(self, environ: dict[str, Any], allow: tuple[str, ...]) -> ErrorResponse:
-        """Return the answer for a request without an operation: 404 for its path, or 405 for its method."""
+        """Return the response to a request that matches no route: 404 for its path, or 405 for its method."""
         if not allow:
             text = f"{environ.get('PATH_INFO') or '/'} is not a path that this embedded service serves."
             return self.fault(404, text, environ, None)

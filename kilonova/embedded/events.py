@@ -1,6 +1,6 @@
-"""Delivery of the network and volume services' events to compute, by a queue and a thread of its own.
+"""Background delivery of server external events from the network and volume services to compute.
 
-Events are delivered at least once. The queue is not stored, so each service finds out at its start which events may
+Events are delivered at least once. The queue is in memory only, so at startup each service determines which events may
 have been lost, and sends them again.
 """
 
@@ -20,22 +20,22 @@ LOG = logging.getLogger(__name__)
 Event = dict[str, str]
 """An event in the form of `POST /os-server-external-events`."""
 MOST_WAITING: Final = 20_000
-"""Events that wait at most; the oldest go first."""
+"""Maximum number of queued events; on overflow the oldest are dropped."""
 
 _BATCH = 100  # events in one POST /os-server-external-events
-_WAITS = (0.1, 0.3, 1.0, 2.0, 5.0, 10.0, 20.0, 30.0)  # seconds between attempts; then the batch is given up
+_WAITS = (0.1, 0.3, 1.0, 2.0, 5.0, 10.0, 20.0, 30.0)  # seconds between attempts; then the batch is dropped
 
 
 class Notifier(Protocol):
-    """Sends events to compute."""
+    """Interface of the client that sends server external events to compute."""
 
     def send(self, events: list[Event]) -> None:
-        """Send the events. Raises when compute did not accept them."""
+        """Send the events to compute. Raises an exception if compute does not accept them."""
         ...
 
 
 class Worker(Protocol):
-    """Background work of a service that may cause events."""
+    """Interface of a service's background worker, which may emit events."""
 
     def start(self) -> None: ...
 
@@ -43,9 +43,9 @@ class Worker(Protocol):
 
 
 class Outbox:
-    """The queue of events and its thread. `put` never blocks.
+    """An in-memory queue of events for compute, with a delivery thread. `put` never blocks.
 
-    sent: called with the events that compute has accepted, or that were given up.
+    sent: callback that receives each batch after compute has accepted it or the retries have run out.
     """
 
     def __init__(self, notifier: Notifier, sent: Callable[[Sequence[Event]], None] = lambda _events: None) -> None:
@@ -61,18 +61,21 @@ class Outbox:
             return
         with self._changed:
             if len(self._waiting) + len(events) > MOST_WAITING:
-                LOG.error("Compute does not take events: the oldest of more than %s are dropped", MOST_WAITING)
+                LOG.error("The queue of events for compute exceeds %s; dropping the oldest", MOST_WAITING)
             self._waiting.extend(events)
             self._changed.notify()
 
     def start(self, first: Sequence[Event]) -> None:
-        """Start the thread. first: events that may have been lost when the service ended."""
+        """Start the delivery thread.
+
+        first: events to send first, which may have been lost when the service last stopped.
+        """
         self.put(first)
         self._stopping = False
         self._thread = threads.start("events-to-compute", self._run)
 
     def stop(self) -> None:
-        """Try once to deliver the queued events, and end the thread."""
+        """Try once to deliver the queued events, then stop the delivery thread."""
         with self._changed:
             self._stopping = True
             self._changed.notify()
@@ -99,9 +102,9 @@ class Outbox:
                 return
             except Exception as error:
                 if wait is None or self._stopping:
-                    LOG.error("Compute did not take %s events, the first %s: %s", len(batch), batch[0], error)
+                    LOG.error("Dropping %s undelivered events (first: %s): %s", len(batch), batch[0], error)
                     return
-                LOG.warning("Compute did not take %s events, again in %s s: %s", len(batch), wait, error)
+                LOG.warning("Failed to send %s events to compute; retry in %s s: %s", len(batch), wait, error)
                 with self._changed:
                     self._changed.wait_for(lambda: self._stopping, wait)
 
@@ -110,8 +113,8 @@ class Outbox:
 class AppWithEvents:
     """The WSGI application of a service that, between `start` and `stop`, also sends events to compute.
 
-    outbox: None if there is no compute that could be told. lost: the events that may have been lost when the service
-    ended.
+    outbox: None if there is no compute service to notify. lost: returns the events that may have been lost when the
+    service last stopped.
     """
 
     app: Callable[..., Iterable[bytes]]
@@ -123,14 +126,14 @@ class AppWithEvents:
         return self.app(environ, start_response)
 
     def start(self) -> None:
-        """Begin to deliver events."""
+        """Start event delivery and the background worker."""
         if self.outbox is not None:
             self.outbox.start(self.lost())
         if self.worker is not None:
             self.worker.start()
 
     def stop(self) -> None:
-        """Deliver what is waiting and stop."""
+        """Stop the background worker, flush the queued events and stop event delivery."""
         if self.worker is not None:
             self.worker.stop()
         if self.outbox is not None:

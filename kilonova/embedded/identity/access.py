@@ -1,4 +1,7 @@
-"""Access rules of the identity service: administrators change, system readers read everything, users read their own."""
+"""Policy rules of the identity service.
+
+Administrators may change everything, system readers may read everything, and users may read their own resources.
+"""
 
 from __future__ import annotations
 
@@ -45,11 +48,11 @@ RULES: dict[str, tuple[Callable[[Context, dict[str, Any]], bool], str]] = {
     ),
     "read_or_owner": (lambda ctx, target: _read(ctx, target) or _self(ctx, target), f"the user itself, {_READERS}"),
 }
-"""Each rule, and whom it allows the action."""
+"""The check function of each rule, and a description of the permitted callers for error messages."""
 
 
 class Policy:
-    """The rules above, in the form that `http.app` expects."""
+    """The policy enforcer for `RULES`, with the interface that `http.app` expects."""
 
     def allowed(self, rule: str, ctx: Context, target: dict[str, Any]) -> bool:
         return RULES[rule][0](ctx, target)
@@ -60,11 +63,11 @@ class Policy:
 
 
 def token_of(req: Request) -> Token:
-    """The token of the caller."""
+    """Return the token that authenticated the request."""
     token: Token = req.environ[ENVIRON_TOKEN]
     return token
 
 
 def user_of_path(req: Request) -> dict[str, Any]:
-    """The target of rows under `/v3/users/{user_id}/…`, for the owner rules."""
+    """Return the policy target of a request under `/v3/users/{user_id}/…`, for the owner rules."""
     return {"user_id": req.path["user_id"]}

@@ -1,4 +1,4 @@
-"""The WSGI application of identity. It authenticates its own requests: the tokens it checks are its own."""
+"""The WSGI application of the identity service, which validates the tokens of its requests itself."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ NOT_SERVED: tuple[Absent, ...] = (
     Absent("/v3/OS-EP-FILTER, /v3/OS-SIMPLE-CERT, /v3/OS-INHERIT, /v3/OS-REVOKE",
            "extensions that compute does not use"),
 )  # fmt: skip
-"""Parts of Keystone's API that this service does not have. Some lists are empty; everything else answers 404."""
+"""Unimplemented parts of Keystone's API. Some list requests return an empty list; all others return 404."""
 
 
 class NotServed(NotFound):
@@ -90,26 +90,29 @@ Wsgi = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 def make_identity(
     database: Database, settings: IdentitySettings | None = None, throttle: LoginThrottle | None = None
 ) -> Identity:
-    """Return the context of the identity service; creates its tables. One per process."""
+    """Create the identity service's tables and return its context object. Call it once per process."""
     open_tables(database, metadata, "identity")
     return Identity(database, settings or IdentitySettings(), throttle=throttle or LoginThrottle())
 
 
 def make_app(identity: Identity, auth_uri: str = "") -> Wsgi:
-    """Return the WSGI callable, to be mounted under its prefix. auth_uri: the address for tokens that a 401 names."""
+    """Return the identity service's WSGI application, to be mounted under its path prefix.
+
+    auth_uri: the authentication URL that 401 responses advertise.
+    """
     service = HttpService("identity", (*OPS, *REFUSED), identity, IDENTITY, policy=Policy(), auth_uri=auth_uri)
     return _Authenticated(identity, App(service))
 
 
 class _Authenticated:
-    """Adds the caller's token and context to the environment of each request."""
+    """WSGI middleware that adds the caller's token and request context to the environment."""
 
     def __init__(self, identity: Identity, app: App) -> None:
         self._identity = identity
         self._app = app
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
-        # What stands there already is another service's idea of the caller, never ours.
+        # Discard any caller identity that another service has put into the environment.
         environ.pop("kilonova.context", None)
         environ.pop(ENVIRON_TOKEN, None)
         secret = environ.get("HTTP_X_AUTH_TOKEN")

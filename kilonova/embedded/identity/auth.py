@@ -1,4 +1,4 @@
-"""Login, and the operations on tokens: `/v3/auth/…`."""
+"""API handlers under `/v3/auth`: issue, validate and revoke tokens, and list the available scopes."""
 
 from __future__ import annotations
 
@@ -43,8 +43,11 @@ def _named(row: Row) -> dict[str, Any]:
 
 
 def token_view(req: Request, token: Token) -> dict[str, Any]:
-    """The `token` object. The catalogue is in it unless the query says `nocatalog` or the token is unscoped."""
-    shown: dict[str, Any] = {
+    """Return the `token` object of a response.
+
+    It includes the service catalogue unless the query has `nocatalog` or the token is unscoped.
+    """
+    document: dict[str, Any] = {
         "methods": list(token.methods),
         "user": {**_named(token.user), "domain": _named(token.user_domain), "password_expires_at": None},
         "audit_ids": [token.audit_id],
@@ -52,24 +55,24 @@ def token_view(req: Request, token: Token) -> dict[str, Any]:
         "expires_at": _stamp(token.expires_at),
     }
     if token.project is not None and token.project_domain is not None:
-        shown["project"] = {**_named(token.project), "domain": _named(token.project_domain)}
-        shown["is_domain"] = False
+        document["project"] = {**_named(token.project), "domain": _named(token.project_domain)}
+        document["is_domain"] = False
     elif token.domain is not None:
-        shown["domain"] = _named(token.domain)
+        document["domain"] = _named(token.domain)
     elif token.system:
-        shown["system"] = {"all": True}
+        document["system"] = {"all": True}
     else:
-        return shown
-    shown["roles"] = [_named(role) for role in token.roles]
+        return document
+    document["roles"] = [_named(role) for role in token.roles]
     if token.credential is not None:
-        shown["application_credential"] = {
+        document["application_credential"] = {
             **_named(token.credential),
             "restricted": not token.credential["unrestricted"],
         }
     if "nocatalog" not in req.query:
         with req.api.database.read() as connection:
-            shown["catalog"] = catalogue(connection, token)
-    return shown
+            document["catalog"] = catalogue(connection, token)
+    return document
 
 
 def _issue(req: Request) -> Answer:
@@ -78,9 +81,10 @@ def _issue(req: Request) -> Answer:
 
 
 def _subject(req: Request, rule: str, *, expired: bool = False) -> tuple[str, Token]:
-    """The token in X-Subject-Token. Users may ask about tokens of their own; `rule` is needed for those of others.
+    """Return the X-Subject-Token header and its token, after checking that the caller may access it.
 
-    Raises NotAuthorized, also for a token that nobody has, and TokenNotFound to those whom the rule admits.
+    Users may access their own tokens; other users' tokens require `rule`. Raises NotAuthorized if the rule fails, even
+    for an unknown token, and TokenNotFound only if the rule passes.
     """
     secret = req.header("X-Subject-Token") or ""
     token = tokens.find(req.api, secret, allow_expired=expired)
@@ -128,8 +132,8 @@ def _domains(req: Request) -> dict[str, Any]:
 
 def _system(req: Request) -> dict[str, Any]:
     with req.api.database.read() as connection:
-        found = grants.targets(connection, str(req.ctx.user_id), "system")
-    return listed(req, "system", [{"all": True}] if found else [])
+        targets = grants.targets(connection, str(req.ctx.user_id), "system")
+    return listed(req, "system", [{"all": True}] if targets else [])
 
 
 _TOKENS = "/v3/auth/tokens"

@@ -1,7 +1,7 @@
-"""The accounts and the catalogue of a new deployment. Every start adds those that are missing.
+"""Creation of a deployment's default accounts and service catalogue; every start adds any that are missing.
 
-Changes by operators are kept, except for the addresses in the catalogue and the service password: these follow the
-configuration.
+Changes by operators are preserved, except for the endpoint URLs and the service password, which are reset to the
+configured values.
 """
 
 from __future__ import annotations
@@ -74,11 +74,13 @@ def bootstrap(
     urls: Mapping[str, str] | None = None,
     limits: Mapping[str, Mapping[str, int]] | None = None,
 ) -> None:
-    """Create the accounts and the catalogue where they are missing.
+    """Create any missing default accounts, roles and service catalogue entries.
 
-    Passwords of people (demo's are admin's where not given) hold for those who are new, and for admin with
-    `reset_admin`; the service password always. base_url: `scheme://host:port` of the deployment. urls: endpoints by
-    service type that are elsewhere. limits: registered limits by service type and resource.
+    The passwords of admin, demo and alt_demo apply only to newly created users, and to an existing admin with
+    `reset_admin`; the demo passwords default to admin's. The service password always applies.
+
+    base_url: `scheme://host:port` of the deployment. urls: endpoint URL overrides by service type. limits: registered
+    limits by service type and resource.
     """
     passwords = {
         "admin": admin_password,
@@ -86,10 +88,10 @@ def bootstrap(
         "alt_demo": alt_demo_password or admin_password,
         **dict.fromkeys(SERVICE_USERS, service_password),
     }
-    follow = {*SERVICE_USERS, *(("admin",) if reset_admin else ())}
+    enforced = {*SERVICE_USERS, *(("admin",) if reset_admin else ())}
     with identity.database.read() as connection:
-        stale = [name for name in passwords if _stale(identity, connection, name, passwords[name], name in follow)]
-    # Hashed before the transaction, one salt for those who share a password anyway.
+        stale = [name for name in passwords if _stale(identity, connection, name, passwords[name], name in enforced)]
+    # Hash before the transaction, once per distinct password: users who share a password share its salt.
     hashes = {password: identity.verifier.hash(password) for password in {passwords[name] for name in stale}}
     with identity.database.write() as connection:
         _ensure(connection, DOMAINS, {"id": DOMAIN}, {"name": "Default", "description": "The default domain"})
@@ -102,25 +104,25 @@ def bootstrap(
             user = _ensure(connection, USERS, {"name": name, "domain_id": DOMAIN}, {"id": ids.new_hex()})
             USERS.update(connection, user["id"], {"password_hash": hashes[passwords[name]]})
             revoke_all(connection, user_id=user["id"])
-        for given in GIVEN:
-            _give(connection, *given)
+        for grant in GIVEN:
+            _give(connection, *grant)
         _catalogue(connection, base_url.rstrip("/"), region, urls or {})
         for kind, numbers in (limits or {}).items():
             _register(connection, kind, numbers)
     identity.revoked(Revocation())
 
 
-def _stale(identity: Identity, connection: Connection, name: str, password: str, follows: bool) -> bool:
-    """Return whether the user is missing, or has another password than the configured one (where it `follows` that)."""
-    found = USERS.find(connection, {"domain_id": DOMAIN, "name": name})
-    return not found or (follows and not identity.verifier.matches(password, found[0]["password_hash"]))
+def _stale(identity: Identity, connection: Connection, name: str, password: str, enforced: bool) -> bool:
+    """Return whether the user is missing or, with `enforced`, has a password other than the configured one."""
+    users = USERS.find(connection, {"domain_id": DOMAIN, "name": name})
+    return not users or (enforced and not identity.verifier.matches(password, users[0]["password_hash"]))
 
 
 def _ensure(connection: Connection, rows: Rows, where: Row, values: Row) -> Row:
-    found = rows.find(connection, where)
-    if not found:
+    existing = rows.find(connection, where)
+    if not existing:
         rows.insert(connection, where | values)
-    return found[0] if found else where | values
+    return existing[0] if existing else where | values
 
 
 def _give(connection: Connection, user: str, role: str, kind: str, target: str) -> None:
@@ -144,7 +146,7 @@ def _catalogue(connection: Connection, base_url: str, region: str, urls: Mapping
 
 
 def _register(connection: Connection, kind: str, limits: Mapping[str, int]) -> None:
-    """Registered limits of a service, for all regions."""
+    """Create a service's missing registered limits, valid in all regions."""
     service = SERVICES.find(connection, {"type": kind})[0]["id"]
     for name, number in limits.items():
         where = {"service_id": service, "region_id": None, "resource_name": name}

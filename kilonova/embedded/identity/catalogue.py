@@ -1,4 +1,4 @@
-"""Services, endpoints and regions, and the catalogue that tokens carry."""
+"""The service catalogue of tokens, and the read-only API for services, endpoints and regions."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from kilonova.sql.connection import Connection
 
 
 def _columns(*names: str) -> tuple[Attribute, ...]:
-    """Attributes that only the deployment sets."""
+    """Return read-only attributes with the given names; only bootstrap sets their values."""
     return tuple(Attribute(name) for name in names)
 
 
@@ -25,15 +25,15 @@ REGION = declare("region", REGIONS, _columns("description", "parent_region_id"))
 
 def catalogue(connection: Connection, token: Token) -> list[dict[str, Any]]:
     """Return the services with their endpoints, as tokens and `/v3/auth/catalog` show them."""
-    places: dict[str, list[dict[str, Any]]] = {}
+    endpoints: dict[str, list[dict[str, Any]]] = {}
     project_id = token.project["id"] if token.project else ""
     for row in page(ENDPOINTS.find(connection, {"enabled": True}), sort=(("id", "asc"),))[0]:
         url = row["url"].replace("$(project_id)s", project_id).replace("%(project_id)s", project_id)
-        shown = {name: row[name] for name in ("id", "interface", "region_id")}
-        places.setdefault(row["service_id"], []).append(shown | {"region": row["region_id"], "url": url})
+        endpoint = {name: row[name] for name in ("id", "interface", "region_id")}
+        endpoints.setdefault(row["service_id"], []).append(endpoint | {"region": row["region_id"], "url": url})
     services = page(SERVICES.find(connection, {"enabled": True}), sort=(("type", "asc"),))[0]
     return [
-        {"id": row["id"], "type": row["type"], "name": row["name"], "endpoints": places.get(row["id"], [])}
+        {"id": row["id"], "type": row["type"], "name": row["name"], "endpoints": endpoints.get(row["id"], [])}
         for row in services
     ]
 

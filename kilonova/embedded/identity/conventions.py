@@ -1,4 +1,4 @@
-"""Conventions of all resources of the identity service, after Keystone's API: bodies, lists, operations."""
+"""Keystone's API conventions, shared by all identity resources: request bodies, list filters and routes."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from kilonova.sql.json_search import array_contains
 
 ANY_QUERY = Query(open=True)
 MOST_TAGS = 80
-"""Tags of one project."""
+"""Maximum number of tags on a project."""
 
 
 class ResourceNotFound(NotFound):
@@ -38,14 +38,14 @@ class ResourceNotFound(NotFound):
 
 
 def missing(name: str) -> Callable[..., NotFound]:
-    """Make the error for a resource of this name that is not there."""
+    """Return a factory of ResourceNotFound errors for the resource type `name`."""
     return partial(ResourceNotFound, name=name)
 
 
 def accept(resource: Resource, caller: Caller, body: Any, when: When) -> Row:
-    """Columns and values of a body, which the operation's row has checked.
+    """Convert an already validated request body to column values.
 
-    Ignores attributes that only the service sets. Stores members that are no attributes in `extra`.
+    Read-only attributes are ignored. Unknown keys are stored in the `extra` column.
     """
     named = {name: resource.named[name] for name in body if name in resource.named}
     values = {a.stored: body[name] for name, a in named.items() if a.settable(when) and a.stored in resource.columns}
@@ -57,31 +57,31 @@ def accept(resource: Resource, caller: Caller, body: Any, when: When) -> Row:
 
 
 def search(req: Request, caller: Caller, resource: Resource) -> Search:
-    """All resources that the query asks for: every attribute is a filter, and unknown arguments are ignored."""
-    asked = {name: values for name, values in req.query.items() if name in resource.named and name != "tags"}
+    """Build the search for a list request: every attribute is a filter, and unknown parameters are ignored."""
+    filters = {name: values for name, values in req.query.items() if name in resource.named and name != "tags"}
     tags = {tag for text in req.query.get("tags", ()) for tag in text.split(",")}
-    return Search(columns_are(resource.rows.conditions(asked)) & _have_tags(resource, tags))
+    return Search(columns_are(resource.rows.conditions(filters)) & _have_tags(resource, tags))
 
 
 def _have_tags(resource: Resource, tags: set[str]) -> Conditions:
     if len(tags) > (MOST_TAGS if "tags" in resource.columns else 0):
         return condition("test", sa.false())
-    terms = tuple(_has_tag(resource.rows.table.c.tags, place) for place in range(len(tags)))
-    return Conditions(terms, {f"tag_{place}": tag for place, tag in enumerate(tags)})
+    terms = tuple(_has_tag(resource.rows.table.c.tags, index) for index in range(len(tags)))
+    return Conditions(terms, {f"tag_{index}": tag for index, tag in enumerate(tags)})
 
 
 @lru_cache
-def _has_tag(column: sa.Column[Any], place: int) -> Term:
-    return Term("test", array_contains(column, sa.bindparam(f"tag_{place}", type_=sa.String)))
+def _has_tag(column: sa.Column[Any], index: int) -> Term:
+    return Term("test", array_contains(column, sa.bindparam(f"tag_{index}", type_=sa.String)))
 
 
-def document(req: Request, resource: Resource, shown: list[Row], found: Page) -> Row:
-    """The body of an answer with a list."""
-    return listed(req, resource.plural, shown)
+def document(req: Request, resource: Resource, documents: list[Row], page: Page) -> Row:
+    """Return the response body for a list of resources."""
+    return listed(req, resource.plural, documents)
 
 
 def listed(req: Request, plural: str, objects: list[Any]) -> Row:
-    """A list with its links."""
+    """Return a Keystone list response body: the objects under the key `plural`, and the `links`."""
     here, query = f"{req.base_url}{req.path_info}", req.environ.get("QUERY_STRING")
     return {plural: objects, "links": {"next": None, "self": f"{here}?{query}" if query else here, "previous": None}}
 
@@ -90,10 +90,10 @@ CONVENTIONS = Conventions(accept, search, document, new_id=ids.new_hex)
 ENABLED = Attribute("enabled", Bool(strict=True), True)
 
 
-def named(longest: int) -> tuple[Attribute, ...]:
-    """Attributes of every resource with a name of at most so many characters."""
+def named(max_length: int) -> tuple[Attribute, ...]:
+    """Return the attributes common to all named resources; `max_length` limits the name."""
     return (
-        Attribute("name", Str(1, longest), REQUIRED),
+        Attribute("name", Str(1, max_length), REQUIRED),
         Attribute("description", Str(null=True), ""),
         Attribute("options", default={}, column=""),
         Attribute("password", column="", at={}),
@@ -108,38 +108,45 @@ def declare(
     links: Getter | None = None,
     **rules: Any,
 ) -> Resource:
-    """Return the declaration of a resource, whose keys and paths follow from its name.
+    """Return the definition of an identity resource, deriving its JSON keys and URL paths from its name.
 
-    links: shows its address where that is not `/v3/<name>s/<id>`. rules: as `Resource` has them.
+    links: builds the resource's `links` if its URL is not `/v3/<name>s/<id>`. rules: passed on to `Resource`.
     """
 
-    def address(row: Row, req: Request) -> Row:
+    def build_links(row: Row, req: Request) -> Row:
         return {"self": f"{req.base_url}/v3/{name}s/{row['id']}"}
 
-    every = (Attribute("id"), *attributes, Attribute("links", column="", get=links or address))
-    return Resource(name, f"{name}s", rows, missing(name.replace("_", " ")), conventions, every, owned=False, **rules)
+    all_attributes = (Attribute("id"), *attributes, Attribute("links", column="", get=links or build_links))
+    return Resource(
+        name, f"{name}s", rows, missing(name.replace("_", " ")), conventions, all_attributes, owned=False, **rules
+    )
 
 
 def resource_ops(
     resource: Resource, own: Callable[[Request], bool], given: handlers.Given = handlers.nothing
 ) -> tuple[Op, ...]:
-    """Return the five operations of a resource that administrators manage.
+    """Return the list, show, create, update and delete operations of an admin-managed resource.
 
-    own: whether the caller, who may not read everything, may see the resource of the path. given: see `handlers`.
+    own: returns whether a caller without global read access may see the requested resource. given: computes extra
+    column values from the request.
     """
     show = handlers.showing(resource)
 
-    def checked(req: Request) -> Any:
+    def show_if_allowed(req: Request) -> Any:
         if not own(req):
             req.authorize("read")
         return show(req)
 
     path, admin = f"/v3/{resource.plural}", "admin_required"
-    one, new, changed = path + "/{id}", resource.body("create", open=True), resource.body("update", open=True)
+    item_path, create_body, update_body = (
+        path + "/{id}",
+        resource.body("create", open=True),
+        resource.body("update", open=True),
+    )
     return (
         Op("GET", path, handlers.listing(resource), policy="read", query=ANY_QUERY),
-        Op("GET", one, checked),
-        Op("POST", path, handlers.creating(resource, given), policy=admin, body=new, ok=201, errors=(409,)),
-        Op("PATCH", one, handlers.updating(resource, given), policy=admin, body=changed, errors=(409,)),
-        Op("DELETE", one, handlers.deleting(resource), policy=admin, ok=204),
+        Op("GET", item_path, show_if_allowed),
+        Op("POST", path, handlers.creating(resource, given), policy=admin, body=create_body, ok=201, errors=(409,)),
+        Op("PATCH", item_path, handlers.updating(resource, given), policy=admin, body=update_body, errors=(409,)),
+        Op("DELETE", item_path, handlers.deleting(resource), policy=admin, ok=204),
     )

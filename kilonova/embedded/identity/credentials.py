@@ -1,4 +1,4 @@
-"""Application credentials: a user's own means to log in to one project, with some of their roles there."""
+"""Application credentials: secrets that let a user log in to one project with a subset of their roles."""
 
 from __future__ import annotations
 
@@ -109,17 +109,20 @@ def _create(req: Request) -> dict[str, Any]:
 
 
 def _check_limit(connection: Connection, user_id: str, limit: int) -> None:
-    """Raises TooManyCredentials. The user is locked, so that requests at once count each other's."""
+    """Raise TooManyCredentials if the user has reached the limit of application credentials.
+
+    Locks the user's row, so that concurrent requests cannot exceed the limit together.
+    """
     connection.execute(_LOCK_USER, {"user": user_id})
     if 0 <= limit <= len(CREDENTIALS.find(connection, {"user_id": user_id})):
         raise TooManyCredentials(limit=limit)
 
 
-def _roles(token: Token, wanted: list[dict[str, str]] | None) -> list[str]:
-    if not wanted:
+def _roles(token: Token, requested: list[dict[str, str]] | None) -> list[str]:
+    if not requested:
         return [role["id"] for role in token.roles]
-    found = []
-    for reference in wanted:
+    role_ids = []
+    for reference in requested:
         role = next(
             (
                 role
@@ -130,8 +133,8 @@ def _roles(token: Token, wanted: list[dict[str, str]] | None) -> list[str]:
         )
         if role is None:
             raise RoleNotHeld(role=reference.get("name") or reference.get("id"))
-        found.append(role["id"])
-    return list(dict.fromkeys(found))
+        role_ids.append(role["id"])
+    return list(dict.fromkeys(role_ids))
 
 
 def _expiry(text: str | None) -> datetime | None:
@@ -165,7 +168,7 @@ def _delete(req: Request) -> None:
 
 
 def _name_roles(connection: Connection, rows: list[Row]) -> None:
-    """Add the roles to credentials, which store their ids; those that are gone are left out."""
+    """Add `roles` (id and name) to credential rows from their stored role ids, skipping deleted roles."""
     roles = {role["id"]: role for role in ROLES.find(connection)}
     for row in rows:
         held = (roles[key] for key in row["role_ids"] if key in roles)
@@ -173,7 +176,7 @@ def _name_roles(connection: Connection, rows: list[Row]) -> None:
 
 
 def _search(req: Request, caller: Caller, resource: Resource) -> Search:
-    """Return the credentials of the user in the path."""
+    """Build the search for the application credentials of the user in the URL path."""
     name = {"name": req.query["name"]} if "name" in req.query else {}
     return Search(columns_are({"user_id": req.path["user_id"]} | name), (("name", False),))
 

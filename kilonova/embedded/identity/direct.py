@@ -1,6 +1,6 @@
-"""Tokens for services that run in the process of identity: they are issued and checked without HTTP.
+"""In-process token issuing and validation, without HTTP, for services that share identity's process.
 
-keystoneauth1 and keystonemiddleware, which do this between processes, take longer to set up than a whole cloud.
+keystoneauth1 and keystonemiddleware, which do this between processes, take longer to initialize than the whole cloud.
 """
 
 from __future__ import annotations
@@ -20,30 +20,30 @@ from kilonova.sql.shortage import shortage
 
 
 class DirectAuth:
-    """Authenticates requests by the rules of keystonemiddleware: see `http.auth.Authenticates`."""
+    """An in-process replacement for keystonemiddleware; implements `http.auth.Authenticates`."""
 
     def __init__(self, identity: Identity) -> None:
         self._identity = identity
 
     def authenticate(self, environ: dict[str, Any]) -> None:
-        """Replace the identity headers of a request by those of its tokens. Without valid tokens none are left.
+        """Set a request's identity headers from its tokens, or remove the headers if a token is invalid.
 
-        A service token needs the role `service`. With it, the user's token may have expired.
+        A service token needs the role `service`. With a valid service token, the user's token may have expired.
         """
         for name in IDENTITY_HEADERS:
             environ.pop(name, None)
         secret = environ.get("HTTP_X_AUTH_TOKEN") or environ.get("HTTP_X_STORAGE_TOKEN")
         if not secret:
             return
-        of_service: dict[str, str] = {}
+        service_headers: dict[str, str] = {}
         if service_secret := environ.get("HTTP_X_SERVICE_TOKEN"):
             service = tokens.find(self._identity, service_secret.strip())
             if service is None or not service.has_role("service"):
                 return
-            of_service = _headers(service, "HTTP_X_SERVICE")
-        token = tokens.find(self._identity, secret.strip(), allow_expired=bool(of_service))
+            service_headers = _headers(service, "HTTP_X_SERVICE")
+        token = tokens.find(self._identity, secret.strip(), allow_expired=bool(service_headers))
         if token is not None:
-            environ.update(_headers(token, "HTTP_X"), **of_service)
+            environ.update(_headers(token, "HTTP_X"), **service_headers)
             if token.system:
                 environ["HTTP_OPENSTACK_SYSTEM_SCOPE"] = "all"
 
@@ -66,7 +66,10 @@ def _headers(token: Token, prefix: str) -> dict[str, str]:
 
 
 class DirectTokens:
-    """The tokens of a service user, renewed after half of their life: see `clients.auth.ServiceAccount`."""
+    """An in-process token source for a service user; implements `clients.auth.ServiceAccount`.
+
+    A token is renewed after half of its lifetime.
+    """
 
     def __init__(self, identity: Identity, username: str) -> None:
         self._identity, self._username = identity, username
@@ -81,7 +84,7 @@ class DirectTokens:
         return self._headers
 
     def renew(self, stale: Mapping[str, str]) -> bool:
-        """Replace a token, unless another thread has done so. Returns True: the request can be repeated."""
+        """Replace the `stale` token unless another thread already has. Always returns True: retry the request."""
         with self._lock:
             if stale.get("X-Auth-Token") == self._headers.get("X-Auth-Token"):
                 try:

@@ -1,4 +1,4 @@
-"""Domains: list, show, create, update, delete. A domain must be switched off before it can go."""
+"""The domains API: list, show, create, update, delete. A domain must be disabled before it is deleted."""
 
 from __future__ import annotations
 
@@ -42,7 +42,10 @@ def _delete(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def _own(req: Request) -> bool:
-    """Return whether it is the domain of the caller's account or project: clients look it up at login."""
+    """Return whether the request is for the domain of the caller's user or project.
+
+    Clients look that domain up at login.
+    """
     return req.path["id"] in (req.ctx.user_domain_id, req.ctx.project_domain_id)
 
 

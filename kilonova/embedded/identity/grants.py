@@ -1,4 +1,4 @@
-"""Grants of roles to users on projects, domains and the system; implied roles. Knows nothing of tokens or requests."""
+"""Queries for role assignments (grants) on projects, domains and the system, including implied roles."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ IMPLIED = {"admin": "manager", "manager": "member", "member": "reader"}
 
 
 def with_implied(role_ids: Iterable[str], roles: Iterable[Row]) -> list[Row]:
-    """Return the roles of these ids and all that they imply, each once, ordered by name."""
+    """Return the roles with the given ids plus all roles they imply, without duplicates, sorted by name."""
     by_id = {role["id"]: role for role in roles}
     by_name = {role["name"]: role for role in by_id.values()}
-    found: dict[str, Row] = {}
+    expanded: dict[str, Row] = {}
     for role_id in role_ids:
         role = by_id.get(role_id)
-        while role is not None and role["id"] not in found:
-            found[role["id"]] = role
+        while role is not None and role["id"] not in expanded:
+            expanded[role["id"]] = role
             role = by_name.get(IMPLIED.get(role["name"], ""))
-    return sorted(found.values(), key=lambda role: str(role["name"]))
+    return sorted(expanded.values(), key=lambda role: str(role["name"]))
 
 
 def effective(connection: Connection, user_id: str, kind: str, target_id: str) -> list[Row]:
-    """Return the roles that a user has on a target, implied ones included."""
+    """Return a user's roles on a project, a domain or the system, including implied roles."""
     granted = GRANTS.find(connection, {"user_id": user_id, "target_kind": kind, "target_id": target_id})
     if not granted:
         return []
@@ -37,11 +37,11 @@ def effective(connection: Connection, user_id: str, kind: str, target_id: str) -
 
 
 def targets(connection: Connection, user_id: str, kind: str) -> list[str]:
-    """Return the ids of the projects (or domains …) on which a user has any role."""
+    """Return the ids of the targets of `kind` (project, domain or system) on which a user has any role."""
     granted = GRANTS.find(connection, {"user_id": user_id, "target_kind": kind})
     return sorted({str(grant["target_id"]) for grant in granted})
 
 
 def key(user_id: str, kind: str, target_id: str, role_id: str) -> dict[str, Any]:
-    """Return the row (and the condition) of one grant."""
+    """Return the column values that identify one role assignment, for an insert or a lookup."""
     return {"user_id": user_id, "target_kind": kind, "target_id": target_id, "role_id": role_id}

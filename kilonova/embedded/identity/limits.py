@@ -1,4 +1,4 @@
-"""Unified limits in the flat model: registered defaults, and the limits of single projects."""
+"""Keystone's unified limits API with the flat model: registered (default) limits and per-project limits."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def _check_references(c: Connection, row: Row) -> None:
 
 
 def _insert_new(c: Connection, resource: Resource, row: Row, unique: tuple[str, ...]) -> None:
-    # Nulls are part of the identity here, which unique constraints do not see.
+    # A unique constraint would not do: it treats NULLs as distinct, and here they must compare equal.
     if resource.rows.find(c, {name: row[name] for name in unique}):
         raise Duplicate(f"The {resource.name.replace('_', ' ')} for {row['resource_name']} already exists.")
     resource.insert(c, row)
@@ -86,16 +86,16 @@ def _create(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def _search(req: Request, caller: Caller, resource: Resource) -> Search:
-    """Readers and services see all, everybody else the limits of their own project."""
-    found = search(req, caller, resource)
+    """Build the search for limits: readers and services see all, other callers only their project's."""
+    base_search = search(req, caller, resource)
     if req.allowed("service_or_read"):
-        return found
+        return base_search
     own = [] if caller.project_id is None else [caller.project_id]
-    return replace(found, conditions=found.conditions & columns_are({"project_id": own}, "own"))
+    return replace(base_search, conditions=base_search.conditions & columns_are({"project_id": own}, "own"))
 
 
 def _show(req: Request) -> Row:
-    """Readers see all, everybody else the limits of their own project."""
+    """Show a project limit. Readers may see any limit, other callers only their own project's."""
     key, project = req.path["id"], req.ctx.project_id
     with req.api.database.read() as c:
         own = project is not None and LIMITS.find(c, {"id": key, "project_id": project})
@@ -140,20 +140,20 @@ LIMIT = declare(
 
 
 def _ops(resource: Resource, show: Handler) -> tuple[Op, ...]:
-    """Return the operations of a kind of limits, of which several are created at once."""
+    """Return the API operations for registered limits or project limits, which are created in bulk."""
 
     def create(req: Request) -> Any:
         rows = changes.create(caller_of(req), resource, req.body[resource.plural])
         return listed(req, resource.plural, handlers.documents(req, resource, rows))
 
     path, admin = f"/v3/{resource.plural}", "admin_required"
-    one, body = path + "/{id}", wrap(resource.plural, Arr(resource.members("create"), min=1))
+    item_path, body = path + "/{id}", wrap(resource.plural, Arr(resource.members("create"), min=1))
     return (
         Op("GET", path, handlers.listing(resource), query=ANY_QUERY),
-        Op("GET", one, show),
+        Op("GET", item_path, show),
         Op("POST", path, create, policy=admin, body=body, ok=201, errors=(409,)),
-        Op("PATCH", one, handlers.updating(resource), policy=admin, body=resource.body("update"), errors=(409,)),
-        Op("DELETE", one, handlers.deleting(resource), policy=admin, ok=204, errors=(409,)),
+        Op("PATCH", item_path, handlers.updating(resource), policy=admin, body=resource.body("update"), errors=(409,)),
+        Op("DELETE", item_path, handlers.deleting(resource), policy=admin, ok=204, errors=(409,)),
     )
 
 

@@ -1,7 +1,7 @@
-"""Authentication with a password, a token or an application credential, and the choice of the scope.
+"""Login with a password, a token or an application credential, and selection of the token's scope.
 
-Every failure is the same BadCredentials, so that it does not tell which accounts exist. Only an incomplete body is
-Invalid.
+Every failure raises the same BadCredentials, so that it does not reveal which accounts exist. Only an incomplete
+request body raises LoginIncomplete.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class LoginIncomplete(Invalid):
 
 @dataclass(frozen=True)
 class Subject:
-    """The user who logged in, by which methods, and the scope and end that a token or credential is bound to."""
+    """An authenticated user, with the methods used and any scope or expiry that the credential imposes."""
 
     user: Row
     methods: tuple[str, ...]
@@ -37,9 +37,10 @@ class Subject:
 
 
 def login(identity: Identity, auth: dict[str, Any], client: str | None) -> tuple[str, Token]:
-    """A new token for the `auth` member of a login body. client: the address it comes from, None for this process.
+    """Authenticate the `auth` object of a login request and return the new token's secret and Token.
 
-    Raises BadCredentials, LoginIncomplete and TooManyWrongPasswords.
+    client: the client's IP address, or None for an in-process call. Raises BadCredentials, LoginIncomplete or
+    TooManyWrongPasswords.
     """
     with identity.database.read() as connection:
         subject = _authenticate(identity, connection, auth["identity"], client)
@@ -49,48 +50,50 @@ def login(identity: Identity, auth: dict[str, Any], client: str | None) -> tuple
     )
 
 
-def _authenticate(identity: Identity, connection: Connection, how: dict[str, Any], client: str | None) -> Subject:
+def _authenticate(identity: Identity, connection: Connection, payload: dict[str, Any], client: str | None) -> Subject:
     subjects = []
-    for method in dict.fromkeys(how["methods"]):
+    for method in dict.fromkeys(payload["methods"]):
         if method not in _METHODS:
             raise BadCredentials
-        if method not in how:
+        if method not in payload:
             raise LoginIncomplete(what=method)
-        subjects.append(_METHODS[method](identity, connection, how[method], client))
+        subjects.append(_METHODS[method](identity, connection, payload[method], client))
     if not subjects or len({subject.user["id"] for subject in subjects}) != 1:
         raise BadCredentials
     methods = tuple(dict.fromkeys(method for subject in subjects for method in subject.methods))
-    # With several means, the one that is bound to a scope or a time binds the whole.
+    # With several methods, a scope or expiry that one of them imposes applies to the new token.
     first = next((subject for subject in subjects if subject.bound), subjects[0])
-    ends = [subject.until for subject in subjects if subject.until]
-    return Subject(first.user, methods, first.bound, min(ends, default=None), first.credential_id)
+    expiries = [subject.until for subject in subjects if subject.until]
+    return Subject(first.user, methods, first.bound, min(expiries, default=None), first.credential_id)
 
 
-def _password(identity: Identity, connection: Connection, how: dict[str, Any], client: str | None) -> Subject:
-    given = how.get("user")
-    if not isinstance(given, dict) or not isinstance(given.get("password"), str):
+def _password(identity: Identity, connection: Connection, payload: dict[str, Any], client: str | None) -> Subject:
+    reference = payload.get("user")
+    if not isinstance(reference, dict) or not isinstance(reference.get("password"), str):
         raise LoginIncomplete(what="user and password")
-    user, account = _user(connection, given)
+    user, account = _user(connection, reference)
     hashed = user["password_hash"] if user and _may_log_in(connection, user) else None
-    right = identity.throttle.check(client, account, lambda: identity.verifier.matches(given["password"], hashed))
-    if user is None or not right:
+    is_valid = identity.throttle.check(
+        client, account, lambda: identity.verifier.matches(reference["password"], hashed)
+    )
+    if user is None or not is_valid:
         raise BadCredentials
     return Subject(user, ("password",))
 
 
 def _may_log_in(connection: Connection, user: Row) -> bool:
-    """Return whether user and domain are enabled.
+    """Return whether both the user and the user's domain are enabled.
 
-    Otherwise every password counts as wrong, so that none can be tried.
+    If not, every password is treated as wrong, so that passwords cannot be guessed.
     """
     domain = DOMAINS.get(connection, user["domain_id"])
     return bool(user["enabled"] and domain and domain["enabled"])
 
 
-def _token(identity: Identity, connection: Connection, how: dict[str, Any], _client: str | None) -> Subject:
-    if not isinstance(how.get("id"), str):
+def _token(identity: Identity, connection: Connection, payload: dict[str, Any], _client: str | None) -> Subject:
+    if not isinstance(payload.get("id"), str):
         raise LoginIncomplete(what="the id of the token")
-    token = tokens.find(identity, how["id"])
+    token = tokens.find(identity, payload["id"])
     if token is None:
         raise BadCredentials
     bound = token.scope if token.credential else None
@@ -100,15 +103,15 @@ def _token(identity: Identity, connection: Connection, how: dict[str, Any], _cli
 
 
 def _application_credential(
-    identity: Identity, connection: Connection, how: dict[str, Any], client: str | None
+    identity: Identity, connection: Connection, payload: dict[str, Any], client: str | None
 ) -> Subject:
-    if not isinstance(how.get("secret"), str):
+    if not isinstance(payload.get("secret"), str):
         raise LoginIncomplete(what="the secret of the application credential")
-    credential, account = _credential(connection, how)
+    credential, account = _credential(connection, payload)
     hashed = credential["secret_hash"] if credential else None
-    right = identity.throttle.check(client, account, lambda: identity.verifier.matches(how["secret"], hashed))
+    is_valid = identity.throttle.check(client, account, lambda: identity.verifier.matches(payload["secret"], hashed))
     user = USERS.get(connection, credential["user_id"]) if credential else None
-    if credential is None or user is None or not right:
+    if credential is None or user is None or not is_valid:
         raise BadCredentials
     if credential["expires_at"] is not None and credential["expires_at"] <= clock.utcnow():
         raise BadCredentials
@@ -116,95 +119,101 @@ def _application_credential(
     return Subject(user, ("application_credential",), scope, credential["expires_at"], credential["id"])
 
 
-def _credential(connection: Connection, how: dict[str, Any]) -> tuple[Row | None, Account]:
-    """Return the application credential that a login names, and the account for which wrong secrets are counted."""
-    if isinstance(how.get("id"), str):
-        found = CREDENTIALS.get(connection, how["id"])
-        return found, Account(("application credential", how["id"]), known=found is not None)
-    if not isinstance(how.get("name"), str) or not isinstance(how.get("user"), dict):
+def _credential(connection: Connection, payload: dict[str, Any]) -> tuple[Row | None, Account]:
+    """Look up the application credential of a login request; return it (or None) and its throttle account."""
+    if isinstance(payload.get("id"), str):
+        credential = CREDENTIALS.get(connection, payload["id"])
+        return credential, Account(("application credential", payload["id"]), known=credential is not None)
+    if not isinstance(payload.get("name"), str) or not isinstance(payload.get("user"), dict):
         raise LoginIncomplete(what="the id, or the name and user, of the application credential")
-    owner, account = _user(connection, how["user"])
-    where = {"user_id": owner["id"] if owner else "", "name": how["name"]}
-    found = next(iter(CREDENTIALS.find(connection, where)), None)
-    if found is None:
-        return None, Account((*account.key, how["name"]), known=False)
-    return found, Account(("application credential", found["id"]), known=True)
+    owner, account = _user(connection, payload["user"])
+    where = {"user_id": owner["id"] if owner else "", "name": payload["name"]}
+    credential = next(iter(CREDENTIALS.find(connection, where)), None)
+    if credential is None:
+        return None, Account((*account.key, payload["name"]), known=False)
+    return credential, Account(("application credential", credential["id"]), known=True)
 
 
 _METHODS = {"password": _password, "token": _token, "application_credential": _application_credential}
 
 
-def _user(connection: Connection, given: dict[str, Any]) -> tuple[Row | None, Account]:
-    """The user that a login names, and the account for which wrong passwords are counted, also for nobody's name."""
-    if isinstance(given.get("id"), str):
-        found = USERS.get(connection, given["id"])
-        return found, user_account(given["id"], known=found is not None)
-    if not isinstance(given.get("name"), str):
+def _user(connection: Connection, reference: dict[str, Any]) -> tuple[Row | None, Account]:
+    """Look up the user of a login request; return the user (or None) and the account to throttle.
+
+    Wrong passwords are counted for unknown user names too.
+    """
+    if isinstance(reference.get("id"), str):
+        user = USERS.get(connection, reference["id"])
+        return user, user_account(reference["id"], known=user is not None)
+    if not isinstance(reference.get("name"), str):
         raise LoginIncomplete(what="the id or name of the user")
-    domain = _domain(connection, given.get("domain"), "the domain of the user")
-    where = {"domain_id": domain["id"] if domain else "", "name": given["name"]}
-    found = next(iter(USERS.find(connection, where)), None)
-    if found is None:
-        place = domain["id"] if domain else repr(given["domain"])
-        return None, Account(("user", place, given["name"]), known=False)
-    return found, user_account(found["id"])
+    domain = _domain(connection, reference.get("domain"), "the domain of the user")
+    where = {"domain_id": domain["id"] if domain else "", "name": reference["name"]}
+    user = next(iter(USERS.find(connection, where)), None)
+    if user is None:
+        domain_key = domain["id"] if domain else repr(reference["domain"])
+        return None, Account(("user", domain_key, reference["name"]), known=False)
+    return user, user_account(user["id"])
 
 
-def _domain(connection: Connection, given: Any, what: str) -> Row | None:
-    if isinstance(given, dict) and isinstance(given.get("id"), str):
-        return DOMAINS.get(connection, given["id"])
-    if isinstance(given, dict) and isinstance(given.get("name"), str):
-        return next(iter(DOMAINS.find(connection, {"name": given["name"]})), None)
+def _domain(connection: Connection, reference: Any, what: str) -> Row | None:
+    if isinstance(reference, dict) and isinstance(reference.get("id"), str):
+        return DOMAINS.get(connection, reference["id"])
+    if isinstance(reference, dict) and isinstance(reference.get("name"), str):
+        return next(iter(DOMAINS.find(connection, {"name": reference["name"]})), None)
     raise LoginIncomplete(what=what)
 
 
-def _scope(connection: Connection, subject: Subject, wanted: Any) -> Scope:
-    scope = _wanted(connection, subject, wanted)
+def _scope(connection: Connection, subject: Subject, requested: Any) -> Scope:
+    scope = _wanted(connection, subject, requested)
     if subject.bound is not None:
-        if wanted is not None and scope != subject.bound:
+        if requested is not None and scope != subject.bound:
             raise BadCredentials
         return subject.bound
     return scope
 
 
-def _wanted(connection: Connection, subject: Subject, wanted: Any) -> Scope:
-    if wanted is None:
+def _wanted(connection: Connection, subject: Subject, requested: Any) -> Scope:
+    if requested is None:
         return _default_scope(connection, subject.user)
-    if wanted == "unscoped":
+    if requested == "unscoped":
         return Scope()
-    if not isinstance(wanted, dict) or len(wanted) != 1:
+    if not isinstance(requested, dict) or len(requested) != 1:
         raise LoginIncomplete(what="exactly one of project, domain, system")
-    if "unscoped" in wanted:
+    if "unscoped" in requested:
         return Scope()
-    if "system" in wanted:
-        if wanted["system"] != {"all": True}:
+    if "system" in requested:
+        if requested["system"] != {"all": True}:
             raise LoginIncomplete(what="system: {all: true}")
         return Scope(system=True)
-    if "domain" in wanted:
-        domain = _domain(connection, wanted["domain"], "the id or name of the domain")
+    if "domain" in requested:
+        domain = _domain(connection, requested["domain"], "the id or name of the domain")
         if domain is None:
             raise BadCredentials
         return Scope(domain_id=domain["id"])
-    if "project" in wanted:
-        return _project(connection, wanted["project"])
+    if "project" in requested:
+        return _project(connection, requested["project"])
     raise LoginIncomplete(what="project, domain or system")
 
 
-def _project(connection: Connection, given: Any) -> Scope:
-    if isinstance(given, dict) and isinstance(given.get("id"), str):
-        return Scope(project_id=given["id"])
-    if not isinstance(given, dict) or not isinstance(given.get("name"), str):
+def _project(connection: Connection, reference: Any) -> Scope:
+    if isinstance(reference, dict) and isinstance(reference.get("id"), str):
+        return Scope(project_id=reference["id"])
+    if not isinstance(reference, dict) or not isinstance(reference.get("name"), str):
         raise LoginIncomplete(what="the id or name of the project")
-    domain = _domain(connection, given.get("domain"), "the domain of the project")
-    where = {"domain_id": domain["id"] if domain else "", "name": given["name"]}
-    found = next(iter(PROJECTS.find(connection, where)), None)
-    if found is None:
+    domain = _domain(connection, reference.get("domain"), "the domain of the project")
+    where = {"domain_id": domain["id"] if domain else "", "name": reference["name"]}
+    project = next(iter(PROJECTS.find(connection, where)), None)
+    if project is None:
         raise BadCredentials
-    return Scope(project_id=found["id"])
+    return Scope(project_id=project["id"])
 
 
 def _default_scope(connection: Connection, user: Row) -> Scope:
-    """Return the user's default project where the user has a role on it, else unscoped."""
+    """Return the scope of the user's default project if it is enabled and the user has a role on it.
+
+    Otherwise the token is unscoped.
+    """
     project_id = user["default_project_id"]
     if project_id and grants.effective(connection, user["id"], "project", project_id):
         project = PROJECTS.get(connection, project_id)

@@ -1,4 +1,4 @@
-"""The context of the identity service: settings, tokens and their cache, and notifications of revocations."""
+"""Core types of the identity service: settings, tokens, the token cache and revocation events."""
 
 from __future__ import annotations
 
@@ -16,16 +16,17 @@ from kilonova.embedded.store import Row
 from kilonova.http import op
 from kilonova.sql.engine import Database
 
-_CACHE_SECONDS = 30.0  # a bound for changes made by another process; this one's own are seen at once
+_CACHE_SECONDS = 30.0  # maximum staleness after a change by another process; local changes apply at once
 _CACHE_SIZE = 4096
 
 
 @dataclass(frozen=True)
 class IdentitySettings:
-    """Settings for all accounts.
+    """Token lifetimes and per-user limits of the identity service.
 
-    token_expiration: seconds for which a token holds. allow_expired_window: seconds after that for which a service may
-    still look it up. tokens: how many of a user are kept. application_credentials: how many a user may have, or -1.
+    token_expiration: token lifetime in seconds. allow_expired_window: seconds after expiry during which a service may
+    still validate a token. tokens: maximum stored tokens per user. application_credentials: maximum per user, or -1 for
+    no limit.
     """
 
     token_expiration: float = 3600.0
@@ -45,7 +46,7 @@ class Scope:
 
 @dataclass(frozen=True)
 class Token:
-    """A token with its user, scope and roles. `id` is the SHA-256 of the text that the client has."""
+    """A token with its user, scope and roles. `id` is the SHA-256 of the secret that the client holds."""
 
     id: str
     user: Row
@@ -73,9 +74,9 @@ class Token:
 
 @dataclass(frozen=True)
 class Revocation:
-    """The end of tokens: of one (by its SHA-256), or of all tokens of a user or of a project.
+    """A revocation event for one token (by its SHA-256), or for all tokens of a user or a project.
 
-    With everything None: all tokens. `secret` is the one token's text, for those who know it by that.
+    If all fields are None, it covers all tokens. `secret` is the single token's text, for caches that are keyed by it.
     """
 
     token: str | None = None
@@ -84,7 +85,7 @@ class Revocation:
     project_id: str | None = None
 
     def covers(self, token: Token) -> bool:
-        """Return whether the token is one of those."""
+        """Return whether this revocation applies to the token."""
         if self == Revocation():
             return True
         project_id = token.project["id"] if token.project else None
@@ -102,7 +103,7 @@ class TokenCache:
         self._lock = threading.Lock()
         self._tokens: OrderedDict[str, tuple[Token, float]] = OrderedDict()
         self.generation = 0
-        self.purged_at = clock.monotonic()  # when ended tokens were last removed from the database
+        self.purged_at = clock.monotonic()  # when expired tokens were last removed from the database
 
     def get(self, key: str) -> Token | None:
         with self._lock:
@@ -110,7 +111,7 @@ class TokenCache:
         return token if until > clock.monotonic() else None
 
     def put(self, token: Token, generation: int) -> None:
-        """Keep a token that was read from the database when the cache was of that generation."""
+        """Cache a token unless a revocation has occurred since `generation`, when the token was read."""
         with self._lock:
             if generation == self.generation:
                 self._tokens[token.id] = (token, clock.monotonic() + _CACHE_SECONDS)
@@ -136,16 +137,16 @@ class Identity:
     _hooks: list[Callable[[Revocation], None]] = field(default_factory=list)
 
     def on_revoke(self, callback: Callable[[Revocation], None]) -> None:
-        """Call `callback` after the commit of each revocation, and of each change of an account that tokens show."""
+        """Register a callback to run after each committed revocation or account change that affects tokens."""
         self._hooks.append(callback)
 
     def emit(self, revocations: Sequence[Revocation]) -> None:
-        """Apply several revocations (see `revoked`)."""
+        """Evict the tokens covered by the revocations from all caches of this process."""
         for revocation in revocations:
             self.revoked(revocation)
 
     def revoked(self, revocation: Revocation) -> None:
-        """Remove these tokens from all caches of the process. Call it after the commit."""
+        """Evict the revoked tokens from all caches of this process. Call it after the commit."""
         self.cache.drop(revocation)
         for hook in self._hooks:
             hook(revocation)

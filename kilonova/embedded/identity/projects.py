@@ -1,4 +1,4 @@
-"""Projects: list, show, create, update, delete; and the projects that a user or a token may use."""
+"""The projects API (list, show, create, update, delete), and the projects available to a user."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from kilonova.sql.connection import Connection
 
 
 def own_domain(req: Request) -> str:
-    """The domain of the token's scope, or else of its user: the default for new resources."""
+    """Return the default domain id for new resources: the domain of the token's scope, or else of its user."""
     token = token_of(req)
     if token.domain is not None:
         return str(token.domain["id"])
@@ -33,12 +33,15 @@ def own_domain(req: Request) -> str:
 
 
 def in_domain(req: Request, name: str) -> Row:
-    """The domain of a new resource of this name; nothing for an update, which cannot change it."""
+    """Return the `domain_id` value for a create request, or `{}` for an update, which cannot change it.
+
+    name: the resource's key in the request body.
+    """
     return {"domain_id": req.body[name].get("domain_id") or own_domain(req)} if req.op.method == "POST" else {}
 
 
 def check_domain(c: Connection, row: Row) -> None:
-    """Raises ResourceNotFound when there is no such domain."""
+    """Raise ResourceNotFound if the row's `domain_id` does not exist."""
     if DOMAINS.get(c, row["domain_id"]) is None:
         raise missing("domain")(id=row["domain_id"])
 
@@ -64,7 +67,7 @@ def _delete(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def remove_project(connection: Connection, project_id: str) -> None:
-    """Delete a project and all that depends on it here."""
+    """Delete a project with its role assignments, application credentials, limits and tokens."""
     GRANTS.delete(connection, {"target_kind": "project", "target_id": project_id})
     CREDENTIALS.delete(connection, {"project_id": project_id})
     LIMITS.delete(connection, {"project_id": project_id})
@@ -74,23 +77,26 @@ def remove_project(connection: Connection, project_id: str) -> None:
 
 
 def _usable(connection: Connection, user_id: str, kind: str) -> list[Row]:
-    """In the order of their names, because dashboards log in to the first project."""
+    """Return the enabled projects or domains on which the user has a role.
+
+    They are sorted by name, because dashboards log in to the first project.
+    """
     rows = {"project": PROJECTS, "domain": DOMAINS}[kind]
-    found = rows.find(connection, {"id": grants.targets(connection, user_id, kind), "enabled": True})
-    return sorted(found, key=lambda row: (row["name"], row["id"]))
+    targets = rows.find(connection, {"id": grants.targets(connection, user_id, kind), "enabled": True})
+    return sorted(targets, key=lambda row: (row["name"], row["id"]))
 
 
 def projects_of(req: Request, user_id: str) -> Row:
-    """The list of the projects on which a user has a role."""
+    """Return the list response with the enabled projects on which a user has a role."""
     with req.api.database.read() as connection:
         rows = _usable(connection, user_id, "project")
-    asked = {name: values for name, values in req.query.items() if name in ("name", "domain_id")}
-    rows = [row for row in rows if all(row[name] in values for name, values in asked.items())]
+    filters = {name: values for name, values in req.query.items() if name in ("name", "domain_id")}
+    rows = [row for row in rows if all(row[name] in values for name, values in filters.items())]
     return listed(req, "projects", handlers.documents(req, PROJECT, rows))
 
 
 def usable_domains(req: Request) -> list[Row]:
-    """The domains on which the caller has a role."""
+    """Return the enabled domains on which the caller has a role."""
     with req.api.database.read() as connection:
         return _usable(connection, str(req.ctx.user_id), "domain")
 

@@ -1,4 +1,4 @@
-"""Roles, their grants to users on projects, domains and the system, and the list of all assignments."""
+"""The APIs for roles and for their assignment to users on projects, domains and the system."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class GrantNotFound(NotFound):
 
 
 def _shown_to_managers(req: Request) -> bool:
-    """Return whether the caller is a manager, and the role of the path one that managers may give."""
+    """Return whether the caller is a manager and the requested role is one that managers may assign."""
     if "manager" not in req.ctx.roles:
         return False
     with req.api.database.read() as connection:
@@ -33,7 +33,7 @@ def _shown_to_managers(req: Request) -> bool:
 
 
 def _update(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
-    caller.events.append(Revocation())  # what a role implies goes by its name
+    caller.events.append(Revocation())  # implied roles depend on the role's name
 
 
 def _delete(c: Connection, caller: Caller, row: Row) -> None:
@@ -49,7 +49,10 @@ ROLE = declare("role", ROLES, (*named(255), Attribute("domain_id", column="")), 
 
 
 def _grant(req: Request, connection: Connection) -> Row:
-    """Return the grant of the path. Raises ResourceNotFound when its user, role, project or domain does not exist."""
+    """Return the role assignment that the URL path names.
+
+    Raises ResourceNotFound if its user, role, project or domain does not exist.
+    """
     path = req.path
     kind = req.path_info.split("/")[2].removesuffix("s") if "target_id" in path else "system"
     target_id = path.get("target_id", grants.SYSTEM)
@@ -68,8 +71,8 @@ def _add(req: Request) -> None:
         grant = _grant(req, connection)
         if not GRANTS.find(connection, grant):
             GRANTS.insert(connection, grant)
-        living = tokens.has_any(connection, grant["user_id"])
-    if living:  # their roles grow at once
+        has_tokens = tokens.has_any(connection, grant["user_id"])
+    if has_tokens:  # existing tokens gain the role immediately
         req.api.revoked(Revocation(user_id=grant["user_id"]))
 
 
@@ -100,24 +103,24 @@ def _list(req: Request) -> dict[str, Any]:
 
 
 def _grant_ops(path: str) -> Iterable[Op]:
-    one = f"{path}/{{role_id}}"
+    item_path = f"{path}/{{role_id}}"
     yield Op("GET", path, _list, policy="read")
-    yield Op("PUT", one, _add, policy="admin_required", ok=204, errors=(409,))
-    yield Op("HEAD", one, _check, policy="read", ok=204)
-    yield Op("GET", one, _check, policy="read", ok=204)
-    yield Op("DELETE", one, _take, policy="admin_required", ok=204)
+    yield Op("PUT", item_path, _add, policy="admin_required", ok=204, errors=(409,))
+    yield Op("HEAD", item_path, _check, policy="read", ok=204)
+    yield Op("GET", item_path, _check, policy="read", ok=204)
+    yield Op("DELETE", item_path, _take, policy="admin_required", ok=204)
 
 
 # -- all assignments ----------------------------------------------------------------------------------------------
 
 
 def _asked(query: dict[str, list[str]]) -> Row:
-    """Return the condition on grants from the query's filters, such as `user.id` and `scope.project.id`."""
+    """Convert query parameters such as `user.id` and `scope.project.id` to a filter on role assignments."""
     where: Row = {}
     for name, column in (("user.id", "user_id"), ("role.id", "role_id")):
         if name in query:
             where[column] = query[name]
-    if "group.id" in query:  # there are no groups, so nothing was given to one
+    if "group.id" in query:  # there are no groups, so no assignment matches
         where["user_id"] = []
     for kind, name in (("project", "scope.project.id"), ("domain", "scope.domain.id"), ("system", "scope.system")):
         if name in query:
@@ -126,32 +129,32 @@ def _asked(query: dict[str, list[str]]) -> Row:
 
 
 def _true(query: dict[str, list[str]], name: str) -> bool:
-    """Return a flag of the query: there, and not `0` or `false`."""
+    """Return whether a boolean query parameter is present and neither `0` nor `false`."""
     return name in query and query[name][-1].lower() not in ("0", "false")
 
 
 def _assignments(req: Request) -> dict[str, Any]:
     where = _asked(req.query)
-    wanted_roles = where.pop("role_id", None)
+    role_filter = where.pop("role_id", None)
     effective = _true(req.query, "effective")
     with req.api.database.read() as connection:
-        found = GRANTS.find(connection, where)
+        assignments = GRANTS.find(connection, where)
         roles = ROLES.find(connection)
         names = _names(connection, roles) if _true(req.query, "include_names") else None
     if effective:
-        found = _effective(found, roles)
-    found = sorted(
-        (row for row in found if wanted_roles is None or row["role_id"] in wanted_roles),
+        assignments = _effective(assignments, roles)
+    assignments = sorted(
+        (row for row in assignments if role_filter is None or row["role_id"] in role_filter),
         key=lambda row: tuple(row.values()),
     )
-    return listed(req, "role_assignments", [_assignment(req, row, names) for row in found])
+    return listed(req, "role_assignments", [_assignment(req, row, names) for row in assignments])
 
 
-def _effective(found: list[Row], roles: list[Row]) -> list[Row]:
+def _effective(assignments: list[Row], roles: list[Row]) -> list[Row]:
     return list(
         {
             (row["user_id"], row["target_kind"], row["target_id"], role["id"]): {**row, "role_id": role["id"]}
-            for row in found
+            for row in assignments
             for role in grants.with_implied([row["role_id"]], roles)
         }.values()
     )
@@ -173,8 +176,8 @@ def _assignment(req: Request, row: Row, names: dict[str, Row] | None) -> dict[st
 
     kind, target = row["target_kind"], row["target_id"]
     scope = {"system": {"all": True}} if kind == "system" else {kind: reference(target)}
-    place = "system" if kind == "system" else f"{kind}s/{target}"
-    link = f"{req.base_url}/v3/{place}/users/{row['user_id']}/roles/{row['role_id']}"
+    target_path = "system" if kind == "system" else f"{kind}s/{target}"
+    link = f"{req.base_url}/v3/{target_path}/users/{row['user_id']}/roles/{row['role_id']}"
     return {
         "role": reference(row["role_id"]),
         "user": reference(row["user_id"]),

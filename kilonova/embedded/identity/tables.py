@@ -18,7 +18,7 @@ def _id() -> sa.Column[Any]:
 
 
 def _open(name: str, *columns: Any) -> Rows:
-    """Return a table of a resource for which clients may send members of their own (`extra`)."""
+    """Define a resource table with an `extra` JSON column for arbitrary client-supplied attributes."""
     return Rows(
         sa.Table(
             name,

@@ -1,7 +1,7 @@
-"""A limit on wrong passwords for each account and client address, against guessing.
+"""Rate limiting of failed logins per account and client address, against password guessing.
 
 An address that has reached the limit for an account must wait. Other accounts are not affected, nor is the same account
-from other addresses, so nobody can lock a user out from another address. Knows nothing of users, requests or databases.
+from other addresses, so nobody can lock a user out from another address. The counters are in memory only.
 """
 
 from __future__ import annotations
@@ -20,12 +20,15 @@ from kilonova.core.errors import KilonovaError
 LOG = logging.getLogger(__name__)
 
 _MOST = 50_000
-"""Counts in memory, about 15 MB. To push one out, somebody has to send as many wrong passwords for other accounts, each
-of which costs a hash; that takes longer than waiting."""
+"""Maximum number of failure counters (about 15 MB). Evicting a counter takes this many failed logins to other accounts,
+each of which costs a hash; that takes longer than waiting for the lockout to end."""
 
 
 class TooManyWrongPasswords(KilonovaError):
-    """The same for a right and for a wrong password, and for accounts that do not exist."""
+    """The client is locked out after too many failed logins.
+
+    The error is the same for right and wrong passwords, and for accounts that do not exist.
+    """
 
     status, code = 429, "too_many_wrong_passwords"
     message = "Too many wrong passwords for this user came from this address. Try again in {seconds} seconds."
@@ -36,27 +39,29 @@ class TooManyWrongPasswords(KilonovaError):
 
 
 class Account(NamedTuple):
-    """The account of an attempt. key: the same however the client names the account. known: whether it exists."""
+    """The account that a login attempt targets.
+
+    key: identifies the account, whether the client gave its id or its name. known: whether the account exists.
+    """
 
     key: tuple[str, ...]
     known: bool
 
 
 def user_account(user_id: str, *, known: bool = True) -> Account:
-    """Return the account of a user's password."""
+    """Return the throttle account under which a user's wrong passwords are counted."""
     return Account(("user", user_id), known)
 
 
 class _Failures(NamedTuple):
     number: int
-    until: float  # when they are forgotten
+    until: float  # when the counter expires
 
 
 class LoginThrottle:
-    """Allows so many wrong secrets for an account from one address, then refuses for `wait` seconds.
+    """A limiter that locks an address out of an account for `wait` seconds after `attempts` failed logins.
 
-    A right secret forgives the wrong ones before it; so do `wait` seconds without another. With `attempts` 0 any number
-    is allowed.
+    A successful login resets the counter, and so do `wait` seconds without a failure. `attempts=0` disables the limit.
     """
 
     def __init__(self, attempts: int = 10, wait: float = 300.0, size: int = _MOST) -> None:
@@ -65,35 +70,36 @@ class LoginThrottle:
         self._failures: OrderedDict[bytes, _Failures] = OrderedDict()
 
     def check(self, address: str | None, account: Account, matches: Callable[[], bool]) -> bool:
-        """Return the answer of `matches()`, counted. TooManyWrongPasswords, then the secret has not been looked at.
+        """Run the password check `matches()`, count a failure, and return the result.
 
-        address None is this process itself, which is neither counted nor refused.
+        Raises TooManyWrongPasswords, regardless of the secret, if the address is locked out. An `address` of None means
+        an in-process call, which is never throttled.
         """
         if address is None or not self._attempts:
             return matches()
         key = hashlib.blake2b(repr((address, account.key)).encode(), digest_size=16).digest()
         with self._lock:
             self._refuse(key)
-        right = matches()
+        is_valid = matches()
         with self._lock:
             self._refuse(key)  # guesses sent at the same time may have used up the attempts
-            if right:
+            if is_valid:
                 self._failures.pop(key, None)
             elif self._count(key) == self._attempts:
                 who = account.key[-1] if account.known else "a user that does not exist"
-                LOG.warning("%d wrong passwords for %s came from %s: it has to wait now", self._attempts, who, address)
-        return right
+                LOG.warning("%d wrong passwords for %s came from %s; throttling it", self._attempts, who, address)
+        return is_valid
 
     def _refuse(self, key: bytes) -> None:
-        known = self._failures.get(key)
-        left = known.until - clock.monotonic() if known is not None else 0.0
-        if known is not None and known.number >= self._attempts and left > 0:
-            raise TooManyWrongPasswords(seconds=math.ceil(left))
+        failures = self._failures.get(key)
+        remaining = failures.until - clock.monotonic() if failures is not None else 0.0
+        if failures is not None and failures.number >= self._attempts and remaining > 0:
+            raise TooManyWrongPasswords(seconds=math.ceil(remaining))
 
     def _count(self, key: bytes) -> int:
         now = clock.monotonic()
-        known = self._failures.pop(key, None)
-        number = known.number + 1 if known is not None and known.until > now else 1
+        failures = self._failures.pop(key, None)
+        number = failures.number + 1 if failures is not None and failures.until > now else 1
         self._failures[key] = _Failures(number, now + self._wait)
         while len(self._failures) > self._size:
             self._failures.popitem(last=False)

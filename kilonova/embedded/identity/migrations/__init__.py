@@ -1,1 +1,1 @@
-"""Revisions of the tables of the embedded identity service."""
+"""Alembic migrations of the embedded identity service's database schema."""

@@ -1,4 +1,4 @@
-"""indexes for lists"""
+"""Add indexes for filtering lists of limits, projects and users."""
 
 from __future__ import annotations
 
