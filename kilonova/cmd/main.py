@@ -11,14 +11,24 @@ import importlib
 import os
 import sys
 from collections.abc import Sequence
-from typing import NoReturn
+from types import ModuleType
+from typing import NamedTuple, NoReturn
 
 from kilonova import __version__
 from kilonova.core import stack_dump
 from kilonova.core.errors import KilonovaError
 
-GROUPS: dict[str, dict[str, str]] = {
-    "A cloud on this machine": {
+
+class Group(NamedTuple):
+    """A section of `kilonova --help`, and the subpackage of `kilonova.cmd` that has the modules of its commands."""
+
+    package: str
+    title: str
+    commands: dict[str, str]
+
+
+GROUPS = (
+    Group("cloud", "A cloud on this machine", {
         "up": "start a whole cloud in one process",
         "env": "print the variables that point OpenStack clients at the cloud",
         "page": "open the cloud's web page as its administrator",
@@ -26,28 +36,28 @@ GROUPS: dict[str, dict[str, str]] = {
         "down": "stop the cloud and keep its data",
         "backup": "copy the cloud to a directory, even while it runs",
         "restore": "create a cloud from a backup",
-    },
-    "Real guests (kilonova up --guests qemu)": {
+    }),
+    Group("guests", "Real guests (kilonova up --guests qemu)", {
         "image": "add an image that real guests can boot",
         "ssh": "log in to a server by its name",
         "inside": "run a program inside the cloud's networks",
-    },
-    "Find out why": {
+    }),
+    Group("diagnose", "Find out why", {
         "explain": "show why the scheduler chose a server's host, or found none",
         "story": "show what happened to a server, and how long each step took",
         "simulate": "show where a server would go, without creating it",
         "capacity": "count how many more servers of a flavor fit",
         "record": "save recent scheduling requests and the hosts to a file",
         "replay": "schedule recorded requests with other settings, and compare",
-    },
-    "Laboratory": {
+    }),
+    Group("lab", "Laboratory", {
         "reset": "return the running cloud to the state of its first start",
         "snapshot": "save the whole state of the cloud, or return to a saved one",
         "fault": "make operations, hosts or servers fail or wait, on demand",
         "calls": "record API calls, compare recordings, replay them as a test",
         "guest": "make a simulated guest shut down, crash or pause",
-    },
-    "Operate a deployment": {
+    }),
+    Group("operate", "Operate a deployment", {
         "bootstrap": "create the service users, roles and endpoints in Keystone",
         "doctor": "check a deployment, and name the settings that are wrong",
         "db": "create or upgrade database tables; archive deleted servers",
@@ -55,8 +65,8 @@ GROUPS: dict[str, dict[str, str]] = {
         "host": "drain a host for maintenance, and move its servers back",
         "aggregates": "check host aggregates for mistakes; sync them to Placement",
         "reconcile": "list the automatic repairs and their findings, or apply them",
-    },
-    "Run a single service": {
+    }),
+    Group("services", "Run a single service", {
         "api": "run the Compute API",
         "placement": "run Placement, or check, repair or import its database",
         "conductor": "run a conductor, which carries out long operations",
@@ -65,13 +75,13 @@ GROUPS: dict[str, dict[str, str]] = {
         "metadata": "run the metadata service for cloud-init",
         "consoleproxy": "run the proxy that shows guest consoles in browsers",
         "embedded": "run the built-in identity, image, network and volume services",
-    },
-    "Shell": {
+    }),
+    Group("shell", "Shell", {
         "completion": "print the script for tab completion in bash, zsh or fish",
-    },
-}
-COMMANDS = {name: text for group in GROUPS.values() for name, text in group.items()}
-"""The subcommands with their help texts. Their modules are `kilonova.cmd.<name>`."""
+    }),
+)  # fmt: skip
+COMMANDS = {name: text for group in GROUPS for name, text in group.commands.items()}
+"""The subcommands with their help texts."""
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -86,7 +96,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if name not in COMMANDS and words[0] == name:
         parser.error(_unknown(words[0]))
     parsed = parser.parse_args(words)
-    module = importlib.import_module(f"kilonova.cmd.{parsed.command}")
+    module = import_command(parsed.command)
     try:
         return int(module.run(parsed))
     except KilonovaError as error:
@@ -101,6 +111,12 @@ def script() -> NoReturn:
     """The console script."""
     stack_dump.install()
     sys.exit(main())
+
+
+def import_command(name: str) -> ModuleType:
+    """Import the module of a subcommand."""
+    package = next(group.package for group in GROUPS if name in group.commands)
+    return importlib.import_module(f"kilonova.cmd.{package}.{name}")
 
 
 def _complete() -> None:
@@ -120,8 +136,8 @@ def _unknown(name: str) -> str:
 
 def _overview() -> str:
     lines = ["An OpenStack-compatible compute control plane. Start with `kilonova up`."]
-    for title, group in GROUPS.items():
-        lines += ["", f"{title}:", *(f"  {name:<13} {text}" for name, text in group.items())]
+    for _, title, commands in GROUPS:
+        lines += ["", f"{title}:", *(f"  {name:<13} {text}" for name, text in commands.items())]
     return "\n".join(lines)
 
 
@@ -141,7 +157,7 @@ def _parser(name: str | None) -> argparse.ArgumentParser:
     for command, text in COMMANDS.items():
         child = commands.add_parser(command, help=text, description=text[0].upper() + text[1:] + ".")
         if command == name:
-            importlib.import_module(f"kilonova.cmd.{command}").configure(child)
+            import_command(command).configure(child)
     return parser
 
 

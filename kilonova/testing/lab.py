@@ -13,7 +13,8 @@ from urllib.error import HTTPError
 from urllib.parse import quote, urlsplit
 from urllib.request import ProxyHandler, Request, build_opener
 
-from kilonova.cmd import client_files, env
+from kilonova.cmd.cloud import env
+from kilonova.cmd.support import client_files
 from kilonova.core import clock
 
 if TYPE_CHECKING:

@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from kilonova.wiring.parts import Cloud
-    from kilonova.wiring.up import all_in_one
+    from kilonova.wiring.standalone.up import all_in_one
 
 __all__ = ["Cloud", "all_in_one"]
 
 
 def __getattr__(name: str) -> Any:
     if name == "all_in_one":
-        from kilonova.wiring.up import all_in_one
+        from kilonova.wiring.standalone.up import all_in_one
 
         return all_in_one
     if name == "Cloud":

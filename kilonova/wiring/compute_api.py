@@ -18,9 +18,9 @@ from kilonova.http.request_log import with_request_log
 from kilonova.http.server import HttpServer
 from kilonova.http.server_settings import server_settings
 from kilonova.sql import derived
-from kilonova.wiring.page import with_page_beside_keystone
 from kilonova.wiring.parts import Cloud, Part, WsgiApp, mounted
 from kilonova.wiring.region import Region, region
+from kilonova.wiring.webui import with_page_beside_keystone
 from kilonova.wiring.www_authenticate import auth_uri
 
 LOG = logging.getLogger(__name__)

@@ -10,8 +10,8 @@ from urllib.request import ProxyHandler, build_opener
 import pytest
 
 from kilonova.clients.rest import FixedToken, RestClient
-from kilonova.cmd import scheduler_api
 from kilonova.cmd.main import main
+from kilonova.cmd.support import scheduler_api
 from kilonova.core import ids
 from tests.deploy.test_bad_input import extra, free_port
 from tests.http.compute.cloud import BASE

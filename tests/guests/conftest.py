@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from kilonova.cmd import guest_checks
+from kilonova.cmd.support import guest_checks
 from tests.guests.cloud import GuestCloud, running
 from tests.guests.yards import libvirtd, yard
 

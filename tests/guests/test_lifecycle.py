@@ -10,7 +10,7 @@ from uuid import uuid4
 
 import pytest
 
-from kilonova.cmd import state_dir
+from kilonova.cmd.support import state_dir
 from tests.guests.cloud import Guest, GuestCloud, eventually
 from tests.guests.outside import GREETING
 

@@ -10,9 +10,9 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from kilonova.cmd import state_dir
-from kilonova.cmd.client_files import write_client_files
 from kilonova.cmd.main import main
+from kilonova.cmd.support import state_dir
+from kilonova.cmd.support.client_files import write_client_files
 from kilonova.http.transport import SocketTransport
 from kilonova.wiring import all_in_one
 from tests.http.compute.cloud import BASE, login

@@ -11,8 +11,8 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.clients.rest import FixedToken, RestClient
-from kilonova.cmd import scheduler_api
 from kilonova.cmd.main import main
+from kilonova.cmd.support import scheduler_api
 from tests.databases import Places
 from tests.http.compute.cloud import BASE
 from tests.scenario.stage import NOTHING, Stage, becomes, boot, create, delete, flavor, stage

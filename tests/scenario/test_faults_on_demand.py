@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from kilonova.clients.rest import FixedToken, RestClient
-from kilonova.cmd import lab_api, scheduler_api
+from kilonova.cmd.support import lab_api, scheduler_api
 from kilonova.core import clock
 from kilonova.http.transport import WsgiTransport
 from kilonova.lab.faults import active

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from kilonova.cmd.client_files import write_client_files
 from kilonova.cmd.main import main
+from kilonova.cmd.support.client_files import write_client_files
 from tests.databases import Places
 from tests.scenario.stage import PLACEMENT, SECRETS, Stage, becomes, create, serving, stage
 

@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from kilonova.wiring import lab_clouds
-from kilonova.wiring.up import AllClouds
+from kilonova.wiring.standalone import lab_clouds
+from kilonova.wiring.standalone.up import AllClouds
 from tests.http.compute.cloud import login
 from tests.scenario.many_clouds import LAB, Extra, built, lab_cloud, order, reset, restore, save
 from tests.scenario.stage import NETWORK, VOLUME, Stage, stage

@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from kilonova.cmd import nova_manage
-from kilonova.cmd.client_files import write_client_files
 from kilonova.cmd.main import main
+from kilonova.cmd.support.client_files import write_client_files
 from kilonova.core import ids
 from tests.scenario.stage import PLACEMENT, SECRETS, Stage, boot, delete, serving, stage
 

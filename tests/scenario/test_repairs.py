@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 
 from kilonova.clients.rest import FixedToken, RestClient
-from kilonova.cmd import scheduler_api
 from kilonova.cmd.main import main
+from kilonova.cmd.support import scheduler_api
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers import memory
 from kilonova.core import clock

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.wiring import templates
+from kilonova.wiring.standalone import database_templates
 from tests.http.compute.cloud import login
 from tests.scenario.many_clouds import LAB, built, lab_cloud, order, reset, restore, save
 from tests.scenario.stage import IMAGE, NOTHING, VOLUME, Stage, stage
@@ -106,7 +106,7 @@ def test_a_damaged_snapshot_or_a_full_disk_changes_nothing(main: Stage, monkeypa
 
 def test_a_cloud_that_could_not_start_again_does_so_later(main: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     with monkeypatch.context() as patched:
-        patched.setattr(templates, "create_missing", _disk_full)
+        patched.setattr(database_templates, "create_missing", _disk_full)
         main.admin.refused(503, "POST", "/clouds", service=LAB)
         main.admin.refused(503, "POST", "/reset", service=LAB)
         assert "No space left" in main.demo.refused(503, "GET", "/servers")

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from kilonova.clients.rest import FixedToken, RestClient
-from kilonova.cmd import scheduler_api
 from kilonova.cmd.main import main
+from kilonova.cmd.support import scheduler_api
 from kilonova.core.errors import Unavailable
 from kilonova.db.queries import journal_history
 from kilonova.workflows import ports

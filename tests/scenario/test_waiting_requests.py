@@ -12,7 +12,8 @@ import pytest
 
 from kilonova.http.task_waits import TaskWaits
 from kilonova.http.transport import SocketTransport
-from kilonova.wiring import all_in_one, up
+from kilonova.wiring import all_in_one
+from kilonova.wiring.standalone import up
 from tests.http.compute.cloud import BASE, Client, login
 from tests.ports import free_port
 from tests.scenario import stage as at

@@ -16,7 +16,8 @@ from kilonova.http.transport import WsgiTransport
 from kilonova.metadata.app import MetadataApp
 from kilonova.metadata.finding import sign
 from kilonova.metadata.settings import MetadataSettings
-from kilonova.wiring import all_in_one, one_process
+from kilonova.wiring import all_in_one
+from kilonova.wiring.standalone import all_in_one as standalone_all_in_one
 from tests.http.compute.cloud import BASE, PASSWORD, Answer, Client, boot, login
 
 SECRET = "between the proxy and us"
@@ -97,7 +98,7 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
         return MetadataApp(api, settings)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(one_process, "MetadataApp", kept)
+        patch.setattr(standalone_all_in_one, "MetadataApp", kept)
         cloud = all_in_one(
             AllInOne(
                 host="127.0.0.1",

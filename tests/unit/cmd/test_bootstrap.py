@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 import yaml
 
-from kilonova.cmd import os_cloud
 from kilonova.cmd.main import main
+from kilonova.cmd.support import os_cloud
 from kilonova.core import ids
 from kilonova.embedded.identity.app import make_app, make_identity
 from kilonova.embedded.identity.bootstrap import bootstrap

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.cmd import certificate, certificate_making
+from kilonova.cmd.support import certificate, certificate_generation
 from kilonova.core import clock
 
 
@@ -37,7 +37,7 @@ def test_it_is_kept_from_start_to_start_and_renewed_before_it_expires(tmp_path: 
 def test_another_address_gets_another_certificate(tmp_path: Path) -> None:
     made = certificate.generated(tmp_path, "127.0.0.1")
     first = made.file.read_bytes()
-    names, _ = certificate_making.read(certificate.generated(tmp_path, "cloud.example.org").file.read_bytes())
+    names, _ = certificate_generation.read(certificate.generated(tmp_path, "cloud.example.org").file.read_bytes())
     assert names == sorted({"127.0.0.1", "::1", "localhost", "cloud.example.org", socket.gethostname()})
     assert made.file.read_bytes() != first
 
@@ -71,7 +71,7 @@ def given(*options: str) -> object:
 
 
 def test_a_certificate_of_ones_own_says_whether_clients_must_be_told_to_trust_it(tmp_path: Path) -> None:
-    authority, server, key = certificate_making.make(["localhost"])
+    authority, server, key = certificate_generation.make(["localhost"])
     for name, text in (("chain", server + authority), ("server", server), ("key", key)):
         (tmp_path / name).write_text(text)
     chain, alone, its_key = (str(tmp_path / name) for name in ("chain", "server", "key"))

@@ -450,7 +450,7 @@ def test_deleted_servers_are_archived_and_the_archive_is_emptied(synced: Site) -
 
 
 def test_version_creates_no_databases_where_nothing_is_configured(tmp_path, monkeypatch, capsys):
-    monkeypatch.setattr("kilonova.cmd.configuration.DEFAULT_FILE", tmp_path / "absent.conf")
+    monkeypatch.setattr("kilonova.cmd.support.configuration.DEFAULT_FILE", tmp_path / "absent.conf")
     monkeypatch.setattr("kilonova.conf.default.STATE_PATH.default", str(tmp_path / "state"))
     assert main(["db", "version"]) == 1
     assert "No database is configured" in capsys.readouterr().err

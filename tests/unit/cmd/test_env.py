@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.cmd import os_cloud, state_dir
-from kilonova.cmd.client_files import write_client_files
 from kilonova.cmd.main import main
+from kilonova.cmd.support import os_cloud, state_dir
+from kilonova.cmd.support.client_files import write_client_files
 
 Run = Callable[..., subprocess.CompletedProcess[str]]
 PASSWORD = "it's  $HOME `id` \\' \"x\" \\"

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from kilonova.cmd.client_files import FIRST_SERVER
+from kilonova.cmd.support.client_files import FIRST_SERVER
 from kilonova.compute.bootstrap import FLAVORS
 from kilonova.embedded.images.bootstrap import STARTERS
 

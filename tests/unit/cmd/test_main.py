@@ -13,7 +13,7 @@ def test_help_names_every_command_and_imports_none(capsys: pytest.CaptureFixture
     program = (
         "import sys\nfrom kilonova.cmd.main import main\n"
         "try:\n    main(['--help'])\nfinally:\n"
-        "    heavy = {'sqlalchemy', 'oslo_config', 'yaml', 'kilonova.cmd.up'}\n"
+        "    heavy = {'sqlalchemy', 'oslo_config', 'yaml', 'kilonova.cmd.cloud.up'}\n"
         "    print(sorted(heavy & sys.modules.keys()))"
     )
     out = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout

@@ -9,8 +9,8 @@ import pytest
 
 from kilonova.clients.placement import ProviderConflict, ProviderNotFound
 from kilonova.cmd import main, nova_manage
-from kilonova.cmd.aggregate_mirror import DONE, NO_NODE, NO_PROVIDER, NOT_CHANGED, SEVERAL_NODES, sync
-from kilonova.cmd.placement_audit import Report
+from kilonova.cmd.operate.aggregates_sync import DONE, NO_NODE, NO_PROVIDER, NOT_CHANGED, SEVERAL_NODES, sync
+from kilonova.cmd.operate.placement_audit import Report
 from kilonova.operate.placement.integrity_check import Finding
 
 WRONG = Finding("missing", "server s", "holds nothing")

@@ -12,8 +12,9 @@ from pathlib import Path
 import pytest
 import sqlalchemy as sa
 
-from kilonova.cmd import main, process
-from kilonova.cmd.placement_audit import Report
+from kilonova.cmd import main
+from kilonova.cmd.operate.placement_audit import Report
+from kilonova.cmd.support import service_process
 from kilonova.core import ids
 from kilonova.operate.placement.integrity_check import Finding
 from kilonova.placement.store import schema
@@ -82,7 +83,7 @@ def test_without_an_action_it_is_the_service_with_its_options(monkeypatch: pytes
         asked.append((name, arguments.port))  # type: ignore[attr-defined]
         return 0
 
-    monkeypatch.setattr(process, "run", run)
+    monkeypatch.setattr(service_process, "run", run)
     assert main.main(["placement", "--port", "9", "--host", "127.0.0.2", "--config-file", "x"]) == 0
     assert main.main(["placement"]) == 0
     assert asked == [("placement", 9), ("placement", 8778)]

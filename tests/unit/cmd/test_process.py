@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 
-from kilonova.cmd import process
+from kilonova.cmd.support import service_process
 from kilonova.conf.load import ConfigError
 from kilonova.core.errors import Unavailable
 from kilonova.sql.engine import Database
@@ -51,11 +51,11 @@ class Row:
 
 @pytest.fixture(autouse=True)
 def at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(process, "_RETRY_SECONDS", 0.0)
+    monkeypatch.setattr(service_process, "_RETRY_SECONDS", 0.0)
 
 
 def start(build: Row, stopped: threading.Event | None = None) -> Any:
-    return process._started("api", None, build, stopped or threading.Event())
+    return service_process._started("api", None, build, stopped or threading.Event())
 
 
 def database_away(tmp_path: Path) -> None:
@@ -93,7 +93,7 @@ def test_who_is_told_to_stop_waits_no_longer() -> None:
 @pytest.mark.parametrize(
     ("error", "kind", "words"),
     [
-        (ConfigError("transport_url is wrong"), process.BadConfiguration, "transport_url is wrong"),
+        (ConfigError("transport_url is wrong"), service_process.BadConfiguration, "transport_url is wrong"),
         (RuntimeError("a defect"), RuntimeError, "a defect"),
     ],
 )
@@ -107,7 +107,7 @@ def test_an_address_that_is_taken_is_named_and_the_service_stopped() -> None:
         raise OSError(98, "Address already in use")
 
     service = Service(taken)
-    with pytest.raises(process.AddressUnusable, match=r"at http://127.0.0.1:1: address already in use"):
+    with pytest.raises(service_process.AddressUnusable, match=r"at http://127.0.0.1:1: address already in use"):
         start(Row(service))
     assert service.state == "stopped"
 
@@ -122,7 +122,7 @@ def test_a_service_that_can_reads_again_each_time_it_is_asked_to(caplog: pytest.
         if fails.pop(0):
             raise RuntimeError("the database is away")
 
-    threading.Thread(target=process.reloading, args=(reload, asked), daemon=True).start()
+    threading.Thread(target=service_process.reloading, args=(reload, asked), daemon=True).start()
     for _ in range(2):
         asked.set()
         assert done.acquire(timeout=TIMEOUT), "the one that failed did not end it"

@@ -2,7 +2,7 @@
 
 import sys
 
-from kilonova.cmd.signals import SignalEvent
+from kilonova.cmd.support.signals import SignalEvent
 
 
 def test_the_event_can_be_set_between_any_two_instructions_of_its_wait():

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from kilonova.cmd.state_dir import down_command
+from kilonova.cmd.support.state_dir import down_command
 
 Run = Callable[..., subprocess.CompletedProcess[str]]
 Start = Callable[..., "subprocess.Popen[str]"]

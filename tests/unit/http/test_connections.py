@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.cmd.certificate_making import make
+from kilonova.cmd.support.certificate_generation import make
 from kilonova.core import clock
 from kilonova.http.server_settings import ServerSettings, tls_context
 from tests.unit.http.listening import ask, client, listening, until_closed

@@ -12,8 +12,8 @@ from kilonova.conf.load import ConfigError, load
 from kilonova.http.noauth import NoAuthElsewhere
 from kilonova.sql.connectivity import DatabaseUnreachable
 from kilonova.wiring import all_in_one
-from kilonova.wiring.own_databases import DirectoryUnusable, DiskFull
 from kilonova.wiring.placement import placement_service
+from kilonova.wiring.standalone.databases import DirectoryUnusable, DiskFull
 from tests.scenario.stage import settings
 
 

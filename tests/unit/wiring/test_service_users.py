@@ -8,7 +8,7 @@ import pytest
 
 from kilonova.clients.auth import CredentialsUnusable
 from kilonova.clients.rest import RemoteUnavailable
-from kilonova.cmd import certificate_making
+from kilonova.cmd.support import certificate_generation
 from kilonova.conf.former_names import FORMER_NAMES
 from kilonova.conf.load import COMPUTE, load, without_effect
 from kilonova.conf.services import connection_options
@@ -36,7 +36,7 @@ def identity_and_echo(environ, start_response):
 @pytest.fixture(scope="module")
 def server(tmp_path_factory):
     folder = tmp_path_factory.mktemp("tls")
-    for name, text in zip(("ca", "certificate", "key"), certificate_making.make(["127.0.0.1"]), strict=True):
+    for name, text in zip(("ca", "certificate", "key"), certificate_generation.make(["127.0.0.1"]), strict=True):
         (folder / name).write_text(text)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(folder / "certificate", folder / "key")

@@ -1,0 +1,59 @@
+"""`kilonova down`: stop the cloud of a state directory and wait until it has stopped."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+from kilonova.cmd.support import qemu_guests, state_dir
+from kilonova.cmd.support.cloud_process import read_state, stop
+from kilonova.core import clock, errors
+
+
+class DoesNotStop(errors.Conflict):
+    code = "does_not_stop"
+    message = "Process {pid} has not stopped in {seconds:g} seconds. You can safely end it with `kill -9 {pid}`."
+
+
+class StillStarting(errors.Conflict):
+    code = "still_starting"
+    message = "The cloud in {path} is starting and cannot be stopped yet: try again when it is ready."
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the options."""
+    state_dir.configure(parser)
+    parser.add_argument(
+        "--guests", action="store_true", help="also shut real guests down, which otherwise keep running"
+    )
+    parser.add_argument("--timeout", type=float, default=30, metavar="S", help="seconds to wait (default %(default)s)")
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Stop the cloud. Succeeds also if none runs."""
+    path = state_dir.chosen(arguments)
+    _stop_control_plane(arguments, path)
+    if qemu_guests.are_in(path):
+        with state_dir.hold(path):
+            for line in qemu_guests.end(path, arguments.timeout) if arguments.guests else qemu_guests.leave(path):
+                print(line)
+    return 0
+
+
+def _stop_control_plane(arguments: argparse.Namespace, path: Path) -> None:
+    deadline = clock.monotonic() + arguments.timeout
+    cloud = read_state(path)
+    while cloud.state == "starting" and clock.monotonic() < deadline:
+        clock.sleep(0.1)
+        cloud = read_state(path)
+    if cloud.state == "stopped":
+        print(f"No cloud is running in {path}.")
+        if arguments.state_dir is None and not qemu_guests.are_in(path):
+            print("If you started it with --state-dir, give the same option here.")
+        return
+    if cloud.pid is None:
+        raise StillStarting(path=str(path))
+    if not stop(path, cloud.pid, timeout=max(0.0, deadline - clock.monotonic())):
+        raise DoesNotStop(pid=cloud.pid, seconds=arguments.timeout)
+    print(f"Stopped the cloud at {cloud.url}. Its data is in {path}.")
+    print(f"To start it again: kilonova up{state_dir.option_for(path)}{cloud.config_options}")

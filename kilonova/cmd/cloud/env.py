@@ -1,0 +1,78 @@
+"""`kilonova env`: prints shell commands that point OpenStack clients, and `kilonova` itself, at a running cloud."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+from urllib.parse import urlsplit
+
+from kilonova.cmd.support import client_files, os_cloud, state_dir
+from kilonova.cmd.support.shells import SHELLS, applied
+from kilonova.core import clock
+from kilonova.core.errors import KilonovaError
+
+_START_SECONDS: Final = 30
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the options."""
+    parser.epilog = 'Use it as: eval "$(kilonova env)". It removes all other OS_* variables from the shell.'
+    add = parser.add_argument
+    add("--admin", action="store_true", help="act as the administrator instead of the user demo")
+    add("--shell", choices=SHELLS, default="sh", help="syntax of the output (default: sh, which suits bash and zsh)")
+    add("--unset", action="store_true", help="remove the credentials from the shell again")
+    state_dir.configure(parser)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Print the commands. Raises NotRunning."""
+    shell = SHELLS[arguments.shell]
+    try:
+        wanted = {} if arguments.unset else _variables(state_dir.chosen(arguments), os.environ, admin=arguments.admin)
+    except KilonovaError:
+        if not sys.stdout.isatty():
+            print("false")  # so that `eval "$(kilonova env)" && openstack …` does not go on with another cloud
+        raise
+    for name in sorted(os.environ.keys() - wanted.keys()):
+        if re.fullmatch(r"OS_[A-Z0-9_]+", name) or name == state_dir.VARIABLE:
+            print(shell.unset.format(name))
+    for name, value in wanted.items():
+        print(shell.export.format(name, shell.quote(value)))
+    if sys.stdout.isatty():
+        print(f"# To apply this to your shell, run: {applied('kilonova ' + _words(arguments))}")
+    return 0
+
+
+def _words(arguments: argparse.Namespace) -> str:
+    flags = "".join(f" --{name}" for name in ("admin", "unset") if getattr(arguments, name))
+    return f"env{flags}{state_dir.option_for(state_dir.chosen(arguments))}"
+
+
+def _variables(path: Path, environ: Mapping[str, str], *, admin: bool) -> dict[str, str]:
+    _wait_for_start(path)
+    found = client_files.variables(os_cloud.of_directory(path, os_cloud.ADMIN if admin else os_cloud.DEMO))
+    url = urlsplit(found["OS_AUTH_URL"])
+    if url.scheme == "https" and environ.get("OS_CACERT"):  # only the user knows the authority of --tls-cert
+        found.setdefault("OS_CACERT", environ["OS_CACERT"])
+    return found | {state_dir.VARIABLE: str(path)} | around_proxy(str(url.hostname), environ)
+
+
+def _wait_for_start(path: Path) -> None:
+    deadline = clock.monotonic() + _START_SECONDS
+    while state_dir.running(path) == {} and clock.monotonic() < deadline:
+        clock.sleep(0.05)
+    state_dir.require_running(path)
+
+
+def around_proxy(host: str, environ: Mapping[str, str]) -> dict[str, str]:
+    """If a proxy is set: its exceptions with the cloud's host, in both spellings, because clients differ."""
+    if not any(value for name, value in environ.items() if name.lower() in ("http_proxy", "https_proxy", "all_proxy")):
+        return {}
+    names = ("no_proxy", "NO_PROXY")
+    known = [part.strip() for name in names for part in environ.get(name, "").split(",") if part.strip()]
+    return dict.fromkeys(names, "*" if "*" in known else ",".join(dict.fromkeys([host, *known])))

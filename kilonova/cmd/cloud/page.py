@@ -1,0 +1,41 @@
+"""`kilonova page`: prints the address of the cloud's web page with a new one-time key, and opens it."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+import webbrowser
+from html import escape
+from pathlib import Path
+
+from kilonova.cmd.support import state_dir
+from kilonova.page import keys
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the options."""
+    state_dir.configure(parser)
+    parser.add_argument("--no-browser", action="store_true", help="only print the address")
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Print the address. In a terminal on a desktop, open the page too."""
+    path = state_dir.chosen(arguments)
+    process = state_dir.require_running(path)
+    if not keys.is_loopback(process.get("host")):
+        print(f"{process['url']}/")
+        print(f"Keys work on loopback only. Sign in with a password from {path / 'clouds.yaml'}.", file=sys.stderr)
+        return 0
+    print(keys.page_url(path, process["url"]), flush=True)
+    desktop = sys.platform == "darwin" or os.environ.keys() & {"DISPLAY", "WAYLAND_DISPLAY", "BROWSER"}
+    if desktop and sys.stdout.isatty() and not arguments.no_browser:
+        _open(path, keys.page_url(path, process["url"]))
+    return 0
+
+
+def _open(directory: Path, url: str) -> None:
+    """Open a private file that leads to the address, because other users can read the browser's command line."""
+    file = directory / keys.FOLDER / "open.html"
+    state_dir.write_private(file, f'<!doctype html><meta http-equiv="refresh" content="0; url={escape(url)}">\n')
+    webbrowser.open(file.absolute().as_uri())

@@ -1,0 +1,90 @@
+"""`kilonova restore`: the state directory of a cloud from a backup that `kilonova backup` made."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from pathlib import Path
+from typing import Any, Final
+
+from kilonova.cmd.cloud.backup import FORMAT, MANIFEST, digest
+from kilonova.cmd.support import state_dir
+from kilonova.cmd.support.state_dir import StateDir
+from kilonova.core import errors
+
+_LAST: Final = "state.json"  # copied last, because a directory with it counts as a cloud
+
+
+class NoBackup(errors.NotFound):
+    code, message = "no_backup", "{path} is not a backup: it has no readable {name}."
+
+
+class BackupNewer(errors.Conflict):
+    code = "backup_newer"
+    message = "The backup {path} was made by Kilonova {program}, which is newer than this one: use that version."
+
+
+class BackupDamaged(errors.Conflict):
+    code, message = "backup_damaged", "The backup {path} is damaged: {file} {what}. Nothing was restored."
+
+
+class RestoreFailed(errors.Unavailable):
+    code, message = "restore_failed", "The backup could not be restored to {path}: {reason}. Nothing was kept there."
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the options."""
+    parser.add_argument("directory", type=Path, metavar="DIRECTORY", help="the backup")
+    state_dir.configure(parser)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Restore the backup and print the command that starts it."""
+    backup, target = arguments.directory.absolute(), state_dir.chosen(arguments)
+    document = _manifest(backup)
+    with state_dir.hold_empty(target) as directory:
+        _copy(backup, directory, document)
+    option = state_dir.option_for(target)
+    print(f"Restored the cloud of {document['made_at']} to {target}; start it with: kilonova up{option}")
+    return 0
+
+
+def _manifest(backup: Path) -> dict[str, Any]:
+    try:
+        document = json.loads((backup / MANIFEST).read_text(encoding="utf-8"))
+        files = {Path(name): file["sha256"] for name, file in document["files"].items()}
+        known = {"format": int(document["format"]), "program": document["program"], "made_at": document["made_at"]}
+    except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
+        raise NoBackup(path=str(backup), name=MANIFEST) from error
+    if known["format"] > FORMAT:
+        raise BackupNewer(path=str(backup), program=known["program"])
+    for name in files:
+        if name.is_absolute() or ".." in name.parts:
+            raise BackupDamaged(path=str(backup), file=str(name), what="points outside the directory")
+    if Path(_LAST) not in files:
+        raise BackupDamaged(path=str(backup), file=_LAST, what="is missing")
+    return known | {"files": files}
+
+
+def _copy(backup: Path, directory: StateDir, document: dict[str, Any]) -> None:
+    """Copy and verify all files. The one that marks the directory as a cloud comes last."""
+    files: dict[Path, str] = document["files"]
+    try:
+        for name in sorted(files, key=lambda name: name == Path(_LAST)):
+            _copy_one(backup, directory.path, name, files[name])
+    except OSError as error:
+        directory.clear()
+        raise RestoreFailed(path=str(directory.path), reason=(error.strerror or str(error)).lower()) from error
+    except BaseException:
+        directory.clear()
+        raise
+
+
+def _copy_one(backup: Path, target: Path, name: Path, expected: str) -> None:
+    if not (backup / name).is_file():
+        raise BackupDamaged(path=str(backup), file=str(name), what="is missing")
+    (target / name).parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with state_dir.private_file(target / name) as copy:
+        found = digest(backup / name, copy.write)
+    if found != expected:
+        raise BackupDamaged(path=str(backup), file=str(name), what="does not match its checksum")

@@ -1,0 +1,82 @@
+"""`kilonova status`: the state and the URL of the cloud in a state directory.
+
+Exit code 0 if it is ready, 3 if it is stopped, 1 otherwise.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+from pathlib import Path
+from typing import Any
+
+from kilonova.cmd.support import qemu_guests, state_dir
+from kilonova.cmd.support.cloud_process import CloudProcess, read_state
+from kilonova.core.errors import KilonovaError
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the options."""
+    state_dir.configure(parser)
+    parser.add_argument(
+        "-f", "--format", choices=("table", "json"), default="table", help="output format (default: table)"
+    )
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Print the state."""
+    path = state_dir.chosen(arguments)
+    cloud = read_state(path)
+    facts = {
+        "state": cloud.state,
+        "url": cloud.url,
+        "pid": cloud.pid,
+        "hosts": cloud.hosts,
+        **{name: value for name, value in cloud.health.items() if name not in ("status", "hosts")},
+        "state_dir": str(path),
+    }
+    if qemu_guests.are_in(path):
+        facts |= {"guests": qemu_guests.running(path), "forwards": _forwards(path) if cloud.state == "ready" else []}
+    print(json.dumps(facts, indent=2) if arguments.format == "json" else _table(facts), flush=True)
+    return _exit_code(cloud)
+
+
+def _forwards(path: Path) -> list[dict[str, Any]]:
+    """Return the ports of floating IPs that the control plane offers on this machine."""
+
+    from kilonova.embedded.network.wires import forward_list
+
+    with qemu_guests.yard_of(path) as yard:
+        forwards = [forward._asdict() for forward in forward_list.read(yard.directory)]
+    names = _server_names(path) if forwards else {}
+    return [forward | {"name": names.get(forward["server"])} for forward in forwards]
+
+
+def _server_names(path: Path) -> dict[str, str]:
+    from kilonova.cmd.support import scheduler_api
+
+    try:
+        compute = scheduler_api.compute(argparse.Namespace(state_dir=path, os_cloud=None, region=None))
+        return {server["id"]: server["name"] for server in compute.call("GET", "/servers?all_tenants=1")["servers"]}
+    except KilonovaError:  # the ids will do
+        return {}
+
+
+def _forward(address: str, port: int, server: str, name: str | None, host_port: int | None) -> str:
+    if host_port is None:
+        return (
+            f"{address}:{port} leads to server {name or server} only with `kilonova inside`: it cannot be opened here"
+        )
+    return f"{address}:{host_port} leads to port {port} of server {name or server}"
+
+
+def _table(facts: dict[str, Any]) -> str:
+    rows = [
+        (name.replace("_", " "), value) for name, value in facts.items() if value is not None and name != "forwards"
+    ]
+    rows += [("floating IP", _forward(**forward)) for forward in facts.get("forwards", ())]
+    return "\n".join(f"{name:<12} {value}" for name, value in rows)
+
+
+def _exit_code(cloud: CloudProcess) -> int:
+    return {"ready": 0, "stopped": 3}.get(cloud.state, 1)

@@ -1,0 +1,372 @@
+"""`kilonova up`: runs a whole cloud in this process.
+
+Options, the port, what real guests need, and the state directory are checked before anything is created.
+"""
+
+from __future__ import annotations
+
+import argparse
+import errno
+import gc
+import os
+import resource
+import shlex
+import signal
+import socket
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import asdict, replace
+from ipaddress import IPv4Network, ip_network
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from kilonova.cmd.deferred_imports import deferred
+from kilonova.cmd.support import certificate, qemu_guests, state_dir
+from kilonova.cmd.support.banner import greeting
+from kilonova.cmd.support.client_files import write_client_files
+from kilonova.cmd.support.detach import in_background
+from kilonova.cmd.support.signals import SignalEvent
+from kilonova.cmd.support.state_dir import StateDir
+from kilonova.conf.all_in_one import (
+    DEFAULT_HOST,
+    DEFAULT_HOSTS,
+    DEFAULT_PORT,
+    DEFAULT_PRIVATE_CIDR,
+    DEFAULT_PUBLIC_CIDR,
+    LOOPBACK_PUBLIC_CIDR,
+    MAX_REAL_HOSTS,
+    MAX_SEED,
+    QEMU,
+    SIMULATED,
+    AllInOne,
+)
+from kilonova.core import clock, errors, threads, turns
+from kilonova.http.sockets import handed_port
+
+if TYPE_CHECKING:
+    from kilonova.wiring import Cloud
+
+_started = clock.monotonic()
+_RARELY_USED = ("oslo_utils.strutils",)
+"""oslo.policy imports it for debug messages. It compiles patterns for 80 ms."""
+_NEEDED_FILES = 256
+"""A cloud without clients has 80 open files, most of them databases. Its clients may have half of the limit."""
+
+
+class AddressTaken(errors.Conflict):
+    code = "address_taken"
+    message = "Port {port} of {host} is taken: stop what listens there, or choose another port with --port."
+
+
+class AddressUnusable(errors.Invalid):
+    code, message = "address_unusable", "Kilonova cannot listen on port {port} of {host}: {reason}."
+
+
+class FixedAtFirstStart(errors.Conflict):
+    code = "fixed_at_first_start"
+    message = "The cloud in {path} was created with {option} {known}: omit the option, or erase the cloud with --fresh."
+
+
+class OverlappingNetworks(errors.Invalid):
+    code, message = "overlapping_networks", "--private-cidr {private} and --public-cidr {public} overlap."
+
+
+class UnfitForRealGuests(errors.Invalid):
+    code, message = "unfit_for_real_guests", "With real guests, {reason}."
+
+
+class NoSuchConfigFile(errors.Invalid):
+    code, message = "no_such_config_file", "The configuration file {path} cannot be read: {reason}."
+
+
+class CannotStart(errors.Unavailable):
+    code, message = "cannot_start", "The cloud in {path} cannot start: {reason}."
+
+
+class TooFewFiles(errors.Unavailable):
+    code = "too_few_files"
+    message = "A cloud needs at least {needed} open files, but the limit is {limit}: raise it with `ulimit -n`."
+
+
+class BadConfiguration(errors.Invalid):
+    code, message = "bad_configuration", "The configuration cannot be used."
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the options."""
+    add = parser.add_argument
+    add("--host", default=DEFAULT_HOST, metavar="ADDRESS", help="address to listen on (default %(default)s)")
+    add("--port", type=_port, default=DEFAULT_PORT, help="port to listen on; 0 takes a free one (default %(default)s)")
+    certificate.configure(parser)
+    state_dir.configure(parser)
+    text = "qemu runs real virtual machines, without root; first start only (default simulated)"
+    add("--guests", choices=(SIMULATED, QEMU), help=text)
+    text = f"hypervisors (default: as last time, or {DEFAULT_HOSTS}; with real guests 1)"
+    add("--hosts", type=_hosts, metavar="N", help=text)
+    public = f"{DEFAULT_PUBLIC_CIDR}; with real guests {LOOPBACK_PUBLIC_CIDR}"
+    for name, default in (("private", DEFAULT_PRIVATE_CIDR), ("public", public)):
+        text = f"address range of the {name} network; first start only (default {default})"
+        add(f"--{name}-cidr", type=_network, metavar="CIDR", help=text)
+    add("--admin-password", type=_password, metavar="TEXT", help="set the password of admin (default: generated)")
+    add("--seed", type=_seed, metavar="N", help="let the same requests give the same ids, server passwords and hosts")
+    add("--fresh", action="store_true", help="erase the cloud in the state directory and start a new one")
+    add("--detach", action="store_true", help="run in the background; return when the cloud is ready")
+    add(
+        "--config-file", type=Path, action="append", default=[], metavar="FILE", help="a configuration file; repeatable"
+    )
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Check the options, start the cloud, print its URL, and stop it after a signal."""
+    limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if 0 <= limit < _NEEDED_FILES:
+        raise TooFewFiles(needed=_NEEDED_FILES, limit=limit)
+    config_files = tuple(_readable(path.absolute()) for path in arguments.config_file)
+    own_certificate = certificate.given(arguments)
+    port = handed_port() or _free_port(arguments.host, arguments.port)
+    path = state_dir.chosen(arguments)
+    _check_guests(arguments, path)
+
+    def serve(become_ready: Callable[[], None]) -> int:
+        os.umask(0o077)  # databases and logs are for their owner only
+        with state_dir.hold(path, fresh=arguments.fresh) as directory:
+            settings = _settings(arguments, directory, port, config_files)
+            shown = certificate.generated(path / "tls", arguments.host) if arguments.tls else own_certificate
+            settings = replace(settings, certificate=shown)
+            try:
+                return _serve(settings, directory, become_ready, arguments.detach)
+            finally:
+                for line in qemu_guests.leave(path) if qemu_guests.are_in(path) else ():
+                    print(line)
+
+    return in_background(serve, path / "kilonova.out") if arguments.detach else serve(lambda: None)
+
+
+def _check_guests(arguments: argparse.Namespace, path: Path) -> None:
+    """Raises FixedAtFirstStart, UnfitForRealGuests and MachineNotReady."""
+    known = {} if arguments.fresh else state_dir.remembered(path)
+    guests = known.get("guests", SIMULATED) if "hosts" in known else arguments.guests
+    if arguments.guests not in (None, guests):
+        raise FixedAtFirstStart(path=str(path), option="--guests", known=guests)
+    if guests != QEMU:
+        return
+    from kilonova.cmd.support import guest_checks
+    from kilonova.yard import uplink
+
+    if (arguments.hosts or 1) > MAX_REAL_HOSTS:
+        raise UnfitForRealGuests(reason=f"--hosts can be at most {MAX_REAL_HOSTS}")
+    for name, loopback in (("private", "127.0.0.0/8"), ("public", "127.0.0.0/24")):
+        for taken in (loopback, "169.254.0.0/16", uplink.NETWORK):
+            if (asked := getattr(arguments, f"{name}_cidr")) and ip_network(asked).overlaps(ip_network(taken)):
+                raise UnfitForRealGuests(reason=f"--{name}-cidr must lie outside {taken}")
+    if known.get("path") not in (None, str(path.resolve())):  # disks and domains name each other by absolute paths
+        raise UnfitForRealGuests(reason=f"the state directory cannot be moved or copied: it belongs in {known['path']}")
+    guest_checks.require(path)
+
+
+def _serve(settings: AllInOne, directory: StateDir, become_ready: Callable[[], None], detached: bool) -> int:
+    stopped = _stop_on_signals()
+    gc.disable()  # takes a tenth of the start, and finds hardly any garbage
+    with deferred(*_RARELY_USED), _readable_errors(settings):
+        cloud = threads.guard_start_up(lambda: _build(settings))
+    if cloud.only_files:
+        turns.enable()
+    try:
+        with _readable_errors(settings):
+            threads.guard_start_up(cloud.start)
+            _tune_garbage_collection()
+            authority = settings.certificate.authority if settings.certificate else None
+            write_client_files(directory.path, cloud.base_url, settings.secrets, authority)
+            process = {"pid": os.getpid(), "url": cloud.base_url, "host": settings.host, "hosts": settings.hosts}
+            if options := "".join(f" --config-file {shlex.quote(str(path))}" for path in settings.config_files):
+                process["config_options"] = options
+            directory.write("process.json", process)
+        lines = greeting(settings, cloud.base_url, clock.monotonic() - _started, detached=detached)
+        print(*lines, *_option_warnings(settings), sep="\n", flush=True)
+        become_ready()
+        stopped.wait()
+    finally:
+        cloud.stop()
+        directory.remove("process.json")
+    threads.check()
+    return 0
+
+
+def _option_warnings(settings: AllInOne) -> list[str]:
+    """Return a line for each configured option that has no effect. The log has them too, but users may not read it."""
+    if not settings.config_files:
+        return []
+    from kilonova.conf.load import COMPUTE, without_effect
+
+    return [f"Warning: {line}" for line in without_effect(map(str, settings.config_files), COMPUTE)]
+
+
+@contextmanager
+def _readable_errors(settings: AllInOne) -> Iterator[None]:
+    """Convert errors of the system and of databases during the start into one sentence.
+
+    Raises AddressTaken and CannotStart.
+    """
+    from kilonova.sql.connectivity import is_database_error, reason
+    from kilonova.sql.shortage import shortage
+
+    try:
+        yield
+    except Exception as error:
+        if isinstance(error, OSError) and error.errno == errno.EADDRINUSE:  # taken after the check
+            raise AddressTaken(host=settings.host, port=settings.port) from error
+        if not isinstance(error, OSError) and not is_database_error(error) and shortage(error) is None:
+            raise
+        name = f" ({error.filename})" if isinstance(error, OSError) and error.filename else ""
+        lacks = isinstance(error, MemoryError | RuntimeError | ImportError)
+        why = "the system is out of memory or threads" if lacks else f"{reason(error).lower()}{name}"
+        raise CannotStart(path=str(settings.state_dir), reason=why) from error
+
+
+def _tune_garbage_collection() -> None:
+    """Exclude all objects of the start from garbage collection, and run it less often.
+
+    Reference counts free nearly all objects of a request. With Python's defaults, the search for cycles takes a
+    twentieth of the time of a busy cloud, and pauses it.
+    """
+    gc.freeze()
+    gc.set_threshold(20_000, 20, 20)
+    gc.enable()
+
+
+def _build(settings: AllInOne) -> Cloud:
+    """Assemble the cloud without starting it. Raises BadConfiguration."""
+    from kilonova import wiring
+    from kilonova.conf.load import ConfigError
+
+    try:
+        return wiring.all_in_one(settings)
+    except ConfigError as error:
+        raise BadConfiguration(str(error)) from error
+
+
+def _settings(
+    arguments: argparse.Namespace, directory: StateDir, port: int, config_files: tuple[Path, ...]
+) -> AllInOne:
+    """Settings from the options and from state.json. They are stored when all checks have succeeded."""
+    known = directory.read("state.json") or {}
+    for option, name in (("--private-cidr", "private_cidr"), ("--public-cidr", "public_cidr")):
+        asked = getattr(arguments, name)
+        if asked is not None and known.get(name, asked) != asked:
+            raise FixedAtFirstStart(path=str(directory.path), option=option, known=known[name])
+    real = known.get("guests", arguments.guests) == QEMU
+    private = arguments.private_cidr or known.get("private_cidr", DEFAULT_PRIVATE_CIDR)
+    public = arguments.public_cidr or known.get("public_cidr", LOOPBACK_PUBLIC_CIDR if real else DEFAULT_PUBLIC_CIDR)
+    try:
+        overlap = ip_network(private).overlaps(ip_network(public))
+    except ValueError as error:
+        raise state_dir.StateDirDamaged(path=str(directory.path / "state.json"), reason=error) from error
+    if overlap:
+        raise OverlappingNetworks(private=private, public=public)
+    hosts = int(arguments.hosts or known.get("hosts", 1 if real else DEFAULT_HOSTS))
+    state = known | {"private_cidr": private, "public_cidr": public, "hosts": hosts}
+    if real:
+        state |= {"guests": QEMU, "path": str(directory.path.resolve())}
+    secrets = state_dir.secrets(directory, admin_password=arguments.admin_password, cloud_exists="hosts" in known)
+
+    def remember() -> None:
+        for name, document in (("secrets.json", asdict(secrets)), ("state.json", state)):
+            if directory.read(name) != document:
+                directory.write(name, document)
+
+    return AllInOne(
+        host=arguments.host,
+        port=port,
+        state_dir=directory.path,
+        hosts=hosts,
+        private_cidr=private,
+        public_cidr=public,
+        secrets=secrets,
+        config_files=config_files,
+        reset_admin=arguments.admin_password is not None,
+        checked=remember,
+        seed=arguments.seed,
+        real_guests=real,
+    )
+
+
+def _stop_on_signals() -> SignalEvent:
+    """Return an event that the first SIGINT, SIGTERM or SIGHUP sets.
+
+    The second one ends the process at once, which does no harm.
+    """
+    stopped = SignalEvent()
+
+    def handle(number: int, _frame: object) -> None:
+        if stopped.is_set():
+            os._exit(128 + number)
+        stopped.set()
+
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, handle)
+    if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # `nohup` has set it to be ignored
+        signal.signal(signal.SIGHUP, handle)
+    return stopped
+
+
+def _free_port(host: str, port: int) -> int:
+    """Check that a port is free on the host, or choose a free one if it is 0.
+
+    Raises AddressTaken and AddressUnusable.
+    """
+    try:
+        family, kind, protocol, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
+        with socket.socket(family, kind, protocol) as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            probe.bind(address)
+            probe.listen(1)  # with SO_REUSEADDR, `bind` succeeds on a port in use, and `listen` fails
+            return int(probe.getsockname()[1])
+    except UnicodeError as error:  # a label of the name is empty or too long
+        raise AddressUnusable(host=host, port=port, reason="that is not a valid host name") from error
+    except OSError as error:
+        if error.errno == errno.EADDRINUSE:
+            raise AddressTaken(host=host, port=port) from None
+        reason = (error.strerror or str(error)).lower()
+        raise AddressUnusable(host=host, port=port, reason=reason) from error
+
+
+def _readable(path: Path) -> Path:
+    try:
+        with open(path, "rb"):
+            return path
+    except OSError as error:
+        raise NoSuchConfigFile(path=str(path), reason=(error.strerror or str(error)).lower()) from error
+
+
+def _port(text: str) -> int:
+    if not text.isdecimal() or int(text) > 65535:
+        raise argparse.ArgumentTypeError(f"{text} is not a port (0 to 65535)")
+    return int(text)
+
+
+def _hosts(text: str) -> int:
+    if not text.isdecimal() or not 1 <= int(text) <= 100_000:
+        raise argparse.ArgumentTypeError(f"{text} is not a number of hypervisors (1 to 100000)")
+    return int(text)
+
+
+def _seed(text: str) -> int:
+    if not text.isdecimal() or int(text) > MAX_SEED:
+        raise argparse.ArgumentTypeError(f"{text} is not a seed (a whole number from 0 to {MAX_SEED})")
+    return int(text)
+
+
+def _network(text: str) -> str:
+    try:
+        network = ip_network(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(f"{text} is not a network: {error}") from error
+    if not isinstance(network, IPv4Network) or network.prefixlen > 28:
+        raise argparse.ArgumentTypeError(f"{text} is not an IPv4 network of at least 16 addresses")
+    return str(network)
+
+
+def _password(text: str) -> str:
+    if not text or not text.isprintable() or len(text) > 128:
+        raise argparse.ArgumentTypeError("a password has 1 to 128 printable characters")
+    return text

@@ -1,0 +1,1 @@
+"""Commands that explain scheduling decisions and the history of servers."""

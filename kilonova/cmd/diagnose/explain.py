@@ -1,0 +1,91 @@
+"""`kilonova explain SERVER|REQUEST-ID`: shows a scheduling decision and its reasons.
+
+Users who may not see whole decisions get the summary for the server's owner.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import shlex
+from typing import Any
+from urllib.parse import quote, urlencode
+
+from kilonova.cmd.support import scheduler_api, server_names
+from kilonova.core import ids
+from kilonova.core.errors import KilonovaError, NotFound
+
+
+class NoDecision(NotFound):
+    code = "no_decision"
+    message = (
+        "No scheduling decision about {reference} was found. Check the name or id. Old decisions expire, and a "
+        "request that the API rejected, for example because of a quota, never reaches the scheduler."
+    )
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the options."""
+    add = parser.add_argument
+    add("reference", metavar="SERVER|REQUEST-ID", help="a server's name or id, a request id, or a decision's number")
+    scheduler_api.decision_options(parser)
+    add("--owner", action="store_true", help="show only what the server's owner may see: nothing about hosts")
+    scheduler_api.options(parser)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Print the newest decision for the server or request."""
+    from kilonova.clients.rest import RemoteNotFound
+    from kilonova.cmd.support import render
+
+    reference = _reference(arguments)
+    try:
+        found = _read(arguments, f"/decisions/{quote(reference, safe='')}")
+    except RemoteNotFound as error:
+        raise NoDecision(reference=arguments.reference) from error
+    if arguments.format == "json":
+        print(json.dumps(found, indent=2))
+    elif "stages" in found:
+        render.decision(found, stages=arguments.all, note=_since(arguments, reference, found))
+    else:
+        render.paragraph(found["answer"])
+    return 0
+
+
+def _reference(arguments: argparse.Namespace) -> str:
+    """Return the reference for the API: the id of the server with this name, or the argument itself."""
+    given = str(arguments.reference)
+    if given.isdigit() or ids.is_uuid_like(given) or ids.is_request_id(given):
+        return given
+    server = server_names.id_of(arguments, given)
+    if server is None:
+        raise NoDecision(reference=given)
+    return server
+
+
+def _read(arguments: argparse.Namespace, path: str) -> Any:
+    """Return the whole decision if the caller may see it, or else its summary."""
+    api = scheduler_api.client(arguments)
+    if not arguments.owner:
+        query = "?" + urlencode({"host": arguments.host}) if arguments.host else ""
+        try:
+            return scheduler_api.call(api, "GET", path + query)["decision"]
+        except scheduler_api.NotAdministrator:
+            if arguments.all or arguments.host:
+                raise
+    return scheduler_api.call(api, "GET", f"{path}/summary")["summary"]
+
+
+def _since(arguments: argparse.Namespace, server: str, decision: dict[str, Any]) -> str:
+    """Return a note if the server has failed, or is on another host than the chosen one."""
+    chosen = decision["stages"][-1]["winners"].get(server)
+    if chosen is None:
+        return ""
+    try:
+        now = scheduler_api.call(scheduler_api.compute(arguments), "GET", f"/servers/{server}")["server"]
+    except KilonovaError:  # it was deleted, or its cell is down
+        return ""
+    host, more = now.get("OS-EXT-SRV-ATTR:host"), f"`kilonova story {shlex.quote(arguments.reference)}` shows why."
+    if now["status"] == "ERROR":
+        return f"The server failed after this decision. {more}"
+    return f"The server is on {host} now. {more}" if host and host != chosen else ""

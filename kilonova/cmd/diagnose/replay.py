@@ -1,0 +1,158 @@
+"""`kilonova replay FILE`: schedules recorded requests twice, offline, and compares the results.
+
+The first run uses the configuration, the second one also the changes in --set and --ratio. The comparison shows
+requests that found no host, and how full the hosts are.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+from dataclasses import fields, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from kilonova.cmd.support import scheduler_api
+from kilonova.core.errors import Invalid
+from kilonova.core.wording import counted
+
+if TYPE_CHECKING:
+    from kilonova.operate.replay import Result
+    from kilonova.scheduler.settings import SchedulerSettings
+
+_RATIOS: Final = ("cpu", "ram", "disk")
+_LABELS: Final = {
+    "placed": "servers placed",
+    "failed": "servers without a host",
+    "hosts_used": "hosts in use",
+    "packing": "packing (fill of the hosts in use)",
+    "spread": "spread (standard deviation of the fill)",
+    "fullest": "fill of the fullest host",
+}
+
+
+class OptionUnusable(Invalid):
+    code, message = "option_unusable", "--set {option} cannot be used: {reason}."
+
+
+class RatioUnusable(Invalid):
+    code, message = (
+        "ratio_unusable",
+        "--ratio {ratio} cannot be used: expected cpu, ram or disk with a positive number, as in cpu=8.",
+    )
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the options."""
+    add = parser.add_argument
+    add("file", metavar="FILE", type=Path, help="a file written by `kilonova record`")
+    text = "the configuration of both runs (default: built-in settings)"
+    add("--config-file", metavar="FILE", type=Path, action="append", default=[], help=text)
+    text = "an option of the scheduler, for the second run: enabled_filters=A,B or ram_weight_multiplier=-1; repeatable"
+    add("--set", metavar="OPTION=VALUE", action="append", default=[], dest="changes", help=text)
+    text = "allocation ratio of all hosts, for the second run; repeatable"
+    add("--ratio", metavar="cpu|ram|disk=NUMBER", action="append", default=[], help=text)
+    add("--empty", action="store_true", help="start with empty hosts")
+    add("--seed", type=int, default=0, metavar="N", help="seed for random choices (default %(default)s)")
+    add("-f", "--format", choices=("table", "json"), default="table", help="output format (default: table)")
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Schedule the requests twice and print both results."""
+    from kilonova.compute import recording
+    from kilonova.conf.load import load
+    from kilonova.operate import replay
+    from kilonova.scheduler import settings
+
+    recorded = recording.read(scheduler_api.read_json(arguments.file))
+    base = settings.from_conf(load(arguments.config_file, warn=False))
+    terms = replay.ReplayOptions(base, empty=arguments.empty, seed=arguments.seed)
+    other = replace(terms, settings=_changed(base, arguments.changes), ratios=_ratios(arguments.ratio))
+    before, after = replay.replay(recorded, terms), replay.replay(recorded, other)
+    _show(before, after, replay.moved(before, after), arguments.format)
+    if arguments.format != "json" and not (arguments.changes or arguments.ratio):
+        print("Both runs had the same settings. Change the second with --set or --ratio.")
+    return 0
+
+
+def _changed(base: SchedulerSettings, changes: list[str]) -> SchedulerSettings:
+    """Return the settings with the changed options, converted to the types of the old values. Raises OptionUnusable."""
+    known = {field.name for field in fields(base)}
+    given: dict[str, Any] = {}
+    for change in changes:
+        name, separator, text = change.partition("=")
+        if not separator or name not in known:
+            raise OptionUnusable(option=change, reason="expected OPTION=VALUE with a scheduler option")
+        try:
+            given[name] = _read(text, getattr(base, name))
+        except ValueError:
+            kind = type(getattr(base, name)).__name__
+            raise OptionUnusable(option=change, reason=f"the value must be of type {kind}") from None
+    return replace(base, **given)
+
+
+def _read(text: str, like: object) -> Any:
+    if isinstance(like, bool):
+        if text.lower() not in ("true", "false"):
+            raise ValueError
+        return text.lower() == "true"
+    if isinstance(like, (int, float)):
+        return type(like)(text)
+    if isinstance(like, tuple):
+        return tuple(part.strip() for part in text.split(",") if part.strip())
+    return text
+
+
+def _ratios(given: list[str]) -> dict[str, float]:
+    found: dict[str, float] = {}
+    for text in given:
+        name, _, number = text.partition("=")
+        try:
+            found[name] = float(number)
+        except ValueError:
+            raise RatioUnusable(ratio=text) from None
+        if name not in _RATIOS or not 0 < found[name] < float("inf"):
+            raise RatioUnusable(ratio=text)
+    return found
+
+
+def _show(before: Result, after: Result, moved: int, form: str) -> None:
+    if form == "json":
+        print(json.dumps({"before": _document(before), "after": _document(after), "moved": moved}, indent=2))
+        return
+    from kilonova.cmd.support import render
+
+    if _document(before) == _document(after):
+        result = f"both runs placed {before.placed:,} of {counted(before.servers, 'server')}"
+        if moved:
+            render.paragraph(f"No difference in the totals: {result}, but {moved:,} on another host.")
+        else:
+            render.paragraph(f"No difference: {result}, each on the same host.")
+        return
+    rows = [
+        (_LABELS.get(name, name), _formatted(value), _formatted(_document(after)[name]))
+        for name, value in _document(before).items()
+        if name != "failures"
+    ]
+    for culprit in sorted({*before.failures, *after.failures}):
+        rows.append((f"no host: {culprit}", str(before.failures[culprit]), str(after.failures[culprit])))
+    render.comparison(("", "As configured", "Changed"), [row for row in rows if row[1] != row[2]])
+    print(f"{moved:,} of {counted(before.servers, 'server')} went to another host.")
+
+
+def _document(result: Result) -> dict[str, Any]:
+    return {
+        "servers": result.servers,
+        "placed": result.placed,
+        "failed": result.servers - result.placed,
+        "hosts": result.hosts,
+        "hosts_used": result.hosts_used,
+        "packing": round(result.packing, 4),
+        "spread": round(result.spread, 4),
+        "fullest": round(result.fullest, 4),
+        "failures": dict(result.failures),
+    }
+
+
+def _formatted(value: int | float) -> str:
+    return f"{value:.1%}" if isinstance(value, float) else str(value)

@@ -1,0 +1,34 @@
+"""`kilonova simulate`: shows the decision that the scheduler would make, without claiming anything.
+
+Exit code 3 if it would find no host.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+
+from kilonova.cmd.support import scheduler_api
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the options."""
+    scheduler_api.server_options(parser)
+    parser.add_argument("--count", type=int, default=1, metavar="N", help="number of servers (default %(default)s)")
+    scheduler_api.decision_options(parser)
+    scheduler_api.options(parser)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Print the simulated decision."""
+    request = scheduler_api.body(arguments) | {"count": arguments.count}
+    if arguments.host:
+        request["host"] = arguments.host
+    found = scheduler_api.call(scheduler_api.client(arguments), "POST", "/simulate", {"simulate": request})["decision"]
+    if arguments.format == "json":
+        print(json.dumps(found, indent=2))
+    else:
+        from kilonova.cmd.support import render
+
+        render.decision(found, stages=arguments.all)
+    return 0 if found["outcome"] == "placed" else 3

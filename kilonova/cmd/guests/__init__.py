@@ -1,0 +1,1 @@
+"""Commands for the QEMU guests of an all-in-one cloud."""

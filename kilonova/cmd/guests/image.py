@@ -1,0 +1,122 @@
+"""`kilonova image`: adds an image that boots to a running cloud, for all projects."""
+
+from __future__ import annotations
+
+import argparse
+import hashlib
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from kilonova.cmd.support import scheduler_api
+from kilonova.cmd.support.subcommands import Subcommands
+from kilonova.core.errors import Conflict, KilonovaError
+from kilonova.disk_images import files
+from kilonova.tiny_image import build
+
+if TYPE_CHECKING:
+    from kilonova.clients.images import HttpImages
+
+_COMPRESSED = (b"\x1f\x8b\x08", b"\xfd7zXZ", b"BZh", b"\x28\xb5\x2f\xfd", b"PK\x03\x04")
+"""How files of gzip, xz, bzip2, zstd and zip begin. They would pass for raw disks."""
+
+
+class ImageNameTaken(Conflict):
+    code = "image_name_taken"
+    message = "Another image has the name {name}. Delete it, or choose a name with --name."
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the subcommands."""
+    subcommands = Subcommands(parser)
+    tiny = subcommands.add("tiny", _tiny, "build a small Linux from the packages of Debian or Ubuntu, and add it")
+    tiny.add_argument("--name", default=build.NAME, help="the name of the image (default %(default)s)")
+    tiny.add_argument("--rebuild", action="store_true", help="build from today's packages, and ignore the cache")
+    tiny.add_argument("--output", type=Path, metavar="FILE", help="write the image to a file; needs no cloud")
+    add = subcommands.add("add", _add, "check a cloud image in a file, and add it")
+    add.add_argument("file", type=Path, metavar="FILE", help="its format is recognised by its content")
+    add.add_argument("--name", help="the name of the image (default: that of the file, without the ending)")
+    add.add_argument("--user", metavar="NAME", help="the account that `kilonova ssh` logs in to, such as debian")
+    for child in (tiny, add):
+        text = "a property of the image, such as hw_firmware_type=uefi; repeatable"
+        child.add_argument("--property", type=_property, action="append", default=[], metavar="KEY=VALUE", help=text)
+        scheduler_api.cloud_options(child)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Run the subcommand."""
+    arguments.handler(arguments)
+    return 0
+
+
+def _property(text: str) -> tuple[str, str]:
+    key, separator, value = text.partition("=")
+    if not key or not separator:
+        raise argparse.ArgumentTypeError(f"{text} is not KEY=VALUE")
+    return key, value
+
+
+def _tiny(arguments: argparse.Namespace) -> None:
+    images = None if arguments.output else _images(arguments)  # first, so that a missing cloud is told at once
+    path = build.cached()
+    if arguments.rebuild or not path.exists():
+        print("Building a small Linux from the distribution's packages, which can take a minute ...", flush=True)
+        build.build(path)
+    if images is not None:
+        _register(
+            images, path, arguments.name, {"disk_format": "qcow2", **build.PROPERTIES, **dict(arguments.property)}
+        )
+        return
+    with _using(arguments.output):
+        arguments.output.write_bytes(path.read_bytes())
+    print(f"Wrote {arguments.output}.")
+
+
+def _add(arguments: argparse.Namespace) -> None:
+    from kilonova.disk_images import checks
+
+    images, path = _images(arguments), arguments.file
+    with _using(path):
+        with path.open("rb") as file:
+            if file.read(8).startswith(_COMPRESSED):
+                raise OSError("it is compressed, so unpack it first")
+        disk_format = checks.detect_format(path)
+        size = checks.check(path, disk_format)
+    fields = {"disk_format": disk_format, "min_disk": -(-size // files.GIB)}
+    user = {"os_admin_user": arguments.user} if arguments.user else {}
+    _register(images, path, arguments.name or path.stem, {**fields, **user, **dict(arguments.property)})
+
+
+@contextmanager
+def _using(path: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise scheduler_api.FileUnusable(path=str(path), reason=(error.strerror or str(error)).lower()) from error
+
+
+def _images(arguments: argparse.Namespace) -> HttpImages:
+    from kilonova.clients.images import HttpImages
+
+    return HttpImages(scheduler_api.in_catalog(arguments, "image"))
+
+
+def _register(images: HttpImages, path: Path, name: str, fields: Mapping[str, object]) -> None:
+    """Upload a file, unless the cloud has it under this name. The image gets the name last, when it is complete."""
+    if namesakes := images.list_images(name=name, visibility="public"):
+        with path.open("rb") as file:
+            wanted = {**fields, "os_hash_value": hashlib.file_digest(file, "sha512").hexdigest()}
+        if not wanted.items() <= namesakes[0].items():
+            raise ImageNameTaken(name=name)
+        print(f"The cloud has the image {name} already ({namesakes[0]['id']}).")
+        return
+    image = images.create({"container_format": "bare", "visibility": "public", **fields})["id"]
+    try:
+        images.upload(image, files.pieces(path))
+        images.update(image, {"name": name})
+    except BaseException:
+        with suppress(KilonovaError):
+            images.delete(image)
+        raise
+    print(f"Added the image {name} ({image}).")

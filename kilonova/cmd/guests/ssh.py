@@ -1,0 +1,144 @@
+"""`kilonova ssh`: logs in to a real guest by its server's name.
+
+The connection starts at the gateway of the server's network, so it needs no floating IP and passes security groups.
+It never leaves this machine, and port security ties the address to the server. So host keys, which change with every
+rebuild, are neither checked nor stored.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import shlex
+import signal
+import sys
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final, NoReturn
+
+from kilonova.clients.rest import RestClient
+from kilonova.cmd.guests.inside import become
+from kilonova.cmd.support import qemu_guests, scheduler_api, server_names, state_dir
+from kilonova.conf.all_in_one import KEY_PAIR, SSH_KEY
+from kilonova.core import clock, ids
+from kilonova.core.errors import Conflict, NotFound
+from kilonova.embedded.network.wires.names import namespace_of
+from kilonova.yard.client import Yard, YardError
+
+_USERS: Final = ("ubuntu", "debian", "cirros", "fedora", "rocky", "almalinux", "alpine", "freebsd", "arch")
+"""Distributions whose cloud images have a user of the same name."""
+_USER_NAME: Final = re.compile(r"\w[\w.@-]*")
+"""What an image may name. It may be a stranger's, and OpenSSH 10 expands `${OS_PASSWORD}` in the name of a user."""
+_NOT_RUNNING: Final = ("SHUTOFF", "PAUSED", "SUSPENDED", "SHELVED", "SHELVED_OFFLOADED", "SOFT_DELETED", "ERROR")
+_OWN_KEYS: Final = ("id_ed25519", "id_ecdsa", "id_rsa")  # ssh omits them as soon as it is given another
+_OPTIONS: Final = ("ProxyUseFdpass=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null", "LogLevel=ERROR")
+
+
+class CannotLogIn(Conflict):
+    code, message = "cannot_log_in", "You cannot log in to the server {name}: {reason}."
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the options."""
+    parser.epilog = (
+        f"Create the server with --key-name {KEY_PAIR}, or with a key of your own. Options go before SERVER."
+    )
+    parser.set_defaults(os_cloud=None, region=None)
+    add = parser.add_argument
+    add("server", metavar="[USER@]SERVER", help="name or id (default user: the image's os_admin_user)")
+    add("remote", nargs=argparse.REMAINDER, metavar="COMMAND", help="what to run in the guest (default: a shell)")
+    add("-i", dest="keys", action="append", default=[], metavar="FILE", help="a private key; repeatable")
+    add("-l", dest="user", help="the user, as an alternative to USER@")
+    add("-o", dest="options", action="append", default=[], metavar="OPTION", help="an option of ssh; repeatable")
+    add("-p", dest="port", type=int, default=22, help="the port of the guest's SSH server (default %(default)s)")
+    add("-t", dest="options", action="append_const", const="RequestTTY=yes", help="give COMMAND a terminal")
+    add("--timeout", type=float, default=180, metavar="S", help="seconds to wait for the boot (default %(default)s)")
+    state_dir.configure(parser)
+
+
+def run(arguments: argparse.Namespace) -> NoReturn:
+    """Become ssh. Raises CannotLogIn, NotRunning, SeveralServers and the errors of `real_guests`."""
+    path = arguments.state_dir = state_dir.chosen(arguments)
+    state_dir.require_running(path)
+    user, _, name = arguments.server.rpartition("@")
+    with qemu_guests.yard_of(path) as yard:
+        found = server_names.id_of(arguments, name)
+        if not found and not ids.is_uuid_like(name):
+            raise CannotLogIn(name=name, reason="it does not exist")
+        try:
+            server, netns, address = _wait_for_guest(arguments, yard, found or name)
+        except KeyboardInterrupt:
+            sys.exit(128 + signal.SIGINT)
+        if not server["key_name"] and not arguments.keys:
+            _note(f"{name} has no key pair. If the login fails, create it with --key-name {KEY_PAIR}.")
+        proxy = shlex.join([sys.executable, "-Pm", "kilonova.yard.ssh_proxy", str(yard.directory), netns, address])
+        options = [*arguments.options, *_OPTIONS, f"ProxyCommand={proxy.replace('%', '%%')} %p", *_identities(path)]
+        options += [f"Port={arguments.port}", f"User={user or arguments.user or user_of(_image(arguments, server))}"]
+        flags = [*(f"-i{key}" for key in arguments.keys), *(f"-o{option}" for option in options)]
+        become(["ssh", *flags, "--", server["id"], *arguments.remote])
+
+
+def user_of(image: Mapping[str, Any]) -> str:
+    """Return the user who gets the keys in a guest of an image with these properties."""
+    if _USER_NAME.fullmatch(named := str(image.get("os_admin_user") or "")):
+        return named
+    words = re.findall("[a-z]+", " ".join(str(image.get(key)) for key in ("os_distro", "name", "image_name")).lower())
+    return next((word for word in words if word in _USERS), "root")
+
+
+def _wait_for_guest(arguments: argparse.Namespace, yard: Yard, uuid: str) -> tuple[dict[str, Any], str, str]:
+    """Return the server, and a namespace and an address at which its guest accepts connections."""
+    compute, deadline = scheduler_api.compute(arguments), clock.monotonic() + arguments.timeout
+    told = False
+    while True:
+        server = compute.call("GET", f"/servers/{uuid}")["server"]
+        for netns, address in _addresses(compute, server):
+            with suppress(YardError), yard.connect((address, arguments.port), netns=netns, timeout=2):
+                return server, netns, address
+        if clock.monotonic() >= deadline:
+            reason = f"nothing answers at port {arguments.port}; see `openstack console log show {uuid}`"
+            raise CannotLogIn(name=server["name"], reason=reason)
+        if not told:
+            _note(f"Waiting for {server['name']} to boot …")
+            told = True
+        clock.sleep(0.5)
+
+
+def _addresses(compute: RestClient, server: dict[str, Any]) -> list[tuple[str, str]]:
+    """Return the fixed IPs, each with the namespace of its network. Raises CannotLogIn if waiting will not help."""
+    busy = server["status"] == "BUILD" or server.get("OS-EXT-STS:task_state")
+    if server["status"] in _NOT_RUNNING and not busy:
+        raise CannotLogIn(name=server["name"], reason=f"it is {server['status']}")
+    if server["status"] in ("BUILD", "REBUILD", "REBOOT", "HARD_REBOOT"):
+        return []
+    ports = compute.call("GET", f"/servers/{server['id']}/os-interface")["interfaceAttachments"]
+    found = [(namespace_of(port["net_id"]), ip["ip_address"]) for port in ports for ip in port["fixed_ips"]]
+    if not found and not busy:
+        raise CannotLogIn(name=server["name"], reason="it has no address; use `openstack console url show`")
+    return found
+
+
+def _image(arguments: argparse.Namespace, server: dict[str, Any]) -> dict[str, Any]:
+    """Return the properties of the server's image, or of the image from which its boot volume was made."""
+    with suppress(NotFound):
+        if server["image"]:
+            images = scheduler_api.beside_compute(arguments, "image")
+            return scheduler_api.call(images, "GET", f"/v2/images/{server['image']['id']}")
+        volumes = scheduler_api.beside_compute(arguments, "volume")
+        for attached in server["os-extended-volumes:volumes_attached"]:
+            if found := volumes.call("GET", f"/v3/volumes/{attached['id']}")["volume"].get("volume_image_metadata"):
+                return dict(found)
+    return {}
+
+
+def _identities(path: Path) -> list[str]:
+    keys = [str(path / SSH_KEY), *(os.path.expanduser(f"~/.ssh/{name}") for name in _OWN_KEYS)]
+    escaped = str.maketrans({"%": "%%", '"': '\\"', "\\": "\\\\"})
+    return [f'IdentityFile="{key.translate(escaped)}"' for key in keys if os.path.exists(key)]
+
+
+def _note(text: str) -> None:
+    if sys.stderr.isatty():
+        print(text, file=sys.stderr, flush=True)

@@ -1,0 +1,1 @@
+"""Commands of the lab: reset, snapshots, fault injection and recorded API calls."""

@@ -1,0 +1,113 @@
+"""`kilonova calls start|save|stop|diff|replay`: records the API calls of a cloud, and uses recordings as tests.
+
+`diff` and `replay` end with exit code 1 if they find a difference.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+from pathlib import Path
+
+import msgspec
+
+from kilonova.cmd.support import lab_api, os_cloud, scheduler_api, state_dir
+from kilonova.cmd.support.scheduler_api import FileUnusable
+from kilonova.cmd.support.subcommands import Subcommands
+from kilonova.core.wording import counted
+from kilonova.lab.calls.recording import Recording
+from kilonova.lab.calls.steps import diff, steps_of
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the subcommands."""
+    add = Subcommands(parser).add
+    start = add("start", _start, "start a new recording of all API calls")
+    save = add("save", _save, "write the calls so far to a file")
+    save.add_argument("file", metavar="FILE", type=Path, help="it is replaced if it exists")
+    stop = add("stop", _stop, "stop recording; the calls can still be saved")
+    compare = add("diff", _diff, "compare two recordings")
+    compare.add_argument("old", metavar="OLD", type=Path, help="a saved recording")
+    compare.add_argument("new", metavar="NEW", type=Path, help="another one")
+    replay = add("replay", _replay, "send the calls again and compare the responses")
+    replay.add_argument("file", metavar="FILE", type=Path, help="a saved recording")
+    waiting = "how long a call waits for the recorded state (default: %(default)s)"
+    replay.add_argument("--timeout", type=int, default=30, metavar="SECONDS", help=waiting)
+    for child in (start, save, stop, replay):
+        scheduler_api.cloud_options(child)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Run the subcommand."""
+    return int(arguments.handler(arguments))
+
+
+def _start(arguments: argparse.Namespace) -> int:
+    lab_api.call(arguments, "POST", "/recording")
+    print(f"Recording all API calls. `kilonova calls save FILE{scheduler_api.same_cloud(arguments)}` writes them.")
+    return 0
+
+
+def _stop(arguments: argparse.Namespace) -> int:
+    lab_api.call(arguments, "DELETE", "/recording")
+    print(f"Stopped recording. `kilonova calls save FILE{scheduler_api.same_cloud(arguments)}` writes the calls.")
+    return 0
+
+
+def _save(arguments: argparse.Namespace) -> int:
+    recording = lab_api.call(arguments, "GET", "/recording/calls")
+    try:
+        _write(arguments.file, json.dumps(recording, indent=1) + "\n")
+    except OSError as error:
+        raise FileUnusable(path=str(arguments.file), reason=(error.strerror or str(error)).lower()) from error
+    print(f"Saved {counted(len(recording['calls']), 'call')} to {arguments.file}.")
+    if recording["truncated"]:
+        print("Later calls are missing, because the recording had reached its largest size.")
+    return 0
+
+
+def _write(path: Path, text: str) -> None:
+    """Write a file, so that an earlier recording survives a full disk or a crash."""
+    if path.is_symlink() or (path.exists() and not path.is_file()):  # such as /dev/stdout, which must not be replaced
+        path.write_text(text)
+    else:
+        state_dir.write_private(path, text)
+
+
+def _diff(arguments: argparse.Namespace) -> int:
+    lines = list(diff(_read(arguments.old), _read(arguments.new)))
+    print(*lines or ["No difference."], sep="\n")
+    return 1 if lines else 0
+
+
+def _replay(arguments: argparse.Namespace) -> int:
+    from kilonova.lab.calls.replay import Replay
+
+    recording, login = _read(arguments.file), scheduler_api.selected_login(arguments, os.environ)
+    base_url = login.auth_url.rstrip("/").removesuffix("/v3").removesuffix("/identity")
+    passwords = _passwords(state_dir.chosen(arguments), base_url) | login.passwords
+    replay = Replay(recording, base_url, os_cloud.transport(login), passwords, arguments.timeout)
+    steps = steps_of(recording.calls)
+    for step in steps:
+        if lines := replay.run(step):
+            print(f"The cloud answers differently to {step}", *lines, sep="\n    ")
+            print("The replay stopped here. What it has created is still there.")
+            return 1
+    print(f"No difference in {counted(len(steps), 'call')}, not counting logins and polling.")
+    return 0
+
+
+def _read(path: Path) -> Recording:
+    try:
+        return msgspec.convert(scheduler_api.read_json(path), Recording)
+    except msgspec.ValidationError as error:
+        raise FileUnusable(path=str(path), reason=f"it is not a recording of API calls ({error})") from error
+
+
+def _passwords(directory: Path, base_url: str) -> dict[str, str]:
+    """Return the passwords of the first users, if the state directory is that of the cloud at this address."""
+    if (state_dir.running(directory) or {}).get("url") != base_url:
+        return {}
+    secrets = scheduler_api.read_json(directory / "secrets.json")
+    return {user: secrets[f"{user}_password"] for user in ("admin", "demo", "alt_demo")}

@@ -1,0 +1,83 @@
+"""`kilonova fault add|list|remove|clear`: makes a running cloud fail on demand. Options derive from the kinds' rows."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from typing import Final
+
+from kilonova.cmd.support import lab_api, scheduler_api, tables
+from kilonova.cmd.support.subcommands import Subcommands
+from kilonova.lab.faults.kinds import KINDS, Kind
+
+_TYPES: Final = {"string": str, "integer": int, "number": float}
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the subcommands."""
+    add = Subcommands(parser).add
+    kinds = add("add", _add, "set a fault").add_subparsers(dest="kind", metavar="KIND", required=True)
+    for kind in KINDS.values():
+        _configure_kind(kinds.add_parser(kind.name, help=kind.summary, description=kind.summary), kind)
+    scheduler_api.options(add("list", _list, "list the faults that are set"))
+    remove = add("remove", _remove, "remove a fault; what it delays goes on at once")
+    remove.add_argument("id", type=int, metavar="ID", help="its number in the list")
+    scheduler_api.cloud_options(remove)
+    scheduler_api.cloud_options(add("clear", _clear, "remove all faults"))
+
+
+def _configure_kind(parser: argparse.ArgumentParser, kind: Kind) -> None:
+    for row in kind.parameters:
+        notes = ["one of %(choices)s"] if row.choices else []
+        notes += [] if row.default is None else [f"default: {row.default}"]
+        parser.add_argument(
+            f"--{row.name.replace('_', '-')}",
+            type=_TYPES[row.type],
+            required=row.required,
+            choices=row.choices,
+            metavar=row.name.upper(),
+            help=f"{row.help} ({'; '.join(notes)})" if notes else row.help,
+        )
+    scheduler_api.options(parser)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Run the subcommand."""
+    arguments.handler(arguments)
+    return 0
+
+
+def _add(arguments: argparse.Namespace) -> None:
+    names = ("kind", *(row.name for row in KINDS[arguments.kind].parameters))
+    given = {name: value for name in names if (value := getattr(arguments, name)) is not None}
+    fault = lab_api.call(arguments, "POST", "/faults", {"fault": given})["fault"]
+    if arguments.format == "json":
+        print(json.dumps(fault, indent=2))
+        return
+    print(f"Fault {fault['id']}: {fault['description']}")
+    if times := given.get("times"):
+        print("It happens once." if times == 1 else f"It happens the next {times} times.")
+    else:
+        command = f"kilonova fault remove {fault['id']}{scheduler_api.same_cloud(arguments)}"
+        print(f"It lasts until you remove it with `{command}`.")
+
+
+def _list(arguments: argparse.Namespace) -> None:
+    faults = lab_api.call(arguments, "GET", "/faults")["faults"]
+    if arguments.format == "json":
+        print(json.dumps(faults, indent=2))
+    elif faults:
+        rows = [(fault["id"], fault["description"], fault["hits"], fault["remaining"]) for fault in faults]
+        tables.show(("ID", "Fault", "Hits", "Left"), rows)
+    else:
+        print("No fault is set. `kilonova fault add --help` lists the kinds.")
+
+
+def _remove(arguments: argparse.Namespace) -> None:
+    lab_api.call(arguments, "DELETE", f"/faults/{arguments.id}")
+    print(f"Removed fault {arguments.id}.")
+
+
+def _clear(arguments: argparse.Namespace) -> None:
+    lab_api.call(arguments, "DELETE", "/faults")
+    print("Removed all faults.")

@@ -1,0 +1,63 @@
+"""`kilonova snapshot`: saves the whole state of a running cloud, and returns to it."""
+
+from __future__ import annotations
+
+import argparse
+from typing import Any
+from urllib.parse import quote
+
+from kilonova.cmd.support import lab_api, scheduler_api, tables
+from kilonova.cmd.support.subcommands import Subcommands
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the subcommands."""
+    add = Subcommands(parser).add
+    save = add("save", _save, "save the whole state of the cloud")
+    restore = add("restore", _restore, "discard the present state and return to a saved one")
+    listing = add("list", _list, "list the snapshots")
+    delete = add("delete", _delete, "delete a snapshot")
+    for child in (save, restore, delete):
+        child.add_argument("name", metavar="NAME", help="the name of the snapshot")
+        scheduler_api.cloud_options(child)
+    save.add_argument("--replace", action="store_true", help="replace a snapshot that has this name")
+    scheduler_api.options(listing)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Run the subcommand."""
+    arguments.handler(arguments)
+    return 0
+
+
+def _save(arguments: argparse.Namespace) -> None:
+    body = {"snapshot": {"name": arguments.name, "replace": arguments.replace}}
+    saved = lab_api.call(arguments, "POST", "/snapshots", body)["snapshot"]
+    print(f"Saved the snapshot {arguments.name} ({_mebibytes(saved)} MiB).")
+
+
+def _restore(arguments: argparse.Namespace) -> None:
+    lab_api.call(arguments, "POST", f"{_path(arguments)}/restore")
+    print(f"The cloud is as it was when the snapshot {arguments.name} was saved.")
+
+
+def _list(arguments: argparse.Namespace) -> None:
+    found = lab_api.call(arguments, "GET", "/snapshots")["snapshots"]
+    if found or arguments.format == "json":
+        rows = [(one["name"], one["created_at"], _mebibytes(one)) for one in found]
+        tables.show(("Name", "Created At", "Size MiB"), rows, arguments.format)
+    else:
+        print(f"There are no snapshots. `kilonova snapshot save NAME{scheduler_api.same_cloud(arguments)}` saves one.")
+
+
+def _delete(arguments: argparse.Namespace) -> None:
+    lab_api.call(arguments, "DELETE", _path(arguments))
+    print(f"Deleted the snapshot {arguments.name}.")
+
+
+def _path(arguments: argparse.Namespace) -> str:
+    return f"/snapshots/{quote(arguments.name, safe='')}"
+
+
+def _mebibytes(snapshot: dict[str, Any]) -> float:
+    return round(int(snapshot["size"]) / 2**20, 1)

@@ -1,0 +1,94 @@
+"""`kilonova aggregates audit`: finds properties of aggregates that no scheduler filter reads, and isolation rules that
+work in one direction only; and `sync`, which repairs the mirror of aggregates in Placement (`aggregate_mirror`).
+
+It reads the Compute API and Placement as an administrator, and the enabled filters from the configuration file. Exit
+code 0 without findings, 1 with findings, 2 if the aggregates could not be read.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from typing import Any
+
+from kilonova.cmd.support import configuration, state_dir, tables
+
+_KINDS = ("dead-property", "host-in-no-aggregate", "wrong-key", "one-way-lock")
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the actions."""
+    configuration.options(parser)
+    actions = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
+    audit = _action(actions, "audit", "check the metadata of host aggregates for mistakes")
+    sync = _action(actions, "sync", "add the hosts of each host aggregate to its aggregate in Placement")
+    sync.add_argument("--dry-run", action="store_true", help="show what would be done, and change nothing")
+    add = audit.add_argument
+    add("--ignore", choices=_KINDS, action="append", default=[], help="leave out findings of this kind, repeatable")
+    tables.options(audit)
+
+
+def _action(actions: Any, name: str, text: str) -> argparse.ArgumentParser:
+    made: argparse.ArgumentParser = actions.add_parser(name, help=text, description=text[0].upper() + text[1:] + ".")
+    configuration.options(made, inner=True)
+    state_dir.configure(made)
+    made.add_argument("--os-cloud", metavar="NAME", help="an entry of clouds.yaml with an administrator's credentials")
+    made.add_argument("--region", metavar="NAME", help="region of the catalogue (default: that of the cloud, or any)")
+    return made
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Run the chosen action."""
+    if arguments.action == "sync":
+        from kilonova.cmd.operate import aggregates_sync
+
+        return aggregates_sync.run(arguments)
+    return _audit(arguments)
+
+
+def _audit(arguments: argparse.Namespace) -> int:
+    """Print the findings."""
+    from kilonova.cmd.support.cloud_access import open_cloud
+    from kilonova.core.errors import KilonovaError
+    from kilonova.operate import aggregate_audit
+
+    try:
+        conf = configuration.load(arguments)
+        # Placement's configuration, because it is without compute's options for other services
+        cloud = open_cloud(arguments, configuration.load(arguments, "placement"))
+        if isinstance(cloud, str):
+            return _failed(cloud)
+        found = aggregate_audit.audit(_facts(cloud, conf))
+    except KilonovaError as error:
+        return _failed(error.text)
+    shown = [row for row in found if row.kind not in arguments.ignore]
+    if shown or arguments.format == "json":
+        rows = [(row.kind, row.subject, row.text) for row in shown]
+        tables.show(("Kind", "Subject", "Found"), rows, arguments.format)
+    else:
+        print("Nothing is wrong with the aggregates.")
+    return 1 if shown else 0
+
+
+def _failed(text: str) -> int:
+    print(f"kilonova: The aggregates could not be read: {text}", file=sys.stderr)
+    return 2
+
+
+def _facts(cloud: Any, conf: Any) -> Any:
+    from kilonova.clients.aggregates import HttpAggregates
+    from kilonova.clients.rest import RemoteInvalid
+    from kilonova.operate.aggregate_audit import Aggregate, CloudState, wanted_traits
+    from kilonova.scheduler import settings
+
+    compute = HttpAggregates(cloud.compute)
+    rows = [Aggregate(row["name"], frozenset(row["hosts"]), row["metadata"]) for row in compute.aggregates()]
+    nodes = compute.nodes()
+    traits: dict[str, frozenset[str]] = {}
+    for trait in wanted_traits(rows):
+        try:
+            having = cloud.placement.list_providers(required=trait)
+        except RemoteInvalid:  # no such trait: no host has it
+            having = []
+        traits[trait] = frozenset(nodes[row["uuid"]] for row in having if row["uuid"] in nodes)
+    return CloudState(rows, frozenset(compute.hosts()), settings.from_conf(conf), compute.flavors(), traits)

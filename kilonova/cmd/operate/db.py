@@ -1,0 +1,251 @@
+"""`kilonova db`: creates and upgrades the tables of all databases in a configuration, and archives deleted servers.
+
+Without `--api`, `--cell` or `--placement` these are the databases that have a `connection`, or all of them, as files,
+if none has one. Cells are read from the registry; the one in `[database]` is added.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from kilonova.cmd.operate import db_archive
+from kilonova.cmd.support import configuration, tables
+from kilonova.cmd.support.service_process import BadConfiguration
+from kilonova.core.errors import KilonovaError
+
+if TYPE_CHECKING:
+    from kilonova.sql.derived import TableCheck
+    from kilonova.sql.engine import Database
+
+GROUPS: Final = {"api": "api_database", "cell": "database", "placement": "placement_database"}
+LOCAL: Final = "local"
+ACTIONS: Final = {
+    "sync": "create or upgrade the tables, and correct derived ones; safe to repeat",
+    "version": "show the schema revision of each database",
+}
+_API_REVISION_OF_FIRST_RELEASE: Final = "0003"
+_STOP_CONDUCTORS: Final = (
+    "kilonova: In this upgrade, stop all old conductors before you start a new one:"
+    " they cannot run the workflows that new conductors create."
+)
+
+
+@dataclass(frozen=True)
+class DatabaseTarget:
+    """A database. revisions: the package with its migrations. check: compares its derived tables with their sources,
+    and corrects them if its second argument is true.
+    """
+
+    name: str
+    database: Database
+    prepare: Callable[[Database], None]
+    revisions: str
+    check: Callable[[Database, bool], list[TableCheck]]
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the options and actions."""
+    configuration.options(parser)
+    actions = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
+    for name, text in ACTIONS.items():
+        child = actions.add_parser(name, help=text, description=text[0].upper() + text[1:] + ".")
+        configuration.options(child, inner=True)
+        for kind, group in GROUPS.items():
+            where = "every cell's database" if kind == "cell" else f"the database of [{group}]"
+            child.add_argument(f"--{kind}", dest="kinds", action="append_const", const=kind, help=f"only {where}")
+        names, text = ("--local_cell", "--local-cell"), "only the database of [database]"
+        child.add_argument(*names, dest="kinds", action="append_const", const=LOCAL, help=text)
+        if name == "version":
+            tables.options(child)
+    db_archive.configure(actions)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Run the chosen action. Exit code 1 if a database failed; all others are done nevertheless."""
+    actions = {"sync": sync, "version": version}
+    return actions.get(arguments.action, db_archive.run)(arguments)
+
+
+def sync(arguments: argparse.Namespace) -> int:
+    """Upgrade each database and print the result."""
+    failed = False
+    for target in targets(arguments):
+        try:
+            print(f"{target.name}: {_synced(target, arguments.wait)}", flush=True)
+            _correct(target)
+        except KilonovaError as error:
+            failed = True
+            print(f"kilonova: {target.name}: {error.text}", file=sys.stderr, flush=True)
+        finally:
+            target.database.dispose()
+    return 1 if failed else 0
+
+
+def version(arguments: argparse.Namespace) -> int:
+    """Print the revision of each database. Raises BadConfiguration."""
+    from kilonova.sql import connectivity, migrate
+    from kilonova.sql.address import masked
+
+    if not configuration.files(arguments) and not Path(configuration.load(arguments).state_path).exists():
+        raise BadConfiguration(
+            "No database is configured: name the deployment's file with --config-file."
+            " A cloud of `kilonova up` does not need this command, because each start upgrades its databases."
+        )
+    rows = []
+    for target in targets(arguments):
+        known = migrate.revisions(target.revisions)
+        try:
+            connectivity.wait(target.database, arguments.wait, report=configuration.say)
+            with connectivity.translated_errors(target.database):
+                revision = migrate.stamp(target.database)
+            state = _state(revision, known)
+            if revision == known[-1]:
+                state = _derived_state(target) or state
+        except KilonovaError as error:
+            revision, state = None, error.text
+        rows.append((target.name, masked(target.database.url), revision, known[-1], state))
+        target.database.dispose()
+    tables.show(("Database", "Address", "Revision", "Newest", "State"), rows, arguments.format)
+    return 0
+
+
+def targets(arguments: argparse.Namespace) -> Iterator[DatabaseTarget]:
+    """Yield the chosen databases. The API database comes first, because it contains the registry of cells."""
+    from kilonova.conf import databases
+    from kilonova.db import prepare as compute
+    from kilonova.placement.store import prepare as placement
+
+    conf = configuration.load(arguments)
+    place = configuration.load(arguments, "placement")
+    of = {kind: place if kind == "placement" else conf for kind in GROUPS}
+    named = {kind for kind, group in GROUPS.items() if databases.is_named(of[kind], group)}
+    chosen = set(arguments.kinds or named or GROUPS)
+    cell = (compute.prepare_cell, compute.CELL_REVISIONS, _check_cell)
+    if "api" in chosen:
+        database = databases.open_database(conf, "api_database")
+        yield DatabaseTarget("api", database, compute.prepare_api, compute.API_REVISIONS, partial(_check_api, conf))
+    if "placement" in chosen:
+        database = databases.open_database(place, "placement_database")
+        yield DatabaseTarget("placement", database, placement.prepare, placement.REVISIONS, _check_placement)
+    if LOCAL in chosen:
+        yield DatabaseTarget("cell", databases.open_database(conf, "database"), *cell)
+    elif "cell" in chosen:
+        registry = "api" in chosen or "api" in named or not named
+        for name, database in _cells(conf, arguments.wait if registry else None):
+            yield DatabaseTarget(name, database, *cell)
+
+
+def _cells(conf: Any, patience: float | None) -> Iterator[tuple[str, Database]]:
+    """Names and databases of the registered cells, and that of `[database]` if it is not among them.
+
+    patience: seconds to wait for the registry; None to leave it out.
+    """
+    from kilonova.conf import databases
+
+    addresses = {} if patience is None else _registered(conf, patience)
+    open_database = databases.opener(conf)
+    for address, name in addresses.items():
+        yield name, open_database(address)
+    if databases.address(conf, "database") not in addresses:
+        yield "cell", databases.open_database(conf, "database")
+
+
+def _registered(conf: Any, patience: float) -> dict[str, str]:
+    """Names of the registered cells by database URL; empty if the API database has no tables yet."""
+    from kilonova.cells import registry
+    from kilonova.conf import databases
+    from kilonova.sql import connectivity, migrate
+
+    api = databases.open_database(conf, "api_database")
+    try:
+        connectivity.wait(api, patience, report=configuration.say)
+        with connectivity.translated_errors(api):
+            if migrate.stamp(api) is None:
+                return {}
+            return {row.database_connection: row.name or row.uuid for row in registry.listed(api)}
+    finally:
+        api.dispose()
+
+
+def _synced(target: DatabaseTarget, patience: float) -> str:
+    from kilonova.db.prepare import API_REVISIONS
+    from kilonova.sql import connectivity, migrate
+    from kilonova.sql.address import masked
+
+    connectivity.wait(target.database, patience, report=configuration.say)
+    with connectivity.translated_errors(target.database):
+        before = migrate.stamp(target.database)
+        target.prepare(target.database)
+        after = migrate.stamp(target.database)
+    where = masked(target.database.url)
+    if before == after:
+        return f"{where} is at revision {after} already"
+    if before is None or before == migrate.INCOMPLETE:
+        return f"{where} created at revision {after}"
+    if target.revisions == API_REVISIONS and before <= _API_REVISION_OF_FIRST_RELEASE:
+        print(_STOP_CONDUCTORS, file=sys.stderr, flush=True)
+    return f"{where} upgraded from revision {before} to {after}"
+
+
+def _correct(target: DatabaseTarget) -> None:
+    """Correct the derived tables. A failed check is only a warning, because it may need another database."""
+    for name, wrong, error in target.check(target.database, True):
+        if error:
+            print(f"kilonova: {target.name}: table {name} could not be checked: {error}", file=sys.stderr, flush=True)
+        else:
+            print(f"{target.name}: corrected {wrong} entries of table {name}", flush=True)
+
+
+def _derived_state(target: DatabaseTarget) -> str:
+    """Name the derived tables that are wrong or cannot be checked; empty if there are none."""
+    return "; ".join(
+        f"{name} could not be checked: {error}" if error else f"{name} is out of date: run `kilonova db sync`"
+        for name, _, error in target.check(target.database, False)
+    )
+
+
+def _check_api(conf: Any, api: Database, repair: bool) -> list[TableCheck]:
+    from kilonova.cells import derived_tables
+    from kilonova.cells.cells import Cells
+    from kilonova.conf import databases
+    from kilonova.sql import connectivity, derived
+
+    with connectivity.translated_errors(api):
+        cells = Cells(api, databases.opener(conf))
+    try:
+        return derived.check(derived_tables.of_api(cells), repair=repair)
+    finally:
+        for cell in cells.every():
+            cell.database.dispose()
+
+
+def _check_cell(database: Database, repair: bool) -> list[TableCheck]:
+    from kilonova.cells import derived_tables
+    from kilonova.sql import derived
+
+    return derived.check(derived_tables.of_cell(database), repair=repair)
+
+
+def _check_placement(database: Database, repair: bool) -> list[TableCheck]:
+    from kilonova.placement.store import project_usages
+    from kilonova.sql import derived
+
+    return derived.check(project_usages.derived_tables(database), repair=repair)
+
+
+def _state(revision: str | None, known: list[str]) -> str:
+    from kilonova.sql.migrate import INCOMPLETE
+
+    if revision == INCOMPLETE:
+        return "incomplete: run `kilonova db sync`"
+    if revision is None:
+        return "no tables: run `kilonova db sync`"
+    if revision == known[-1]:
+        return "up to date"
+    return "older: run `kilonova db sync`" if revision in known else "newer than this program"

@@ -1,0 +1,127 @@
+"""`kilonova db archive_deleted_rows` and `kilonova db purge`: what becomes of deleted servers in the databases.
+
+Exit code 0 if it could be done; or, with --exit-codes nova, those of the `nova-manage` commands of the same names: 1 if
+servers were archived and 0 if there were none; 0 if rows were purged and 3 if there were none.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Final
+
+from kilonova.cmd.support import configuration
+
+if TYPE_CHECKING:
+    from kilonova.cells.cells import Cells
+
+ARCHIVE: Final = "archive_deleted_rows"
+PURGE: Final = "purge"
+_TEXTS: Final = {
+    ARCHIVE: "move deleted servers to the archive tables, which the API does not read",
+    PURGE: "delete archived servers",
+}
+
+
+def configure(actions: Any) -> None:
+    """Add the two actions to those of `kilonova db`."""
+    for name, text in _TEXTS.items():
+        parser = actions.add_parser(name, help=text, description=text[0].upper() + text[1:] + ".")
+        configuration.options(parser, inner=True)
+        add = parser.add_argument
+        add("--before", type=_moment, metavar="DATE", help="only servers that were deleted before this time (UTC)")
+        add("--exit-codes", choices=("kilonova", "nova"), default="kilonova", help="default: %(default)s")
+        add("--verbose", action="store_true", help="print the number of servers or rows")
+        add("--all-cells", action="store_true", help="accepted for compatibility; all cells are always included")
+        if name == PURGE:
+            add("--all", action="store_true", help="all archived servers")
+            continue
+        text = "number of servers to archive (default %(default)s)"
+        add("--max_rows", "--max-rows", type=_number, default=1000, metavar="N", help=text)
+        add("--until-complete", action="store_true", help="repeat until all deleted servers are archived")
+        text = "seconds between the batches of --until-complete (default %(default)g)"
+        add("--sleep", type=configuration.seconds, default=0.0, metavar="SECONDS", help=text)
+        add("--purge", action="store_true", help="empty the archive afterwards")
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Run the chosen action for all registered cells."""
+    with _cells(arguments) as cells:
+        return _archive(arguments, cells) if arguments.action == ARCHIVE else _purge(arguments, cells)
+
+
+def _archive(arguments: argparse.Namespace, cells: Cells) -> int:
+    from kilonova.compute import archive
+    from kilonova.core import clock
+
+    before = arguments.before or clock.utcnow()
+    count = found = archive.archive(cells, before, arguments.max_rows)
+    while found and arguments.until_complete:
+        clock.sleep(arguments.sleep)
+        found = archive.archive(cells, before, arguments.max_rows)
+        count += found
+    if arguments.verbose:
+        print(f"{count} deleted servers archived")
+    if arguments.purge:
+        rows = archive.purge(cells, before)
+        if arguments.verbose:
+            print(f"{rows} archived rows deleted")
+    return int(arguments.exit_codes == "nova" and count > 0)
+
+
+def _purge(arguments: argparse.Namespace, cells: Cells) -> int:
+    from kilonova.compute import archive
+    from kilonova.core import clock
+
+    if arguments.before is None and not arguments.all:
+        configuration.say("kilonova: Choose the archived servers to delete with --before DATE or --all.")
+        return 1
+    rows = archive.purge(cells, arguments.before or clock.utcnow())
+    if arguments.verbose:
+        print(f"{rows} archived rows deleted")
+    return 3 if arguments.exit_codes == "nova" and not rows else 0
+
+
+@contextmanager
+def _cells(arguments: argparse.Namespace) -> Iterator[Cells]:
+    """The registered cells. Their tables must be those of this version."""
+    from kilonova.cells.cells import Cells
+    from kilonova.conf import databases
+    from kilonova.db.prepare import require_api, require_cell
+    from kilonova.sql import connectivity
+
+    conf = configuration.load(arguments)
+    api = databases.open_database(conf, "api_database")
+    try:
+        connectivity.wait(api, arguments.wait, report=configuration.say)
+        with connectivity.translated_errors(api):
+            require_api(api)
+            cells = Cells(api, databases.opener(conf))
+    except BaseException:
+        api.dispose()
+        raise
+    try:
+        for cell in cells.every():
+            connectivity.wait(cell.database, arguments.wait, report=configuration.say)
+            with connectivity.translated_errors(cell.database):
+                require_cell(cell.database)
+        yield cells
+    finally:
+        cells.close()
+
+
+def _moment(text: str) -> datetime:
+    from kilonova.core import clock
+
+    try:
+        return clock.from_iso(text)
+    except ValueError:
+        raise argparse.ArgumentTypeError(f"{text} is not a date such as 2026-01-31 or 2026-01-31T12:00:00") from None
+
+
+def _number(text: str) -> int:
+    if not (text.isascii() and text.isdigit() and int(text)):
+        raise argparse.ArgumentTypeError(f"{text} is not a number above 0")
+    return int(text)

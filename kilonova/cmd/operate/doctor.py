@@ -1,0 +1,93 @@
+"""`kilonova doctor`: checks a deployment by its configuration, and names the setting that fixes each fault.
+
+Exit codes are those of monitoring plug-ins: 0 for success, 1 for warnings, 2 for failures.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import logging
+import signal
+from collections import Counter
+from dataclasses import asdict
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from kilonova.cmd.support import configuration
+
+if TYPE_CHECKING:
+    from kilonova.operate.doctor.report import Finding, Report
+
+_OF_BOOT = ("image", "flavor", "network", "boot_timeout")
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the options."""
+    add = parser.add_argument
+    file: dict[str, Any] = {"type": Path, "action": "append", "default": [], "metavar": "FILE"}
+    seconds: dict[str, Any] = {"type": configuration.seconds, "metavar": "SECONDS"}
+    add("--config-file", help=f"of a controller or an agent; repeatable (default {configuration.DEFAULT_FILE})", **file)
+    add("--placement-config-file", help="also check Placement's database and user; repeatable", **file)
+    add("-f", "--format", choices=("text", "json"), default="text", help="output format (default: text)")
+    add("--timeout", default=20.0, help="time limit of each check (default 20)", **seconds)
+    add("--boot", action="store_true", help="also create and remove a server with a port and a volume")
+    add("--image", metavar="NAME", help="for --boot (default: the smallest public image)")
+    add("--flavor", metavar="NAME", help="for --boot (default: the smallest that the image fits)")
+    add("--network", metavar="NAME", help="for --boot (default: a temporary network)")
+    add("--boot-timeout", help="for --boot: how long to wait for each resource (default 600)", **seconds)
+    parser.set_defaults(usage_error=parser.error)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Run the checks and print their findings."""
+    from kilonova.operate.doctor.report import Finding, Report, describe
+    from kilonova.operate.placement.status import Result
+
+    if not arguments.boot and (given := [name for name in _OF_BOOT if getattr(arguments, name) is not None]):
+        arguments.usage_error(f"--{given[0].replace('_', '-')} needs --boot")
+    report = Report(arguments.timeout, _print if arguments.format == "text" else lambda _: None)
+    logging.disable()  # the findings say the same
+    before = signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that a trial server is removed
+    try:
+        _examine(report, arguments)
+    except KeyboardInterrupt:
+        report.add(Finding("doctor", Result.FAILURE, "It was interrupted.", "Run it again"))
+    except Exception as error:  # monitoring must get a failure, and its JSON
+        report.add(Finding("doctor", Result.FAILURE, f"It could not go on: {describe(error)}", "Run it again"))
+    finally:
+        signal.signal(signal.SIGTERM, before)
+        logging.disable(logging.NOTSET)
+    if arguments.format == "json":
+        checks = [asdict(finding) | {"result": finding.result.name.lower()} for finding in report.findings]
+        print(json.dumps({"result": report.result.name.lower(), "checks": checks}, indent=2))
+    else:
+        counts = Counter(finding.result for finding in report.findings)
+        print(f"Checks: {len(report.findings)}, warnings: {counts[Result.WARNING]}, failures: {counts[Result.FAILURE]}")
+    return int(report.result)
+
+
+def _examine(report: Report, arguments: argparse.Namespace) -> None:
+    from kilonova.conf.load import ConfigError, load
+    from kilonova.operate.doctor.examination import examine
+    from kilonova.operate.doctor.report import Finding
+    from kilonova.operate.doctor.trial_server import Wishes
+    from kilonova.operate.placement.status import Result
+
+    files = arguments.config_file or [configuration.DEFAULT_FILE]
+    try:
+        conf = load(files, warn=False)
+        placement = load(arguments.placement_config_file or files, application="placement", warn=False)
+    except ConfigError as error:
+        report.add(Finding("configuration", Result.FAILURE, str(error), "That option, or --config-file"))
+        return
+    has_placement = arguments.placement_config_file or placement.placement_database.connection
+    seconds = 600.0 if arguments.boot_timeout is None else arguments.boot_timeout
+    wishes = Wishes(arguments.image, arguments.flavor, arguments.network, seconds) if arguments.boot else None
+    examine(report, conf, placement if has_placement else None, wishes)
+
+
+def _print(finding: Finding) -> None:
+    print(f"{finding.result.name.lower():<8} {finding.check}: {finding.details}", flush=True)
+    if finding.fix:
+        print(f"{'':<8} Fix: {finding.fix}", flush=True)

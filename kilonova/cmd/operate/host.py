@@ -1,0 +1,126 @@
+"""`kilonova host drain|restore HOST`: takes all servers off a host for its maintenance, and brings them back.
+
+Conductors do the work, so it goes on if this command ends. The exit code is 1 if a server does not move.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+from collections import Counter
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import quote
+
+from kilonova.cmd.support import scheduler_api, tables
+from kilonova.core import clock
+from kilonova.core.errors import Conflict, Invalid, NotFound
+
+if TYPE_CHECKING:
+    from kilonova.clients.rest import RestClient
+
+_STARTS: Final = {
+    "drain": "disable the host and move its servers to others: running ones live, stopped ones cold",
+    "restore": "enable the host and bring back the servers that were drained from it",
+}
+_OTHERS: Final = {
+    "status": "show the host's last drain or restore",
+    "pause": "start no more moves until `resume`; running moves finish",
+    "resume": "continue a paused drain or restore",
+    "cancel": "end a drain or restore after the running moves have finished",
+}
+_POLL_S: Final = 0.5
+
+Document = dict[str, Any]
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the subcommands."""
+    commands = parser.add_subparsers(dest="do", metavar="COMMAND", required=True)
+    for name, text in (_STARTS | _OTHERS).items():
+        child = commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
+        child.add_argument("host", metavar="HOST", help="the host's name in `openstack compute service list`")
+        child.set_defaults(plan=False, wait=name not in ("status", "pause"))
+        if name == "drain":
+            child.add_argument("--plan", action="store_true", help="show where each server would go, and move nothing")
+        if name in _STARTS:
+            child.add_argument("--parallel", type=int, metavar="N", help="number of simultaneous moves (default: 2)")
+        if name != "pause":
+            child.add_argument(
+                "--wait", action=argparse.BooleanOptionalAction, help="show the progress until it has finished"
+            )
+        scheduler_api.options(child)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Make the request, and print the servers."""
+    call = partial(_call, scheduler_api.client(arguments))
+    path = f"/hosts/{quote(arguments.host, safe='')}"
+    if arguments.plan:
+        return _show_plan(call("GET", f"{path}/drain-plan")["servers"], arguments.format)
+    method, body = _request(arguments)
+    batch = call(method, f"{path}/batch", body)["batch"]
+    try:
+        if arguments.wait:
+            batch = _follow(batch, lambda: call("GET", f"{path}/batch")["batch"])
+    except KeyboardInterrupt:
+        print(
+            f"\nThe {batch['kind']} continues in the background. To stop it: kilonova host cancel {arguments.host}",
+            file=sys.stderr,
+        )
+        return 130
+    _show(batch, arguments.format)
+    incomplete = batch["status"] in ("failed", "cancelled") or any(one["status"] == "stays" for one in batch["servers"])
+    return int(arguments.do not in ("pause", "cancel") and incomplete)
+
+
+def _call(client: RestClient, method: str, path: str, body: Document | None = None) -> Document:
+    """Return the API's refusals are whole sentences, and are printed as they are."""
+    try:
+        return scheduler_api.call(client, method, path, body)
+    except (Conflict, NotFound) as error:
+        raise Invalid(error.details.get("reason") or error.text) from error
+
+
+def _request(arguments: argparse.Namespace) -> tuple[str, Document | None]:
+    if arguments.do in _STARTS:
+        parallel = {} if arguments.parallel is None else {"parallel": arguments.parallel}
+        return "POST", {"batch": {"kind": arguments.do, **parallel}}
+    return ("GET", None) if arguments.do == "status" else ("PUT", {"batch": {"order": arguments.do}})
+
+
+def _follow(batch: Document, read: Callable[[], Document]) -> Document:
+    """Wait for the end, also through a pause, and print each change to standard error."""
+    said = ""
+    while batch["status"] not in ("done", "cancelled", "failed"):
+        if batch["servers"] and said != _summary(batch):
+            print(said := _summary(batch), file=sys.stderr)
+        clock.sleep(_POLL_S)
+        batch = read()
+    return batch
+
+
+def _summary(batch: Document) -> str:
+    counts = Counter(one["status"] for one in batch["servers"])
+    numbers = ", ".join(f"{status}: {count}" for status, count in sorted(counts.items()))
+    return f"The {batch['kind']} of {batch['host']} is {batch['status']}{f' ({numbers})' if numbers else ''}."
+
+
+def _table(members: list[Document], columns: tuple[str, ...], form: str = "table") -> None:
+    tables.show(columns, ([one[column.lower()] for column in columns] for one in members), form)
+
+
+def _show_plan(members: list[Document], form: str) -> int:
+    _table(members, ("Server", "Name", "Way", "Destination", "Reason"), form)
+    return int(any(one["status"] == "stays" for one in members))
+
+
+def _show(batch: Document, form: str) -> None:
+    if form == "json":
+        print(json.dumps(batch, indent=2))
+        return
+    if batch["servers"]:
+        _table(batch["servers"], ("Server", "Name", "Status", "Way", "Destination", "Reason"))
+    print(_summary(batch))

@@ -1,0 +1,244 @@
+"""`kilonova placement audit` and `heal`: find and repair errors in Placement's database and in servers' allocations.
+
+Two checks are made. The first examines the database alone. The second compares consumers with the servers of the
+compute service, which is found in the catalogue, and makes its repairs through Placement's API.
+
+Exit code 0 without errors, 1 if errors remain, 2 if the checks could not finish; or, with --exit-codes, the exit codes
+of the equivalent `nova-manage` commands.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any, Final
+
+from kilonova.cmd.support import configuration, tables
+from kilonova.core import clock
+from kilonova.core.errors import KilonovaError
+
+if TYPE_CHECKING:
+    from kilonova.operate.placement.integrity_check import Finding
+    from kilonova.operate.server_claims import Cloud, FirstPass, Suspect
+    from kilonova.sql.engine import Database
+
+COLUMNS: Final = ("Check", "Result", "Subject", "Found", "Done")
+_AGE: Final = 600.0
+_PAUSE: Final = 5.0
+_DONE, _WOULD = "repaired", "would be repaired"
+_ENOUGH: Final = "--max-count is reached"
+
+
+def configure(parser: argparse.ArgumentParser, *, fix: bool) -> None:
+    """Add the options. fix: for `heal`, which repairs by default."""
+    add = parser.add_argument
+    if fix:
+        add("--dry-run", action="store_true", help="show what would be repaired, and change nothing")
+        parser.set_defaults(fix=True)
+    else:
+        add("--fix", action="store_true", help="also repair, like `placement heal`")
+        parser.set_defaults(dry_run=False)
+    text = "run only this check and its repairs; repeatable"
+    add("--check", action="append", default=[], metavar="CHECK", help=text)
+    add("--consumer", metavar="UUID", help="check only this server or consumer")
+    add("--provider", metavar="UUID", help="check only consumers with allocations on this provider")
+    add("--max-count", type=_count, metavar="N", help="maximum number of repairs")
+    text = "use the exit codes of `nova-manage placement` audit or heal_allocations (default %(default)s)"
+    add("--exit-codes", choices=tuple(CODES), default="kilonova", help=text)
+    add("--only-database", action="store_true", help="do not compare with servers")
+    add("--os-cloud", metavar="NAME", help="an administrator's entry of clouds.yaml, to list servers")
+    add("--region", metavar="NAME", help="region of the catalogue (default: that of the cloud, or any)")
+    text = "skip consumers and servers younger than this many seconds (default %(default)g)"
+    add("--age", type=configuration.seconds, default=_AGE, metavar="SECONDS", help=text)
+    text = "seconds before a suspected problem is checked again (default %(default)g)"
+    add("--pause", type=configuration.seconds, default=_PAUSE, metavar="SECONDS", help=text)
+
+
+def run(arguments: argparse.Namespace, conf: Any) -> int:
+    """Run the checks, repair errors if requested, and print the findings."""
+    from kilonova.conf import databases
+    from kilonova.placement.store.prepare import REVISIONS
+    from kilonova.sql import connectivity, migrate
+
+    database = databases.open_database(conf, "placement_database")
+    report = Report(arguments.fix, arguments.dry_run, limit=arguments.max_count, codes=arguments.exit_codes)
+    report.wants = lambda finding: not arguments.check or finding.check in arguments.check
+    try:
+        connectivity.wait(database, arguments.wait, report=configuration.say)
+        with connectivity.translated_errors(database):
+            migrate.require(database, REVISIONS)
+            if not (arguments.consumer or arguments.provider):
+                _check_database(database, report)
+            if arguments.only_database:
+                report.notes.append("Servers were not compared: --only-database.")
+            else:
+                _check_servers(arguments, conf, database, report)
+    except KilonovaError as error:
+        report.failure = error.text
+    finally:
+        database.dispose()
+    return report.show(arguments.format)
+
+
+@dataclass
+class Report:
+    """Findings and repairs. failure: why the checks could not finish.
+
+    limit: maximum number of repairs. codes: a key of CODES. wants: whether to report a finding.
+    """
+
+    fix: bool
+    dry_run: bool
+    rows: list[tuple[str, str, str, str, str]] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    failure: str = ""
+    wrong: int = 0
+    repaired: int = 0
+    beyond: int = 0
+    limit: int | None = None
+    codes: str = "kilonova"
+    wants: Callable[[Finding], bool] = lambda _finding: True
+
+    def add(self, finding: Finding, mend: Callable[[], str], *, can: bool = True) -> None:
+        """Add a finding, and repair it if requested.
+
+        mend: repairs it, and returns the reason if it cannot. can: for --dry-run.
+        """
+        if not self.wants(finding):
+            return
+        done = ""
+        if not finding.warning:
+            self.wrong += 1
+            if self.fix:
+                done = (_WOULD if can else "") if self.dry_run else self._repair(mend)
+        result = "Warning" if finding.warning else "Wrong"
+        self.rows.append((finding.check, result, finding.subject, finding.text, done))
+
+    def show(self, form: str) -> int:
+        """Print the findings; returns the exit code."""
+        if self.rows or form == "json":
+            tables.show(COLUMNS, self.rows, form)
+        for note in self.notes:
+            configuration.say(note)
+        if self.failure:
+            print(f"kilonova: {self.failure}", file=sys.stderr)
+        else:
+            configuration.say(self._summary())
+        return CODES[self.codes](self)
+
+    def _repair(self, mend: Callable[[], str]) -> str:
+        if self.limit is not None and self.repaired >= self.limit:
+            self.beyond += 1
+            return f"left: {_ENOUGH}"
+        reason = mend()
+        self.repaired += not reason
+        return f"left: {reason}" if reason else _DONE
+
+    def _summary(self) -> str:
+        if not self.wrong:
+            return "No problems found."
+        return f"{self.wrong} wrong, {self.repaired} repaired." if self.fix else f"{self.wrong} wrong."
+
+
+def _own_code(report: Report) -> int:
+    if report.failure:
+        return 2
+    return 1 if report.wrong > report.repaired else 0
+
+
+def _audit_code(report: Report) -> int:
+    """Nova's exit codes: 1 for a failure, 0 without findings, 3 if some remain, 4 if all were repaired."""
+    if report.failure:
+        return 1
+    if not report.wrong:
+        return 0
+    return 4 if report.repaired == report.wrong else 3
+
+
+def _heal_code(report: Report) -> int:
+    """Nova's exit codes: 255 for a failure, 3 if a repair failed, 1 if --max-count left some, 4 without findings."""
+    if report.failure:
+        return 255
+    if report.dry_run:
+        return 0 if report.wrong else 4
+    if report.wrong - report.repaired > report.beyond:
+        return 3
+    return 1 if report.beyond else 0 if report.repaired else 4
+
+
+CODES: Final[dict[str, Callable[[Report], int]]] = {
+    "kilonova": _own_code,
+    "audit": _audit_code,
+    "heal_allocations": _heal_code,
+}
+
+
+def _check_database(database: Database, report: Report) -> None:
+    from kilonova.operate.placement import integrity_check
+    from kilonova.placement.store.transactions import Writer
+
+    writer = Writer(database)
+
+    def mend(finding: Finding) -> str:
+        return "" if integrity_check.repair(writer, finding) else "it has to be changed through the API"
+
+    for finding in list(integrity_check.audit(database)):
+        report.add(finding, lambda finding=finding: mend(finding), can=bool(finding.key))  # type: ignore[misc]
+
+
+def _check_servers(arguments: argparse.Namespace, conf: Any, database: Database, report: Report) -> None:
+    """Compare servers and allocations twice.
+
+    Surplus allocations are deleted first, which makes room for missing ones.
+    """
+    from kilonova.cmd.support import cloud_access
+    from kilonova.operate import server_claims
+    from kilonova.operate.placement import allocations_by_host
+
+    found = cloud_access.open_cloud(arguments, conf)
+    if isinstance(found, str):
+        text = f"Servers were not compared: {found}"
+        if report.codes == "kilonova":
+            report.notes.append(text)
+        else:
+            report.failure = text
+        return
+    cloud = server_claims.Cloud(found.servers, found.placement, timedelta(seconds=arguments.age))
+    looked = cloud.find_suspects(allocations_by_host.pages(database))
+    report.notes += _skipped(looked, arguments.age)
+    looked.suspects = [one for one in looked.suspects if _is_asked_for(arguments, one)]
+    for suspect in _confirmed(cloud, looked, arguments.pause):
+        report.add(suspect.finding, lambda suspect=suspect: cloud.repair(suspect), can=cloud.can_repair(suspect))  # type: ignore[misc]
+
+
+def _is_asked_for(arguments: argparse.Namespace, suspect: Suspect) -> bool:
+    if arguments.check and suspect.check not in arguments.check:
+        return False
+    if arguments.consumer and suspect.consumer != arguments.consumer:
+        return False
+    allocations = suspect.allocations
+    return not arguments.provider or (allocations is not None and arguments.provider in allocations.by_provider())
+
+
+def _confirmed(cloud: Cloud, looked: FirstPass, pause: float) -> Iterator[Any]:
+    if looked.suspects:
+        clock.sleep(pause)
+        yield from cloud.confirm(looked.suspects)
+
+
+def _skipped(looked: FirstPass, age: float) -> list[str]:
+    notes = [f"Consumers were compared with {looked.servers} servers."]
+    if looked.others:
+        notes.append(f"{looked.others} consumers of other types than INSTANCE and MIGRATION were skipped.")
+    if looked.too_new:
+        notes.append(f"{looked.too_new} consumers and servers younger than {age:g} seconds were skipped.")
+    return notes
+
+
+def _count(text: str) -> int:
+    if not (text.isascii() and text.isdigit() and int(text)):
+        raise argparse.ArgumentTypeError(f"{text} is not a number above 0")
+    return int(text)

@@ -1,0 +1,100 @@
+"""`kilonova placement import`: copies the database of OpenStack's Placement. When repeated, it copies changes.
+
+Exit code 0 if both databases are equal, 1 if they would differ, in which case nothing was written, and 2 after a
+failure.
+"""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+from typing import Any, Final
+
+from kilonova.cmd.support import configuration, tables
+from kilonova.cmd.support.service_process import BadConfiguration
+from kilonova.core import clock
+
+_SAY_EVERY: Final = 2.0  # seconds
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the options."""
+    add = parser.add_argument
+    where = parser.add_mutually_exclusive_group(required=True)
+    where.add_argument("--from", dest="source", metavar="URL", help="URL of the database to copy")
+    text = "read the URL from a placement.conf or nova.conf, to keep its password off the command line"
+    where.add_argument("--from-config", dest="source_config", type=Path, metavar="FILE", help=text)
+    add("--merge", action="store_true", help="keep providers that exist only in this database")
+    add("--overwrite", action="store_true", help="discard local changes and copy the source exactly")
+    add("--dry-run", action="store_true", help="show what would change, and write nothing")
+
+
+def run(arguments: argparse.Namespace, conf: Any) -> int:
+    """Import, and print a comparison of both databases."""
+    from kilonova.conf import databases
+    from kilonova.operate.placement import importing
+    from kilonova.placement.store.claims import IncompleteConsumer
+    from kilonova.sql import connectivity
+
+    nobody = IncompleteConsumer(
+        conf.placement.incomplete_consumer_project_id, conf.placement.incomplete_consumer_user_id
+    )
+    how = importing.ImportOptions(
+        merge=arguments.merge and not arguments.overwrite,
+        overwrite=arguments.overwrite,
+        dry_run=arguments.dry_run,
+        incomplete=nobody,
+    )
+    database = databases.open_database(conf, "placement_database")
+    try:
+        connectivity.wait(database, arguments.wait, report=configuration.say)
+        outcome = importing.run(database, _address(arguments), how, _Progress())
+    finally:
+        database.dispose()
+    rows = [(row.what, row.source, row.here, row.here - row.source) for row in outcome.compared]
+    tables.show(("What", "Source", "Here", "Difference"), rows, arguments.format)
+    _say(outcome, dry_run=how.dry_run)
+    return 0 if outcome.equal else 1
+
+
+def _say(outcome: Any, *, dry_run: bool) -> None:
+    for note in outcome.notes:
+        configuration.say(f"At the source: {note}.")
+    done = ", ".join(f"{count} {what} {how}" for (what, how), count in sorted(outcome.done.items())) or "nothing to do"
+    if not outcome.equal:
+        configuration.say(
+            "The copy would differ from the source, so nothing was written. Please report this bug with the table."
+        )
+    elif dry_run:
+        configuration.say(f"Would be done: {done}. Nothing was written.")
+    else:
+        configuration.say(f"Done: {done}. Both sides are equal.")
+
+
+def _address(arguments: argparse.Namespace) -> str:
+    """Return the URL of the source database. Raises BadConfiguration."""
+    if arguments.source:
+        return str(arguments.source)
+    from kilonova.conf.load import ConfigError, load
+
+    path = arguments.source_config
+    try:
+        conf = load([path], application="placement", warn=False)
+    except ConfigError as error:
+        raise BadConfiguration(str(error)) from error
+    if not conf.placement_database.connection:
+        raise BadConfiguration(f"{path} has no connection in [placement_database].")
+    return str(conf.placement_database.connection)
+
+
+class _Progress:
+    """Prints progress every two seconds."""
+
+    def __init__(self) -> None:
+        self._said = clock.monotonic()
+
+    def __call__(self, what: str, done: int, of: int) -> None:
+        now = clock.monotonic()
+        if now - self._said >= _SAY_EVERY or done >= of:
+            self._said = now
+            configuration.say(f"{what}: {done} of {of}")

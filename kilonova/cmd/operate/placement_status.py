@@ -1,0 +1,30 @@
+"""`kilonova placement status`: checks of the database before an upgrade.
+
+Exit codes are those of `placement-status upgrade check`: 0 for success, 1 for warnings, 2 for failures.
+"""
+
+from __future__ import annotations
+
+import argparse
+from typing import Any
+
+from kilonova.cmd.support import tables
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """This action has no options of its own."""
+
+
+def run(arguments: argparse.Namespace, conf: Any) -> int:
+    """Run the checks and print their results."""
+    from kilonova.conf import databases
+    from kilonova.operate.placement import status
+
+    database = databases.open_database(conf, "placement_database")
+    try:
+        checks = status.checks(database, conf.placement.incomplete_consumer_project_id)
+    finally:
+        database.dispose()
+    rows = [(check.name, check.result.name.capitalize(), check.details) for check in checks]
+    tables.show(("Check", "Result", "Details"), rows, arguments.format)
+    return max(int(check.result) for check in checks)

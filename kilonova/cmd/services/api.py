@@ -1,0 +1,19 @@
+"""`kilonova api`: the Compute API as a process of its own."""
+
+from __future__ import annotations
+
+import argparse
+
+from kilonova.cmd.support import service_process
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the options."""
+    service_process.options(parser, port=8774)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Run the service until a signal."""
+    from kilonova.wiring import compute_api
+
+    return service_process.run("api", arguments, lambda conf: compute_api.api(conf, arguments.host, arguments.port))

@@ -1,0 +1,21 @@
+"""`kilonova consoleproxy`: the console proxy as a process of its own."""
+
+from __future__ import annotations
+
+import argparse
+
+from kilonova.cmd.support import service_process
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the options."""
+    service_process.options(parser, port=6080)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Run the service until a signal."""
+    from kilonova.wiring import consoleproxy
+
+    return service_process.run(
+        "consoleproxy", arguments, lambda conf: consoleproxy.consoleproxy(conf, arguments.host, arguments.port)
+    )

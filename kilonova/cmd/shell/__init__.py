@@ -1,0 +1,1 @@
+"""Commands that integrate `kilonova` with the shell."""

@@ -1,0 +1,1 @@
+"""Code that several commands share: credentials, the state directory, processes and output."""

@@ -1,0 +1,128 @@
+"""The text that `kilonova up` prints when the cloud is ready: its URL, and commands that create a first server."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import sys
+from contextlib import suppress
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from kilonova import __version__
+from kilonova.cmd.support import qemu_guests, shells
+from kilonova.cmd.support.client_files import FIRST_SERVER
+from kilonova.cmd.support.state_dir import CLIENT, option_for
+from kilonova.conf.all_in_one import KEY_PAIR, AllInOne
+from kilonova.core.wording import counted
+from kilonova.page import keys
+
+
+def greeting(settings: AllInOne, base_url: str, seconds: float, *, detached: bool) -> list[str]:
+    """Return the lines of the text. The last one begins with `ready`. seconds: duration of the start."""
+    program, option = _program(same_terminal=detached), option_for(settings.state_dir)
+    stop = f"`{program} down{option}`" if detached else "Ctrl-C"
+    hosts = counted(settings.hosts, "QEMU hypervisor" if settings.real_guests else "simulated hypervisor")
+    running = qemu_guests.running(settings.state_dir) if settings.real_guests else 0
+    if running:
+        task, commands = "log in to a server", ["openstack server list", f"{program} ssh SERVER"]
+    else:
+        task, commands = "create a first server", _first_server(settings, program)
+    return [
+        f"Kilonova {__version__} is at {base_url} with {hosts}.",
+        *_guests(settings),
+        *([f"{counted(running, 'guest')} kept running since the last start."] if running else []),
+        f"Data, passwords and the log are in {settings.state_dir}",
+        *_reach(settings.host, base_url),
+        *_trust(settings),
+        "",
+        _page(settings, base_url),
+        "",
+        f"Or {task} from " + ("this terminal:" if detached else "another terminal:"),
+        *(f"  {command}" for command in _prepare_shell(settings.state_dir, f"{program} env{option}")),
+        *(f"  {command}" for command in commands),
+        "",
+        f"ready after {seconds:.1f} s; {stop} stops the cloud and keeps its data",
+    ]
+
+
+def _guests(settings: AllInOne) -> list[str]:
+    """What runs in a server."""
+    if not settings.real_guests:
+        return ["Its servers have states, addresses and consoles, but run no operating system."]
+    from kilonova.yard import machine
+
+    with qemu_guests.yard_of(settings.state_dir) as yard:
+        kvm = machine.has_kvm(yard)
+    why = machine.kvm_obstacle() or "it has not booted a test guest, or [libvirt] virt_type turns it off"
+    memory = machine.guest_memory_mb() / 1024
+    each = f", {memory / settings.hosts:.1f} GiB on each host" if settings.hosts > 1 else ""
+    return [
+        "Guests run with KVM." if kvm else f"Guests are emulated, which is slower. KVM is not used: {why}.",
+        f"They can have {memory:.1f} GiB of memory in all{each}.",
+    ]
+
+
+def _first_server(settings: AllInOne, program: str) -> list[str]:
+    flavor, image, network = FIRST_SERVER
+    if not settings.real_guests:
+        return [f"openstack server create --flavor {flavor} --image {image} --network {network} --wait first"]
+    return [
+        f"{program} image tiny",
+        f"openstack server create --flavor m1.tiny --image tiny --network {network} --key-name {KEY_PAIR} --wait first",
+        f"{program} ssh first",
+    ]
+
+
+def _page(settings: AllInOne, base_url: str) -> str:
+    """Return the address of the web page. On loopback it has a one-time key."""
+    if keys.is_loopback(settings.host):
+        with suppress(OSError):  # a full disk must not stop a cloud that runs
+            return f"Open in a browser: {keys.page_url(settings.state_dir, base_url)}"
+    return f"Open {base_url}/ in a browser, and sign in with a password from clouds.yaml."
+
+
+def _reach(host: str, base_url: str) -> list[str]:
+    """For a cloud that listens on all addresses: how clients on other machines can reach it."""
+    if host not in ("0.0.0.0", "::"):
+        return []
+    here = urlsplit(base_url).hostname
+    return [
+        f"It listens on all addresses, and its catalogue says {here}: for clients on other machines, start it with "
+        "--host and the address under which they reach this machine."
+    ]
+
+
+def _trust(settings: AllInOne) -> list[str]:
+    """For a generated certificate: the authority that other clients must trust."""
+    authority = settings.certificate and settings.certificate.authority
+    return [f"Clients must trust its certificate authority, {authority}"] if authority else []
+
+
+def _program(*, same_terminal: bool) -> str:
+    """`kilonova` if the user's shell will find it, or else its path: under uvx, or in a virtual environment."""
+    script = Path(sys.executable).with_name("kilonova")
+    found = shutil.which("kilonova")
+    activated = same_terminal and os.environ.get("VIRTUAL_ENV") == sys.prefix
+    if not script.exists() or (found and (Path(found) != script or sys.prefix == sys.base_prefix or activated)):
+        return "kilonova"
+    return shlex.quote(str(script))
+
+
+def _prepare_shell(state_dir: Path, env_command: str) -> list[str]:
+    """Commands that give the user's shell a client and credentials. Of a container, that shell sees no files."""
+    if os.environ.get("KILONOVA_CONTAINER"):
+        return [shells.applied(f"docker exec CONTAINER cat {shlex.quote(str(state_dir / 'openrc'))}")]
+    return [*([] if shutil.which("openstack") else [_get_client(state_dir)]), shells.applied(env_command)]
+
+
+def _get_client(state_dir: Path) -> str:
+    """`make client` in a source checkout; for an installed package, a virtual environment in the state directory."""
+    checkout = Path(__file__).resolve().parents[3]
+    if (checkout / "Makefile").is_file() and (checkout / "requirements-client.lock").is_file():
+        root = shlex.quote(str(checkout))
+        return f'make -C {root} client && export PATH="$PATH":{root}/.venv-client/bin'
+    venv = shlex.quote(str(state_dir / CLIENT))
+    install = f"{venv}/bin/pip install -q python-openstackclient osc-placement"
+    return f'python3 -m venv {venv} && {install} && export PATH="$PATH":{venv}/bin'

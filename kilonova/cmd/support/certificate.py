@@ -1,0 +1,79 @@
+"""The certificate for HTTPS of a cloud in one process: the user's own, or one that is generated and stored.
+
+A generated certificate is replaced at a start if it expires soon, or if the host has other names.
+"""
+
+from __future__ import annotations
+
+import argparse
+import socket
+from datetime import timedelta
+from pathlib import Path
+from typing import Final
+
+from kilonova.cmd.support.state_dir import write_private
+from kilonova.conf.all_in_one import Certificate
+from kilonova.core import clock, errors
+
+_RENEWED: Final = timedelta(days=30)  # before it expires
+
+
+class KeyWithoutCertificate(errors.Invalid):
+    code, message = "key_without_certificate", "--tls-key requires --tls-cert."
+
+
+class CertificateUnusable(errors.Invalid):
+    code, message = "certificate_unusable", "{reason}"
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """Add the options."""
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument("--tls", action="store_true", help="serve HTTPS with a generated certificate")
+    text = "serve HTTPS with this certificate (PEM, including intermediate certificates)"
+    choice.add_argument("--tls-cert", type=Path, metavar="FILE", help=text)
+    parser.add_argument(
+        "--tls-key", type=Path, metavar="FILE", help="the private key, if it is not in the certificate's file"
+    )
+
+
+def given(arguments: argparse.Namespace) -> Certificate | None:
+    """Return the certificate in the options, if there is one. Raises KeyWithoutCertificate and CertificateUnusable."""
+    if arguments.tls_cert is None:
+        if arguments.tls_key is not None:
+            raise KeyWithoutCertificate
+        return None
+    from kilonova.cmd.support.certificate_generation import signs_itself
+    from kilonova.conf.load import ConfigError
+    from kilonova.http.server_settings import tls_context
+
+    file = arguments.tls_cert.absolute()
+    key = arguments.tls_key.absolute() if arguments.tls_key else file
+    try:
+        tls_context(str(file), str(key))
+    except ConfigError as error:
+        raise CertificateUnusable(reason=str(error)) from error
+    return Certificate(file, key, file if signs_itself(file.read_bytes()) else None)
+
+
+def generated(directory: Path, host: str) -> Certificate:
+    """Return the generated certificate in a directory, for the names of this machine and for `host`."""
+    from kilonova.cmd.support.certificate_generation import make
+
+    authority, file, key = (directory / name for name in ("authority.pem", "server.pem", "server.key"))
+    names = sorted({"localhost", "127.0.0.1", "::1", socket.gethostname(), host} - {"0.0.0.0", "::"})
+    if not (authority.exists() and key.exists() and _serves(file, names)):
+        directory.mkdir(mode=0o700, exist_ok=True)
+        for path, text in zip((authority, file, key), make(names), strict=True):
+            write_private(path, text)
+    return Certificate(file, key, authority)
+
+
+def _serves(file: Path, names: list[str]) -> bool:
+    from kilonova.cmd.support.certificate_generation import read
+
+    try:
+        known, expires = read(file.read_bytes())
+    except (FileNotFoundError, ValueError):
+        return False
+    return known == names and expires - clock.utcnow() > _RENEWED

@@ -1,0 +1,71 @@
+"""The process of a state directory: reads its state, and stops it.
+
+Requests to it ignore proxies in the environment.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import ssl
+import urllib.request
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from kilonova.cmd.support import state_dir
+from kilonova.core import clock
+
+
+@dataclass(frozen=True)
+class CloudProcess:
+    """The state of a cloud. state: stopped, starting, ready, or silent if it runs but does not answer."""
+
+    state: str
+    pid: int | None = None
+    url: str | None = None
+    hosts: int | None = None
+    health: dict[str, Any] = field(default_factory=dict)
+    config_options: str = ""  # its --config-file options, quoted for a shell
+
+
+def read_state(path: Path) -> CloudProcess:
+    """Return the current state of the cloud in a state directory."""
+    process = state_dir.running(path)
+    if process is None:
+        return CloudProcess("stopped")
+    if not process:
+        return CloudProcess("starting")
+    health = read_health(process["url"])
+    state = "silent" if health is None else "ready"
+    options = process.get("config_options", "")
+    return CloudProcess(state, process["pid"], process["url"], process.get("hosts"), health or {}, options)
+
+
+def read_health(url: str, *, timeout: float = 5) -> dict[str, Any] | None:
+    """Return the JSON object from `/healthz`, `{}` for any other body; None if the status is not 200."""
+    anybody = ssl.create_default_context()  # no certificate check, because the request contains no secret
+    anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=anybody))
+    try:
+        with opener.open(f"{url}/healthz", timeout=timeout) as answer:
+            document = json.loads(answer.read() or b"{}")
+    except OSError:  # refused, timed out, or an error status
+        return None
+    except ValueError:
+        return {}
+    return document if isinstance(document, dict) else {}
+
+
+def stop(path: Path, pid: int, *, timeout: float) -> bool:
+    """Send SIGTERM and wait until the process has released the directory. Returns False after `timeout` seconds."""
+    with suppress(ProcessLookupError):
+        os.kill(pid, signal.SIGTERM)
+    deadline = clock.monotonic() + timeout
+    while state_dir.running(path) is not None:
+        if clock.monotonic() > deadline:
+            return False
+        clock.sleep(0.05)
+    return True

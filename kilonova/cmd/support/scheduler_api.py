@@ -1,0 +1,224 @@
+"""Access to the APIs of a running cloud: the scheduler's, Compute's and the laboratory's.
+
+Credentials come from --os-cloud, the OS_* variables, or else from the state directory of `kilonova up`. After
+`kilonova env` they come from its state directory too, so that `openstack` acts as demo and these commands as admin.
+"""
+
+from __future__ import annotations
+
+import argparse
+import logging
+import os
+import shlex
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+from urllib.parse import urljoin
+
+from kilonova.cmd.support import os_cloud, state_dir, tables
+from kilonova.core.errors import Forbidden, Invalid
+
+if TYPE_CHECKING:
+    from kilonova.clients.rest import RestClient
+    from kilonova.cmd.support.os_cloud import Login
+
+_TIMEOUTS = {"lab": 3600}  # seconds; a snapshot copies the disks of real guests
+
+
+class NoServerDescribed(Invalid):
+    """The command does not say which server is to be scheduled."""
+
+    code, message = "no_server_described", "Describe the server with --flavor, --server or --spec."
+
+
+class HintMalformed(Invalid):
+    code, message = "hint_malformed", "The hint {hint} is not KEY=VALUE."
+
+
+class NotAdministrator(Forbidden):
+    """The credentials are valid, but not those of an administrator."""
+
+    code = "not_administrator"
+    message = (
+        "This command is for administrators only. Use an administrator's credentials, "
+        f"such as --os-cloud {os_cloud.ADMIN} in a cloud of `kilonova up`."
+    )
+
+
+def options(parser: argparse.ArgumentParser) -> None:
+    """Add the options that select the cloud and the output format."""
+    cloud_options(parser)
+    tables.options(parser)
+
+
+def cloud_options(parser: argparse.ArgumentParser) -> None:
+    """Add the options that select the cloud."""
+    state_dir.configure(parser)
+    add = parser.add_argument
+    add(
+        "--os-cloud",
+        metavar="NAME",
+        help="an entry of clouds.yaml (default: the administrator of the cloud in --state-dir or of `kilonova env`; "
+        "else the OS_* variables; else the default state directory)",
+    )
+    add("--region", help="region of the endpoint (default: that of the credentials)")
+
+
+def same_cloud(arguments: argparse.Namespace) -> str:
+    """Return the `cloud_options` that the user gave, each after a space, for a command that a message suggests."""
+    given = {"state-dir": arguments.state_dir, "os-cloud": arguments.os_cloud, "region": arguments.region}
+    return "".join(f" --{name} {shlex.quote(str(value))}" for name, value in given.items() if value)
+
+
+def decision_options(parser: argparse.ArgumentParser) -> None:
+    """Add the options that show more of a decision."""
+    parser.add_argument("--all", action="store_true", help="also show every stage of the decision")
+    parser.add_argument("--host", metavar="NAME", help="also show why this host was chosen or rejected")
+
+
+def server_options(parser: argparse.ArgumentParser) -> None:
+    """Add the options that describe a server to schedule."""
+    add = parser.add_argument
+    add("--flavor", metavar="FLAVOR", help="id or name")
+    add("--image", metavar="IMAGE", help="id or name")
+    add("--az", metavar="ZONE[:HOST[:NODE]]", help="availability zone, optionally with a host to force")
+    add("--hint", metavar="KEY=VALUE", action="append", default=[], help="scheduler hint; repeatable")
+    add("--project", metavar="ID", help="the project that would own the server (default: yours)")
+    add("--server", metavar="UUID", help="start from this server's request; other options override it")
+    add("--spec", metavar="FILE", type=Path, help="start from the request spec in this JSON file")
+    for verb in ("enable", "disable"):
+        text = f"{verb} a filter or request filter for this command only; repeatable"
+        add(f"--{verb}-filter", metavar="NAME", action="append", default=[], help=text)
+
+
+def body(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Return the request body from the options of `server_options`.
+
+    Raises NoServerDescribed, HintMalformed, FileUnusable.
+    """
+    if not (arguments.flavor or arguments.server or arguments.spec):
+        raise NoServerDescribed
+    hints: dict[str, list[str]] = {}
+    for hint in arguments.hint:
+        key, separator, value = hint.partition("=")
+        if not separator or not key:
+            raise HintMalformed(hint=hint)
+        hints.setdefault(key, []).append(value)
+    filters = dict.fromkeys(arguments.enable_filter, True) | dict.fromkeys(arguments.disable_filter, False)
+    given = {
+        "filters": filters or None,
+        "flavor": arguments.flavor,
+        "image": arguments.image,
+        "availability_zone": arguments.az,
+        "hints": {key: values if len(values) > 1 else values[0] for key, values in hints.items()} or None,
+        "project_id": arguments.project,
+        "server": arguments.server,
+        "spec": read_json(arguments.spec) if arguments.spec is not None else None,
+    }
+    return {name: value for name, value in given.items() if value is not None}
+
+
+class FileUnusable(Invalid):
+    code, message = "file_unusable", "{path} cannot be used: {reason}."
+
+
+def read_json(path: Path) -> Any:
+    """Return the content of a JSON file. Raises FileUnusable."""
+    from kilonova.core import json
+
+    try:
+        return json.loads(path.read_bytes())
+    except OSError as error:
+        raise FileUnusable(path=str(path), reason=(error.strerror or str(error)).lower()) from error
+    except ValueError as error:
+        raise FileUnusable(path=str(path), reason="it is not valid JSON") from error
+
+
+def client(arguments: argparse.Namespace, environ: Mapping[str, str] = os.environ) -> RestClient:
+    """Return a client of the scheduler's API. Raises the errors of `os_cloud`."""
+    return _client(arguments, environ, "scheduler", _endpoint)
+
+
+def compute(arguments: argparse.Namespace, environ: Mapping[str, str] = os.environ) -> RestClient:
+    """Return a client of the Compute API in the same cloud."""
+    return _client(arguments, environ, "compute", _compute_endpoint)
+
+
+def in_catalog(arguments: argparse.Namespace, kind: str, environ: Mapping[str, str] = os.environ) -> RestClient:
+    """Return a client of another service in the same cloud. kind: its type in the catalogue."""
+    from kilonova.clients.auth import catalog_endpoint
+
+    def endpoint(tokens: Any, region: str | None) -> Callable[[], str]:
+        return catalog_endpoint(tokens, (kind,), interfaces=("public", "internal"), region=region)
+
+    return _client(arguments, environ, kind, endpoint)
+
+
+def beside_compute(arguments: argparse.Namespace, name: str, environ: Mapping[str, str] = os.environ) -> RestClient:
+    """A client of an API that the catalogue does not list, and that has `/<name>` where Compute has `/compute`."""
+
+    def endpoint(tokens: Any, region: str | None) -> Callable[[], str]:
+        return lambda: urljoin(_compute_endpoint(tokens, region)(), f"../{name}")
+
+    return _client(arguments, environ, name, endpoint)
+
+
+def call(api: RestClient, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
+    """Call an API; returns the body. Raises NotAdministrator and the errors of `clients.rest`."""
+    from kilonova.clients.rest import RemoteForbidden
+
+    try:
+        found: dict[str, Any] = api.call(method, path, json=body)
+    except RemoteForbidden as error:
+        raise NotAdministrator from error
+    return found
+
+
+def _client(
+    arguments: argparse.Namespace,
+    environ: Mapping[str, str],
+    service: str,
+    endpoint: Callable[[Any, str | None], Callable[[], str]],
+) -> RestClient:
+    from kilonova.clients.auth import ServiceTokens
+    from kilonova.clients.rest import RestClient
+
+    logging.getLogger("keystoneauth").setLevel(logging.ERROR)  # this command reports the same errors itself
+    login = selected_login(arguments, environ)
+    login.session.additional_headers["X-Kilonova-Page"] = "1"  # as with the page, no fault on demand hits this login
+    tokens = ServiceTokens(login.session.auth, login.session)
+    transport = os_cloud.transport(login, _TIMEOUTS.get(service))
+    return RestClient(service, endpoint(tokens, arguments.region or login.region), transport, tokens)
+
+
+def _compute_endpoint(tokens: Any, region: str | None) -> Callable[[], str]:
+    from kilonova.clients.auth import catalog_endpoint
+
+    return catalog_endpoint(tokens, ("compute",), interfaces=("public", "internal"), region=region)
+
+
+def _endpoint(tokens: Any, region: str | None) -> Callable[[], str]:
+    """Return the scheduler's endpoint in the catalogue, or else `/scheduler` at the address of the compute service."""
+    from kilonova.clients.auth import catalog_endpoint
+    from kilonova.clients.rest import EndpointNotFound
+
+    def find() -> str:
+        try:
+            return catalog_endpoint(tokens, ("scheduler",), interfaces=("public", "internal"), region=region)()
+        except EndpointNotFound:
+            return urljoin(_compute_endpoint(tokens, region)(), "/scheduler")
+
+    return find
+
+
+def selected_login(arguments: argparse.Namespace, environ: Mapping[str, str]) -> Login:
+    """Return the credentials that the options of `cloud_options` select. Raises the errors of `os_cloud`."""
+    in_variables = environ.get("OS_CLOUD") or environ.get("OS_AUTH_URL")
+    elsewhere = arguments.os_cloud or (in_variables and not os_cloud.selected_by_env(environ))
+    if arguments.state_dir is None and elsewhere:
+        return os_cloud.login(arguments.os_cloud, environ)
+    file = state_dir.chosen(arguments) / "clouds.yaml"
+    if arguments.state_dir is None and not file.exists():
+        raise os_cloud.NoCredentials
+    state_dir.require_running(file.parent)
+    return os_cloud.login(arguments.os_cloud or os_cloud.ADMIN, {"OS_CLIENT_CONFIG_FILE": str(file)})

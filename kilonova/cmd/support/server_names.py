@@ -1,0 +1,30 @@
+"""Finds a server by its name, for the commands that take a name or an id."""
+
+from __future__ import annotations
+
+import argparse
+import re
+from urllib.parse import urlencode
+
+from kilonova.cmd.support import scheduler_api
+from kilonova.core.errors import Conflict
+from kilonova.core.wording import listed
+
+
+class SeveralServers(Conflict):
+    code, message = "several_servers", "Several servers have the name {name}. Use one of their ids: {uuids}."
+
+
+def id_of(arguments: argparse.Namespace, name: str) -> str | None:
+    """Return the id of the server with this name, or None.
+
+    Administrators search all projects. Raises SeveralServers.
+    """
+    compute, path = scheduler_api.compute(arguments), "/servers?" + urlencode({"name": f"^{re.escape(name)}$"})
+    try:
+        servers = scheduler_api.call(compute, "GET", f"{path}&all_tenants=1")["servers"]
+    except scheduler_api.NotAdministrator:
+        servers = scheduler_api.call(compute, "GET", path)["servers"]
+    if len(servers) > 1:
+        raise SeveralServers(name=name, uuids=listed([server["id"] for server in servers]))
+    return str(servers[0]["id"]) if servers else None

@@ -1,0 +1,144 @@
+"""Runs a service for its command: reads the configuration, waits for databases, and serves until a signal."""
+
+from __future__ import annotations
+
+import argparse
+import logging
+import signal
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from kilonova.cmd.support.signals import SignalEvent
+from kilonova.core import errors, threads
+
+if TYPE_CHECKING:
+    from kilonova.wiring import Cloud
+
+LOG = logging.getLogger(__name__)
+
+_RETRY_SECONDS = 3.0  # seconds between attempts to start, while a database or a broker is down
+
+
+class BadConfiguration(errors.Invalid):
+    code, message = "bad_configuration", "The configuration cannot be used."
+
+
+class AddressUnusable(errors.Conflict):
+    code, message = "address_unusable", "Kilonova cannot listen at {url}: {reason}."
+
+
+def options(parser: argparse.ArgumentParser, *, port: int | None = None, instances: bool = False) -> None:
+    """Add the options. port: default port, if the service listens. instances: allow several processes on one host."""
+    add = parser.add_argument
+    add(
+        "--config-file", type=Path, action="append", default=[], metavar="FILE", help="a configuration file; repeatable"
+    )
+    if port is not None:
+        add("--host", default="127.0.0.1", metavar="ADDRESS", help="address to listen on (default %(default)s)")
+        add("--port", type=int, default=port, help="port to listen on (default %(default)s)")
+    if instances:
+        text = "number of this process among several on this host, the same at every start (default %(default)s)"
+        add("--instance", type=int, default=1, metavar="N", help=text)
+
+
+def run(name: str, arguments: argparse.Namespace, build: Callable[[Any], Cloud], *, reloads: bool = False) -> int:
+    """Run a service until SIGTERM or SIGINT. build: assembles it from the loaded configuration.
+
+    reloads: SIGHUP makes the service read its data again; without this, SIGHUP ends the process.
+    """
+    from kilonova.conf.load import ConfigError, load, warn_without_effect
+    from kilonova.core import log
+    from kilonova.http.sockets import handed_port
+
+    if hasattr(arguments, "port"):
+        arguments.port = handed_port() or arguments.port
+    application = "placement" if name == "placement" else "compute"
+    try:
+        conf = load(arguments.config_file, application=application, warn=False)
+    except ConfigError as error:
+        raise BadConfiguration(str(error)) from error
+    log.setup(conf, f"kilonova-{name}")
+    warn_without_effect(arguments.config_file, application=application)
+    stopped = SignalEvent()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, lambda *_: stopped.set())
+    reload_requested = SignalEvent()
+    if reloads:
+        signal.signal(signal.SIGHUP, lambda *_: reload_requested.set())
+    service = _started(name, conf, build, stopped)
+    if service is None:
+        return 0
+    if service.reload is not None:
+        threads.start("reload", partial(reloading, service.reload, reload_requested))
+    try:
+        print(f"ready: kilonova {name}{f' at {service.base_url}' if service.base_url else ''}", flush=True)
+        stopped.wait()
+    finally:
+        service.stop()
+    threads.check()
+    return 0
+
+
+def reloading(reload: Callable[[], None], reload_requested: SignalEvent) -> None:
+    """Call `reload` each time the event is set. After a failure, which is logged, the service keeps its old data."""
+    while reload_requested.wait():
+        reload_requested.clear()
+        try:
+            reload()
+        except Exception:
+            LOG.exception("Reloading after SIGHUP failed")
+        else:
+            LOG.info("Reloaded after SIGHUP")
+
+
+def _started(name: str, conf: Any, build: Callable[[Any], Cloud], stopped: SignalEvent) -> Cloud | None:
+    """Start the service when everything that it needs is available. Returns None if a signal came first.
+
+    Raises BadConfiguration, AddressUnusable, errors of databases and credentials that do not pass by waiting, and the
+    error of a thread that fails during the start.
+    """
+    from kilonova.conf.load import ConfigError
+    from kilonova.sql.connectivity import reason
+    from kilonova.sql.deadlocks import is_deadlock
+    from kilonova.sql.engine import unreachable
+
+    while not stopped.is_set():
+        try:
+            return _start(threads.guard_start_up(partial(build, conf)))
+        except errors.Unavailable as error:
+            why = error.text
+        except ConfigError as error:
+            raise BadConfiguration(str(error)) from error
+        except Exception as error:
+            if is_deadlock(error):
+                why = "Another process was changing the same data."
+            elif unreachable(error):
+                why = f"The database does not answer: {reason(error)}."
+            else:
+                raise
+        threads.check()  # the error of a thread is final, whatever its kind
+        print(f"kilonova {name} waits: {why}", flush=True)
+        LOG.warning("Waiting: %s", why)
+        stopped.wait(_RETRY_SECONDS)
+    return None
+
+
+def _start(service: Cloud) -> Cloud:
+    """Start the service, or stop the parts that have started if another one fails. Raises AddressUnusable."""
+    try:
+        threads.guard_start_up(partial(_start_parts, service))
+    except BaseException:
+        service.stop()
+        raise
+    return service
+
+
+def _start_parts(service: Cloud) -> None:
+    try:
+        service.start()
+    except OSError as error:
+        if not service.base_url:
+            raise
+        raise AddressUnusable(url=service.base_url, reason=(error.strerror or str(error)).lower()) from error

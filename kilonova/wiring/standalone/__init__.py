@@ -1,0 +1,1 @@
+"""Assembles the all-in-one cloud of `kilonova up`."""

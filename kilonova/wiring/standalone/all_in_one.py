@@ -1,0 +1,332 @@
+"""A whole cloud in one process: a bus of threads, embedded services, and simulated or real hypervisors.
+
+Databases are SQLite files unless the configuration names others. Services of the process call each other through the
+production clients, but without a socket.
+"""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from kilonova.agent.service import Agent
+from kilonova.agent.settings import AgentSettings
+from kilonova.agent.sources import AgentSources
+from kilonova.agent.state import agent_identity
+from kilonova.api.compute.app import make_app as compute_app
+from kilonova.api.scheduler import app as scheduler_api
+from kilonova.bus import notifications
+from kilonova.bus.local import LocalBus
+from kilonova.cells import derived_tables
+from kilonova.cells.cells import Cells
+from kilonova.compute import journaled_call
+from kilonova.compute import settings as compute_settings
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.bootstrap import bootstrap_cells, bootstrap_flavors
+from kilonova.compute.servers.password_seal import PasswordSeal
+from kilonova.conductor.heartbeat import CONDUCTOR, SCHEDULER, Heartbeat
+from kilonova.conductor.reconciler_loop import ReconcilerLoop
+from kilonova.conductor.reconcilers.network_cache import NetworkCache
+from kilonova.conductor.reports import AgentReports, NewHosts
+from kilonova.conductor.service import Conductor
+from kilonova.conductor.usage_audit import UsageAuditor
+from kilonova.conductor.volume_usage import VolumeUsage
+from kilonova.conf import databases
+from kilonova.conf.all_in_one import VOLUMES_DIR, AllInOne
+from kilonova.conf.load import ConfigError
+from kilonova.consoleproxy.app import ConsoleProxy
+from kilonova.core import clock, liveness
+from kilonova.core.metrics import Meters
+from kilonova.core.pool import Borrowed, Pool
+from kilonova.db import api_schema, cell_schema
+from kilonova.db.queries.hosts import AgentDirectory
+from kilonova.http import middleware
+from kilonova.http.noauth import NOAUTH
+from kilonova.http.policy import Policy
+from kilonova.http.transport import RoutedTransport, WsgiTransport
+from kilonova.lab.controls import Controls
+from kilonova.metadata import config_drive
+from kilonova.metadata import settings as metadata_settings
+from kilonova.metadata.app import MetadataApp
+from kilonova.placement import app as placement
+from kilonova.placement.placement_context import settings as placement_settings
+from kilonova.placement.store import project_usages
+from kilonova.placement.store.prepare import prepare as prepare_placement
+from kilonova.scheduler.request_context import ExternalServices
+from kilonova.scheduler.resource_request import resource_amounts
+from kilonova.sql import connectivity, derived
+from kilonova.sql.migrate import prepare
+from kilonova.virt.driver import Driver
+from kilonova.virt.simulated import SimulatedDriver
+from kilonova.wiring.consoleproxy import console_proxy
+from kilonova.wiring.drivers import open_driver
+from kilonova.wiring.embedded import Embedded, EmbeddedSettings
+from kilonova.wiring.metrics import meters
+from kilonova.wiring.parts import Clients, Cloud, LateApp, Part, WsgiApp, below, mounted
+from kilonova.wiring.scheduler_core import make_scheduler
+from kilonova.wiring.standalone.databases import Databases
+from kilonova.wiring.standalone.lab import instrumented, lab_apps, laboratory
+from kilonova.wiring.standalone.shared_resources import Shared
+from kilonova.wiring.webui import with_page
+from kilonova.workflows.action_notifications import ActionNotifications
+from kilonova.workflows.catalogue import WORKFLOWS
+from kilonova.workflows.engine_settings import EngineSettings
+from kilonova.workflows.recorder import ServerRecorder
+
+if TYPE_CHECKING:
+    from kilonova.wiring.standalone.qemu_guests import RealHosts
+
+LOG = logging.getLogger(__name__)
+
+_STEP_THREADS = 3
+"""Threads for workflow steps. Steps wait for nothing outside this process, so more threads would only slow down API
+requests: with eight clients that create servers, by a third.
+"""
+_QUIET_ENGINE = EngineSettings(threads=_STEP_THREADS, lease_s=180.0, renew_s=60.0, poll_s=20.0)
+"""Wakes rarely: there may be hundreds of lab clouds, and with a seed a poll could start new workflows out of order."""
+_LAB_INCIDENTS_EACH = 10.0  # seconds between the looks of a lab cloud for orders of `kilonova guest`
+_READY_TIMEOUT = 30.0  # seconds that the start waits for the hosts to be registered
+
+
+@dataclass(frozen=True)
+class Assembly:
+    """The parts of one cloud. cloud: starts and stops them. app: all its services, for paths without its prefix."""
+
+    cloud: Cloud
+    app: WsgiApp
+    consoles: ConsoleProxy
+    api: ApiContext
+    embedded: Embedded
+    databases: Databases
+    real_hosts: RealHosts | None
+
+
+def assemble(settings: AllInOne, conf: Any, dbs: Databases, shared: Shared, controls: Controls) -> Assembly:
+    """Assemble a cloud without starting it. Raises ConfigError for an invalid configuration.
+
+    This runs at each reset and for each lab cloud, so what is expensive to build belongs in `Shared`.
+    """
+    root = LateApp()
+    route = partial(RoutedTransport, {settings.base_url: WsgiTransport(below(settings.prefix, root))})
+    policy = shared.compute_policy
+    process_meters = meters(conf)
+    embedded = Embedded(_embedded_settings(settings, dbs, process_meters), conf, route, policy)
+    clients = embedded.clients()
+    seal = PasswordSeal((*conf.password_keys, settings.secrets.password_key))
+    # With a seed, one thread handles all messages and workflow steps, so that none can overtake another.
+    in_order = None if settings.seed is None else Pool("in-order", 1, service="conductor")
+    api, cell1, directory = _api_context(conf, dbs, clients, seal, LocalBus(in_order))
+    apps, embedded_parts = embedded.build(clients, f"{settings.base_url}/compute/v2.1")
+    auth_uri = embedded.settings.identity_url
+    apps["placement"] = _placement(dbs, embedded, auth_uri, shared.placement_policy)
+    apps["compute"] = compute_app(
+        api, policy, auth_uri=auth_uri, behind=embedded.behind("compute"), link_prefix=conf.api.compute_link_prefix
+    )
+    apps["scheduler"] = _scheduler_api(shared.scheduler_policy, api, embedded)
+    apps["metadata"] = _metadata(conf, api, _metadata_secret(conf, settings), process_meters)
+    real_hosts = _real_hosts(conf, settings, api, embedded) if settings.real_guests else None
+    if real_hosts:
+        embedded_parts += real_hosts.parts(embedded, apps["metadata"], _metadata_secret(conf, settings))
+    agent, hypervisors = _hypervisors(conf, settings, api, real_hosts)
+    lab = laboratory(settings, api, agent, directory, controls)
+    apps |= lab_apps(lab, embedded)
+    consoles = console_proxy(conf, api)
+    conductor = _conductor(conf, api, settings, in_order)
+    parts = [
+        *_control_plane(conf, api, cell1, directory, [*embedded_parts, hypervisors], conductor, process_meters),
+        Part(lambda: None, consoles.close),
+        *([Part(lambda: None, lab.faults.active.clear)] if lab else []),  # releases late answers
+        dbs,
+    ]
+    for database in dbs.opened:
+        database.on_announced = shared.waits.task_ended if shared.waits else None
+    cloud = Cloud(settings.base_url, parts, dbs.opened, None)
+    root.app = mounted(apps, lambda: cloud.ready, meters=process_meters, base_url=settings.base_url)
+    root.app = with_page(instrumented(root.app, lab), apps, conf, settings)
+    return Assembly(cloud, root.app, consoles, api, embedded, dbs, real_hosts)
+
+
+def _conductor(conf: Any, api: ApiContext, settings: AllInOne, in_order: Pool | None) -> Conductor:
+    return Conductor(
+        api,
+        WORKFLOWS,
+        ServerRecorder(ActionNotifications(api)),
+        me=conf.host,
+        host=conf.host,
+        on_events=NetworkCache(api).handle_events,
+        settings=_QUIET_ENGINE if settings.temporary or in_order else EngineSettings(threads=_STEP_THREADS),
+        pool=Borrowed(in_order) if in_order else None,
+    )
+
+
+def _embedded_settings(settings: AllInOne, dbs: Databases, process_meters: Meters) -> EmbeddedSettings:
+    return EmbeddedSettings(
+        base_url=settings.base_url,
+        image_dir=settings.image_dir,
+        volume_dir=settings.state_dir / VOLUMES_DIR if settings.real_guests else None,
+        private_cidr=settings.private_cidr,
+        public_cidr=settings.public_cidr,
+        secrets=settings.secrets,
+        open=dbs.open_embedded,
+        reset_admin=settings.reset_admin,
+        meters=process_meters,
+        direct=True,
+        wired=settings.real_guests,
+        starter_images=not settings.real_guests,
+        cheap_hashes=settings.temporary,
+    )
+
+
+def _api_context(
+    conf: Any, dbs: Databases, clients: Clients, passwords: PasswordSeal, bus: LocalBus
+) -> tuple[ApiContext, str, AgentDirectory]:
+    cells, cell1 = _cells(dbs)
+    directory = AgentDirectory(lambda: [cell.database for cell in cells], _down_after(conf))
+    settings = replace(compute_settings.from_conf(conf), only_compute_service=True)
+    api = ApiContext(
+        cells=cells,
+        bus=bus,
+        settings=settings,
+        images=clients.images,
+        network=clients.network,
+        volumes=clients.volumes,
+        placement=clients.placement,
+        identity=clients.identity,
+        accelerators=clients.accelerators,
+        baremetal=clients.baremetal,
+        shares=clients.shares,
+        agent_of=directory.agent_of,
+        resources_of=resource_amounts,
+        passwords=passwords,
+        notifications=notifications.from_conf(conf),
+    )
+    return api, cell1, directory
+
+
+def _placement(dbs: Databases, embedded: Embedded, auth_uri: str, policy: Policy) -> WsgiApp:
+    database, conf = dbs.open_placement()
+    if conf.api.auth_strategy == NOAUTH:
+        raise ConfigError(f"[api] auth_strategy = {NOAUTH} is for a Placement of its own: compute's calls have tokens.")
+    prepare_placement(database)
+    derived.correct_at_start(project_usages.derived_tables(database))
+    app = placement.make_app(
+        database, placement_settings(conf.placement), policy=policy, auth_uri=auth_uri, meters=embedded.settings.meters
+    )
+    return embedded.behind("placement", policy)(app)
+
+
+def _scheduler_api(policy: Policy, api: ApiContext, embedded: Embedded) -> WsgiApp:
+    behind = embedded.behind("scheduler", policy)
+    return scheduler_api.make_app(api, policy, auth_uri=embedded.settings.identity_url, behind=behind)
+
+
+def _metadata_secret(conf: Any, settings: AllInOne) -> str:
+    return metadata_settings.from_conf(conf).secret or settings.secrets.metadata_secret
+
+
+def _metadata(conf: Any, api: ApiContext, secret: str, process_meters: Meters) -> WsgiApp:
+    """All guests have the same address here, so requests need a signature: with the configured secret, or a generated
+    one.
+    """
+    found = metadata_settings.from_conf(conf)
+    app = MetadataApp(api, replace(found, proxy=True, secret=secret))
+    return middleware.pipeline(app, service="metadata", settings=middleware.settings(conf, meters=process_meters))
+
+
+def _control_plane(
+    conf: Any,
+    api: ApiContext,
+    cell1: str,
+    directory: AgentDirectory,
+    used: list[Any],
+    conductor: Conductor,
+    process_meters: Meters,
+) -> list[Any]:
+    """Return the scheduler and the conductor of the only cell, and then `used`, the parts that workflows call."""
+    cells, bus = api.cells, api.bus
+    others = ExternalServices(api.identity, api.network, api.placement)
+    scheduling = make_scheduler(conf, cells, api.placement, others, conf.host)
+    notifier = api.notifications
+    reports = AgentReports(
+        cells.database(cell1),
+        cells.api,
+        cell1,
+        bus,
+        NewHosts.from_conf(conf, all_in_one=True),
+        conductor.agent_seen,
+        directory,
+        resume_guests=api.settings.resume_guests_state_on_host_boot,
+    )
+    drives = config_drive.handlers(api, metadata_settings.from_conf(conf))
+    polled = conf.volume_usage_poll_interval
+    period, reconcilers = api.settings.usage_audit_period, ReconcilerLoop(api, meters=process_meters)
+    more = reports.handlers() | drives | reconcilers.handlers()
+    return [
+        notifier,
+        Heartbeat(cells.database(cell1), conf.host, CONDUCTOR | SCHEDULER, conf.report_interval),
+        *scheduling.parts,
+        Part(lambda: bus.serve("scheduler", scheduling.handlers), bus.close),
+        Part(lambda: journaled_call.release_all(api), lambda: None),  # no other process serves requests
+        Part(lambda: conductor.start(bus, more), conductor.close),
+        reconcilers,
+        *([UsageAuditor(cells.database(cell1), period, notifier)] if conf.instance_usage_audit else []),
+        *([VolumeUsage(api, cells.database(cell1), notifier, polled)] if polled > 0 else []),
+        *used,
+        Part(conductor.engine.poll, lambda: None),  # workflows that were journaled just before the last process ended
+    ]
+
+
+def _real_hosts(conf: Any, settings: AllInOne, api: ApiContext, embedded: Embedded) -> RealHosts:
+    from kilonova.wiring.standalone import ssh_key
+    from kilonova.wiring.standalone.qemu_guests import RealHosts
+
+    ssh_key.register(settings.state_dir, embedded.databases["identity"], api.cells.api)
+    return RealHosts(settings, conf, AgentSources(api.bus, api.images))
+
+
+def _hypervisors(conf: Any, settings: AllInOne, api: ApiContext, real: RealHosts | None) -> tuple[Agent, Part]:
+    """Return an agent for the hypervisors, and the part that runs it."""
+    directory, all_hosts = settings.state_dir, settings.seed is not None or settings.temporary or real is not None
+    driver = real.driver if real else open_driver(conf, directory, AgentSources(api.bus, api.images))
+    if settings.temporary and isinstance(driver, SimulatedDriver):
+        driver.look_each = _LAB_INCIDENTS_EACH
+    identity = agent_identity(directory, "all-in-one", conf.sqlite_synchronous)
+    agent = Agent(identity, api.bus, driver, api.placement, AgentSettings.from_conf(conf), directory)
+    return agent, Part(lambda: _start_agent(agent, all_hosts), lambda: _stop_agent(agent, driver))
+
+
+def _start_agent(agent: Agent, all_hosts: bool) -> None:
+    """all_hosts: wait until Placement has all hosts, and not only the first ones."""
+    deadline = clock.monotonic() + _READY_TIMEOUT
+    agent.start()
+    if not agent.wait_ready(_READY_TIMEOUT):
+        LOG.warning("The hypervisors are not all known after %s seconds", _READY_TIMEOUT)
+    while all_hosts and not agent.settled and clock.monotonic() < deadline:
+        clock.sleep(0.01)
+
+
+def _stop_agent(agent: Agent, driver: Driver) -> None:
+    if isinstance(driver, SimulatedDriver):
+        driver.end_delays()
+    agent.stop()
+    driver.close()
+
+
+def _down_after(conf: Any) -> float:
+    return liveness.down_after(conf.report_interval, conf.service_down_time)
+
+
+def _cells(dbs: Databases) -> tuple[Cells, str]:
+    api = dbs.open_api()
+    prepare(api, api_schema.metadata, "kilonova.db.migrations.api")
+    cell1_url = databases.address(dbs.conf, "database")
+    cell1 = bootstrap_cells(api, databases.cell0_address(dbs.conf), cell1_url, "local:///")
+    bootstrap_flavors(api)
+    cells = Cells(api, dbs.of_cell)
+    for cell in cells.every():
+        connectivity.wait(cell.database)
+        prepare(cell.database, cell_schema.metadata, "kilonova.db.migrations.cell")
+    derived.correct_at_start(derived_tables.of_region(cells))
+    return cells, cell1

@@ -1,0 +1,164 @@
+"""The databases of a cloud in one process: checks their files, and opens them."""
+
+from __future__ import annotations
+
+import logging
+import os
+import shutil
+import threading
+from collections import Counter
+from pathlib import Path
+from typing import Any, Final
+
+from kilonova.conf import databases
+from kilonova.conf.all_in_one import AllInOne
+from kilonova.conf.embedded import SERVICES
+from kilonova.core import ids, threads
+from kilonova.core.errors import Conflict, Unavailable
+from kilonova.sql import connectivity, file_integrity
+from kilonova.sql.address import masked, parse
+from kilonova.sql.engine import Database
+from kilonova.sql.file_integrity import DatabaseFileDamaged
+from kilonova.wiring.standalone import database_templates
+
+LOG = logging.getLogger(__name__)
+
+_FREE_BYTES: Final = 8 * 1024**2  # bytes that a start may write
+
+
+class DiskFull(Unavailable):
+    code = "disk_full"
+    message = "The disk of {path} is full ({free} MB are free): make room for the {wanted} MB that a start needs."
+
+
+class DirectoryUnusable(Conflict):
+    code = "directory_unusable"
+    message = "The directory {path} cannot be used: {reason}. Let this user read and write it."
+
+
+class Databases:
+    """Databases at the URLs in the configuration, or else in files of the state directory. Each is opened once."""
+
+    def __init__(self, settings: AllInOne, conf: Any, placement_conf: Any) -> None:
+        self.conf, self._settings, self._placement_conf = conf, settings, placement_conf
+        self.opened: list[Database] = []
+        self._cloud_id = 0
+        self._thread: threading.Thread | None = None
+
+    # -- files
+
+    def check(self) -> None:
+        """Check directories and files before anything is opened, created or changed.
+
+        Raises DiskFull, DirectoryUnusable, DatabaseFileUnusable, and DatabaseFileDamaged, also for a file that is
+        missing or belongs to another cloud.
+        """
+        self._check_directories()
+        files = self._files()
+        existing = [path for path in files if path.is_file() and path.stat().st_size]
+        marks = {path: file_integrity.cloud_id(path) for path in existing}
+        if files[-1].exists() or any(marks.values()):  # the first start was completed, so all files must exist
+            for path in files:
+                file_integrity.cloud_id(path)
+        known = Counter(filter(None, marks.values())).most_common()
+        self._cloud_id = known[0][0] if known else int(ids.new_hex()[:7], 16) + 1
+        for path, number in marks.items():
+            if number not in (0, self._cloud_id):
+                raise DatabaseFileDamaged(path=str(path), problem="belongs to another cloud")
+            if path.stat().st_size <= file_integrity.SMALL_FILE:
+                file_integrity.check(path)
+
+    def start(self) -> None:
+        """Mark new files with the id of this cloud, and check large ones in a thread, which logs damage."""
+        files = [] if self._settings.temporary else self._files()
+        file_integrity.set_cloud_id(files, self._cloud_id)
+        large = [path for path in files if path.stat().st_size > file_integrity.SMALL_FILE]
+        if large:
+            self._thread = threads.start("database-check", lambda: _check_files(large))
+
+    def stop(self) -> None:
+        """Does nothing: a check that still runs changes nothing."""
+
+    def retire(self) -> None:
+        """Close the databases for good, because their files are about to be replaced or deleted."""
+        for database in self.opened:
+            database.retire()
+
+    def elsewhere(self) -> list[str]:
+        """Return the addresses of the databases that are not files in the cloud's own directory of databases."""
+        own = set(self._settings.database_dir.absolute().glob("*.db"))
+        return [masked(one.url) for one in self.opened if Path(one.url.database or "") not in own]
+
+    def _files(self) -> list[Path]:
+        """Return all SQLite files of the cloud. The last one is that which a first start creates last."""
+        conf, directory = self.conf, self._settings.state_dir
+        urls = [
+            databases.address(conf, "api_database"),
+            databases.cell0_address(conf),
+            databases.address(conf, "database"),
+            databases.address(self._placement_conf, "placement_database"),
+            *(databases.embedded_address(conf, service) for service in SERVICES),
+        ]
+        parsed = [parse(url) for url in urls]
+        named = [Path(url.database or "") for url in parsed if url.get_backend_name() == "sqlite"]
+        return [*named, directory / "guests.db", directory / "agent.db"]
+
+    def _check_directories(self) -> None:
+        for path in (self._settings.state_dir, self._settings.database_dir, self._settings.image_dir):
+            if not path.exists():
+                continue
+            try:
+                os.scandir(path).close()
+            except OSError as error:
+                raise DirectoryUnusable(path=str(path), reason=connectivity.reason(error).lower()) from error
+            if not os.access(path, os.W_OK | os.X_OK):
+                raise DirectoryUnusable(path=str(path), reason="permission denied")
+            free = shutil.disk_usage(path).free
+            if free < _FREE_BYTES:
+                raise DiskFull(path=str(path), free=free >> 20, wanted=_FREE_BYTES >> 20)
+
+    # -- opening
+
+    def open_embedded(self, service: str) -> Database:
+        """Open the database of an embedded service."""
+        return self._open(databases.embedded_address(self.conf, service), service, self.conf, "database")
+
+    def open_placement(self) -> tuple[Database, Any]:
+        """Open Placement's database; returns it with Placement's configuration, which is separate."""
+        conf = self._placement_conf
+        return self._open(databases.address(conf, "placement_database"), "placement", conf, "placement_database"), conf
+
+    def open_api(self) -> Database:
+        """Open the API database."""
+        return self._open(databases.address(self.conf, "api_database"), "api", self.conf, "api_database")
+
+    def of_cell(self, url: str) -> Database:
+        """Open the database of a cell, which may be down."""
+        return self._open(url, "cell", self.conf, "database")
+
+    def _open(self, url: str, schema: str, conf: Any, group: str) -> Database:
+        """Pool options apply to database servers only. Connections to files are cheap, so more of them stay open."""
+        if url.startswith("sqlite"):
+            self.opened.append(self._open_file(url, schema))
+        else:
+            self.opened.append(databases.opener(conf, group)(url))
+            if schema != "cell":
+                connectivity.wait(self.opened[-1])
+        return self.opened[-1]
+
+    def _open_file(self, url: str, schema: str) -> Database:
+        directory, temporary = self._settings.database_dir.absolute(), self._settings.temporary
+        directory.mkdir(parents=True, exist_ok=True)
+        database = Database(url, synchronous=self.conf.sqlite_synchronous, small=temporary)
+        path = Path(database.url.database or "")
+        if path.parent == directory:
+            database_templates.create_missing(path, schema, durable=not temporary)
+        return database
+
+
+def _check_files(paths: list[Path]) -> None:
+    for path in paths:
+        try:
+            file_integrity.check(path)
+        except DatabaseFileDamaged as error:
+            LOG.critical("%s", error.text)

@@ -1,0 +1,209 @@
+"""Lab clouds: temporary clouds beside the main one, each below `/clouds/<id>` of its HTTP server.
+
+Each has its own databases, passwords, threads and simulated hosts, whatever the main cloud is configured to use. They
+end with the process. When a client has taken a cloud with the default options, a spare one starts for the next client.
+"""
+
+from __future__ import annotations
+
+import logging
+import resource
+import shutil
+import threading
+from contextlib import ExitStack, suppress
+from contextvars import copy_context
+from dataclasses import replace
+from typing import Any, Final, NamedTuple
+
+from kilonova.conf.all_in_one import DEFAULT_HOSTS, AllInOne, Secrets
+from kilonova.core import clock, ids, threads, turns
+from kilonova.core.context import preserved
+from kilonova.core.errors import Conflict, NotFound
+from kilonova.lab.controls import LabCloud
+from kilonova.wiring.consoleproxy import own_proxy_options
+from kilonova.wiring.standalone.replaceable_cloud import CloudNotRunning, ReplaceableCloud, not_running
+from kilonova.wiring.standalone.shared_resources import Shared
+
+LOG = logging.getLogger(__name__)
+
+PREFIX: Final = "/clouds"
+MAX_CLOUDS: Final = 250
+_FILES_OF_CLOUD: Final = 50  # open files of a cloud at work
+_FILES_OF_PROCESS: Final = 400  # for the main cloud, the spare one, and the connections of clients
+
+_OWN_SERVICES: Final[dict[str, Any]] = {
+    "compute_driver": "simulated",
+    "api.compute_link_prefix": None,
+    "cinder.endpoint_template": None,
+    "oslo_messaging_notifications.driver": [],
+    "prometheus.enabled": False,
+    **{f"{group}.connection": None for group in ("api_database", "database", "embedded")},
+    **{
+        f"{group}.endpoint_override": None
+        for group in ("placement", "neutron", "glance", "keystone", "cyborg", "ironic", "manila")
+    },
+}
+_NO_QUOTAS: Final = {
+    f"quota.{name}": -1 for name in ("instances", "cores", "ram", "key_pairs", "server_groups", "server_group_members")
+}
+
+
+class NoSuchCloud(NotFound):
+    code, message = "no_such_cloud", "There is no lab cloud {id}. Lab clouds end with the process that serves them."
+
+
+class TooManyClouds(Conflict):
+    code, message = "too_many_clouds", "This process cannot serve more than {limit} lab clouds: {remedy}."
+
+
+class _Running(NamedTuple):
+    cloud: LabCloud
+    app: ReplaceableCloud
+
+
+class LabClouds:
+    """The lab clouds of a process: see `lab.controls.Clouds`. main: the settings of the main cloud. Thread-safe."""
+
+    def __init__(self, main: AllInOne, shared: Shared) -> None:
+        self._main, self._shared, self._directory = main, shared, main.state_dir / "clouds"
+        self._context = copy_context()  # for the clouds' threads, which must not inherit that of a request
+        self._lock = threading.Lock()
+        self._running: dict[str, _Running] = {}
+        self._places_taken = 0  # also by clouds that start
+        self._spare_lock = threading.Lock()  # held while the spare cloud starts
+        self._spare: _Running | None = None
+        self._stopped = False
+
+    def start(self) -> None:
+        """Delete the files of the lab clouds of a process that was killed."""
+        shutil.rmtree(self._directory, ignore_errors=True)
+
+    def stop(self) -> None:
+        """Delete all lab clouds."""
+        self._stopped = True
+        if spare := self._take_spare():
+            _end(spare)
+        for cloud in self.all():
+            with suppress(NoSuchCloud):
+                self.delete(cloud.id)
+
+    def create(self, hosts: int, seed: int | None) -> LabCloud:
+        """Return a new cloud that runs. Raises TooManyClouds and CloudNotRunning."""
+        usual = (hosts, seed) == (DEFAULT_HOSTS, None)
+        self._take_place()
+        try:
+            with turns.interrupted():
+                cloud, app = (self._take_spare() if usual else None) or self._new(hosts, seed)
+        except BaseException:
+            self._free_place()
+            raise
+        cloud = replace(cloud, created_at=clock.utcnow())
+        self._running[cloud.id] = _Running(cloud, app)
+        if usual:
+            with suppress(RuntimeError):  # the system has no thread to give
+                threads.start("spare-cloud", self._start_spare)
+        return cloud
+
+    def all(self) -> list[LabCloud]:
+        """Return the clouds, oldest first."""
+        return [running.cloud for running in list(self._running.values())]
+
+    def get(self, cloud_id: str) -> LabCloud:
+        """Return the description of a cloud. Raises NoSuchCloud."""
+        return self._find(cloud_id).cloud
+
+    def serving(self, cloud_id: str) -> ReplaceableCloud:
+        """Return the application of a cloud. Raises NoSuchCloud."""
+        return self._find(cloud_id).app
+
+    def delete(self, cloud_id: str) -> None:
+        """Stop a cloud and delete its files. Raises NoSuchCloud."""
+        with self._lock:
+            running = self._find(cloud_id)
+            del self._running[cloud_id]
+        self._free_place()
+        with turns.interrupted():
+            _end(running)
+
+    def _find(self, cloud_id: str) -> _Running:
+        found = self._running.get(cloud_id)
+        if found is None:
+            raise NoSuchCloud(id=cloud_id[:64])
+        return found
+
+    def _start_spare(self) -> None:
+        with self._spare_lock, suppress(CloudNotRunning):  # the next client that asks for one is told why
+            if self._spare is None and not self._stopped:
+                self._spare = self._new(DEFAULT_HOSTS, None)
+
+    def _take_spare(self) -> _Running | None:
+        with self._spare_lock:
+            spare, self._spare = self._spare, None
+        return spare
+
+    def _new(self, hosts: int, seed: int | None) -> _Running:
+        cloud_id = ids.secret_bytes(6).hex()
+        settings = self._settings(cloud_id, hosts, seed)
+        try:
+            with preserved():
+                app = self._context.copy().run(self._started, settings)
+        except Exception as error:
+            LOG.exception("A lab cloud could not start")
+            shutil.rmtree(settings.state_dir, ignore_errors=True)
+            raise not_running(error) from error
+        return _Running(LabCloud(cloud_id, clock.utcnow(), settings), app)
+
+    def _settings(self, cloud_id: str, hosts: int, seed: int | None) -> AllInOne:
+        return replace(
+            self._main,
+            state_dir=self._directory / cloud_id,
+            prefix=f"{PREFIX}/{cloud_id}",
+            secrets=Secrets(*(ids.secret_bytes(16).hex() for _ in range(4))),
+            hosts=hosts,
+            seed=seed,
+            temporary=True,
+            real_guests=False,
+        )
+
+    def _started(self, settings: AllInOne) -> ReplaceableCloud:
+        settings.state_dir.mkdir(mode=0o700, parents=True)
+        own = {"state_path": str(settings.database_dir), "simulated.hosts": settings.hosts, "sqlite_synchronous": "off"}
+        options = _OWN_SERVICES | _NO_QUOTAS | own_proxy_options(settings.base_url) | own
+        cloud = ReplaceableCloud(settings, self._shared, options=options)
+        with ExitStack() as on_failure:
+            on_failure.callback(cloud.stop)
+            cloud.start()
+            on_failure.pop_all()
+        return cloud
+
+    def _take_place(self) -> None:
+        with self._lock:
+            files = _raise_file_limit()
+            limit = min(MAX_CLOUDS, max(0, files - _FILES_OF_PROCESS) // _FILES_OF_CLOUD)
+            if self._places_taken >= limit:
+                more_files = f", or let it open more than {files} files (ulimit -n)" if limit < MAX_CLOUDS else ""
+                raise TooManyClouds(limit=limit, remedy=f"delete one{more_files}")
+            self._places_taken += 1
+
+    def _free_place(self) -> None:
+        with self._lock:
+            self._places_taken -= 1
+
+
+def _end(running: _Running) -> None:
+    try:
+        running.app.stop()
+    finally:
+        shutil.rmtree(running.cloud.settings.state_dir, ignore_errors=True)
+
+
+def _raise_file_limit() -> int:
+    """Raise the soft limit of open files as far as all clouds need and the hard limit allows. Returns the limit."""
+    wanted = _FILES_OF_PROCESS + MAX_CLOUDS * _FILES_OF_CLOUD
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    soft, hard = (wanted if one == resource.RLIM_INFINITY else min(one, wanted) for one in limits)
+    if soft < hard:
+        with suppress(OSError, ValueError):  # macOS has a third limit
+            resource.setrlimit(resource.RLIMIT_NOFILE, (hard, limits[1]))
+            return hard
+    return soft
