@@ -33,8 +33,8 @@ from kilonova.placement.policy import rules as placement_rules
 from kilonova.virt.libvirt import properties
 from kilonova.wiring.metrics import TABLES
 from kilonova.workflows.catalogue import WORKFLOWS
-from kilonova.workflows.plan import flatten
-from kilonova.workflows.step import DECLARATIONS, NOTHING, Step
+from kilonova.workflows.engine.state_machine import flatten
+from kilonova.workflows.engine.step import DECLARATIONS, NOTHING, Step
 from tools.interfaces.describe import public_names
 
 FOLDER = Path(__file__).parents[1] / "docs/reference"

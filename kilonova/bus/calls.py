@@ -1,7 +1,7 @@
 """The table of calls: every message between our processes is a row here. Callers and dispatch derive from it.
 
 Messages grow by optional fields only, so that a rolling upgrade works one release apart. Casts may be lost or
-doubled by the transport; whoever needs certainty sends again (see `workflows.engine`) and answers repeats.
+doubled by the transport; whoever needs certainty sends again (see `workflows.engine.engine`) and answers repeats.
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ service's yes and our record of it, the volume would stay reserved for ever. So 
     call.go_on(params)                                               # 3. store the answer and let the workflow run
 
 When the service refuses, step 1 is taken back. When the request dies, or gets no answer, the workflow runs after HOLD_S
-without an answer: its first step is wrapped in `workflows.answered.if_answered`, which fails then, so that the undo
+without an answer: its first step is wrapped in `workflows.steps.request_guard.if_answered`, which fails then, so that the undo
 gives back what the other service may have done. `hold` journals work that needs no claim on a server, and that the
 workflow can do as well as the request: `finish` then takes the place of `go_on`.
 """

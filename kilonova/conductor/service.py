@@ -13,11 +13,11 @@ from kilonova.bus.bus import Bus, Handler
 from kilonova.bus.calls import CommandReport, Event, Events, Wake, command_report
 from kilonova.core.context import Context
 from kilonova.core.pool import Executor
-from kilonova.workflows.engine import Engine
-from kilonova.workflows.engine_context import EngineContext, Recorder
-from kilonova.workflows.engine_settings import EngineSettings
-from kilonova.workflows.step import Workflow
-from kilonova.workflows.timers import Timers
+from kilonova.workflows.engine.context import EngineContext, Recorder
+from kilonova.workflows.engine.engine import Engine
+from kilonova.workflows.engine.settings import EngineSettings
+from kilonova.workflows.engine.step import Workflow
+from kilonova.workflows.engine.timers import Timers
 
 
 class Conductor:

@@ -15,7 +15,7 @@ from kilonova.core import clock
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows.step import AnyRun, Failure
+from kilonova.workflows.engine.step import AnyRun, Failure
 
 _ACTIONS: Final = {CREATE.name: CREATE, **ROWS}
 _EXISTS: Final = NOTIFICATIONS["exists"]

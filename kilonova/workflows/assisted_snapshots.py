@@ -13,9 +13,8 @@ from kilonova.bus.guest_commands import Ticket, VolumeSnapshot, guest_volume_sna
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.assisted_snapshots import AssistedSnapshot
 from kilonova.core.errors import KilonovaError
-from kilonova.workflows import guests
-from kilonova.workflows.commands import command
-from kilonova.workflows.step import (
+from kilonova.workflows.engine.commands import command
+from kilonova.workflows.engine.step import (
     NOTHING,
     TRIES,
     AnyRun,
@@ -28,6 +27,7 @@ from kilonova.workflows.step import (
     Workflow,
     declare,
 )
+from kilonova.workflows.steps import guests
 
 LOG = logging.getLogger(__name__)
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 from kilonova import workflows
 from kilonova.compute.servers.actions import ACTIONS
 from kilonova.db.queries.new_workflow import Order
-from kilonova.workflows.step import DECLARATIONS, Workflow
+from kilonova.workflows.engine.step import DECLARATIONS, Workflow
 
 
 def _find() -> tuple[Workflow[Any, Any], ...]:

@@ -19,12 +19,8 @@ from kilonova.core.request_spec import RequestSpec
 from kilonova.core.server import Server
 from kilonova.db.queries import block_devices, requests, servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows import accelerators, disks, guest_spec, guests, ports, share_access
-from kilonova.workflows.commands import command
-from kilonova.workflows.moves import unshelve
-from kilonova.workflows.moves.confirm import DROP_ORIGINAL
-from kilonova.workflows.preempt import others_end
-from kilonova.workflows.step import (
+from kilonova.workflows.engine.commands import command
+from kilonova.workflows.engine.step import (
     NOTHING,
     TRIES,
     Done,
@@ -37,6 +33,10 @@ from kilonova.workflows.step import (
     Write,
     declare,
 )
+from kilonova.workflows.moves import unshelve
+from kilonova.workflows.moves.confirm import DROP_ORIGINAL
+from kilonova.workflows.steps import accelerators, disks, guest_spec, guests, ports, share_access
+from kilonova.workflows.steps.preempt import others_end
 
 
 class DeleteState(msgspec.Struct, frozen=True, omit_defaults=True):

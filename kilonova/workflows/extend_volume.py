@@ -8,9 +8,9 @@ from kilonova.compute.servers.event_work import ExtendVolume
 from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices
 from kilonova.sql.connection import Connection
-from kilonova.workflows import disks
-from kilonova.workflows.commands import command
-from kilonova.workflows.step import NOTHING, Done, NoState, Outcome, Run, Step, Workflow, declare
+from kilonova.workflows.engine.commands import command
+from kilonova.workflows.engine.step import NOTHING, Done, NoState, Outcome, Run, Step, Workflow, declare
+from kilonova.workflows.steps import disks
 
 ExtendRun = Run[ExtendVolume, NoState]
 

@@ -5,10 +5,8 @@ from __future__ import annotations
 from kilonova.bus.guest_commands import CrashDump, Ticket, guest_crash_dump
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.change_password import PasswordChange
-from kilonova.workflows.answered import if_answered
-from kilonova.workflows.commands import command
-from kilonova.workflows.preempt import change_unless_overridden, others_end
-from kilonova.workflows.step import (
+from kilonova.workflows.engine.commands import command
+from kilonova.workflows.engine.step import (
     NOTHING,
     AnyRun,
     Failure,
@@ -21,6 +19,8 @@ from kilonova.workflows.step import (
     Write,
     declare,
 )
+from kilonova.workflows.steps.preempt import change_unless_overridden, others_end
+from kilonova.workflows.steps.request_guard import if_answered
 
 
 @declare

@@ -20,11 +20,8 @@ from kilonova.compute.servers.port_binding import change_vifs, is_detaching, wit
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows import guests, ports, unreleased
-from kilonova.workflows.answered import if_answered
-from kilonova.workflows.commands import command
-from kilonova.workflows.preempt import these_end
-from kilonova.workflows.step import (
+from kilonova.workflows.engine.commands import command
+from kilonova.workflows.engine.step import (
     NOTHING,
     CommandFailed,
     Done,
@@ -38,6 +35,9 @@ from kilonova.workflows.step import (
     Write,
     declare,
 )
+from kilonova.workflows.steps import guests, ports, unreleased
+from kilonova.workflows.steps.preempt import these_end
+from kilonova.workflows.steps.request_guard import if_answered
 
 AttachRun = Run[AttachInterface, NoState]
 DetachRun = Run[DetachInterface, NoState]

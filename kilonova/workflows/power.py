@@ -16,10 +16,8 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import shares
 from kilonova.core import states
 from kilonova.sql.connection import Connection
-from kilonova.workflows import guest_shares, guest_spec
-from kilonova.workflows.commands import command
-from kilonova.workflows.preempt import change_unless_overridden, others_end
-from kilonova.workflows.step import (
+from kilonova.workflows.engine.commands import command
+from kilonova.workflows.engine.step import (
     NOTHING,
     TRIES,
     AnyRun,
@@ -33,6 +31,8 @@ from kilonova.workflows.step import (
     Write,
     declare,
 )
+from kilonova.workflows.steps import guest_shares, guest_spec
+from kilonova.workflows.steps.preempt import change_unless_overridden, others_end
 
 PowerRun = Run[NoParams, NoState]
 

@@ -20,12 +20,8 @@ from kilonova.compute.servers.rebuild import Rebuild, image_values
 from kilonova.core import clock, states
 from kilonova.db.queries import block_devices, requests, servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows import guest_spec, plugging
-from kilonova.workflows.commands import command
-from kilonova.workflows.guest_spec import server_of
-from kilonova.workflows.image_check import ImageRefused, check_host
-from kilonova.workflows.preempt import change_unless_overridden, others_end
-from kilonova.workflows.step import (
+from kilonova.workflows.engine.commands import command
+from kilonova.workflows.engine.step import (
     NOTHING,
     TRIES,
     AnyRun,
@@ -40,6 +36,10 @@ from kilonova.workflows.step import (
     Write,
     declare,
 )
+from kilonova.workflows.steps import guest_spec, vif_plugging
+from kilonova.workflows.steps.guest_spec import server_of
+from kilonova.workflows.steps.image_check import ImageRefused, check_host
+from kilonova.workflows.steps.preempt import change_unless_overridden, others_end
 
 RebuildRun = Run[Rebuild, Any]
 """A run of this workflow, or of another one that ends with the same steps."""
@@ -132,7 +132,7 @@ def _request(api: ApiContext, run: RebuildRun, ticket: Ticket) -> guest_commands
         new_guest(api, run),
         guest_spec.disks_on_record(api, run),
         keep_ephemeral=run.params.preserve_ephemeral,
-        paused=run.params.stopped or plugging.starts_paused(api, _vifs(run)),
+        paused=run.params.stopped or vif_plugging.starts_paused(api, _vifs(run)),
     )
 
 
@@ -191,7 +191,7 @@ def finish(api: ApiContext, run: RebuildRun) -> Outcome[Any]:
 
 def runs_already(api: ApiContext, run: RebuildRun) -> Done[Any] | None:
     """Ends the step `finish` for a guest that has not started paused."""
-    return None if run.params.stopped or plugging.starts_paused(api, _vifs(run)) else Done()
+    return None if run.params.stopped or vif_plugging.starts_paused(api, _vifs(run)) else Done()
 
 
 def _stop_request(_api: ApiContext, _run: AnyRun, ticket: Ticket) -> Power:
@@ -203,7 +203,7 @@ def _run_request(_api: ApiContext, _run: AnyRun, ticket: Ticket) -> Power:
 
 
 _STOP = command(guest_power, build=_stop_request, host=host_of, seconds=600)
-_RUN = plugging.until_plugged(_vifs, command(guest_power, build=_run_request, host=host_of, seconds=3600))
+_RUN = vif_plugging.until_plugged(_vifs, command(guest_power, build=_run_request, host=host_of, seconds=3600))
 
 
 def rebuilt(api: ApiContext, run: RebuildRun) -> Write:

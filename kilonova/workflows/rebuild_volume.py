@@ -20,23 +20,8 @@ from kilonova.core.errors import KilonovaError
 from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices, servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows import disks, guests, user_token
-from kilonova.workflows.commands import command
-from kilonova.workflows.guest_spec import server_of
-from kilonova.workflows.image_check import ImageRefused, check_host
-from kilonova.workflows.rebuild import (
-    AS_BEFORE,
-    SETTLE,
-    RebuildRun,
-    finish_step,
-    host_of,
-    on_host,
-    rebuilt,
-    set_state,
-    start_anew,
-    take_image,
-)
-from kilonova.workflows.step import (
+from kilonova.workflows.engine.commands import command
+from kilonova.workflows.engine.step import (
     NOTHING,
     TRIES,
     AnyRun,
@@ -51,6 +36,21 @@ from kilonova.workflows.step import (
     Write,
     declare,
 )
+from kilonova.workflows.rebuild import (
+    AS_BEFORE,
+    SETTLE,
+    RebuildRun,
+    finish_step,
+    host_of,
+    on_host,
+    rebuilt,
+    set_state,
+    start_anew,
+    take_image,
+)
+from kilonova.workflows.steps import disks, guests, user_token
+from kilonova.workflows.steps.guest_spec import server_of
+from kilonova.workflows.steps.image_check import ImageRefused, check_host
 
 _EVENT: Final = "volume-reimaged"
 _POLL_S: Final = 30.0  # interval for asking the volume service, in case an event was lost

@@ -11,7 +11,7 @@ from kilonova.compute.servers.actions import WITH_TASK, action_of
 from kilonova.db.queries import actions, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.action_notifications import ActionNotifications
-from kilonova.workflows.step import AnyRun, AnyStep, AnyWorkflow, Failure
+from kilonova.workflows.engine.step import AnyRun, AnyStep, AnyWorkflow, Failure
 
 DELETING = ("deleting", "soft-deleting")
 """Values of task_state that no other workflow overwrites."""

@@ -14,10 +14,8 @@ from kilonova.compute.servers import shares
 from kilonova.compute.servers.rescue import Rescue
 from kilonova.core import clock, states
 from kilonova.sql.connection import Connection
-from kilonova.workflows import guest_shares, guest_spec
-from kilonova.workflows.commands import command
-from kilonova.workflows.preempt import change_unless_overridden, others_end
-from kilonova.workflows.step import (
+from kilonova.workflows.engine.commands import command
+from kilonova.workflows.engine.step import (
     NOTHING,
     TRIES,
     AnyRun,
@@ -31,6 +29,8 @@ from kilonova.workflows.step import (
     Write,
     declare,
 )
+from kilonova.workflows.steps import guest_shares, guest_spec
+from kilonova.workflows.steps.preempt import change_unless_overridden, others_end
 
 _SETTLE = "Waits for a workflow that an administrator has cancelled by resetting the server's state."
 

@@ -11,9 +11,7 @@ from kilonova.compute.servers.shares import ATTACHING, DETACHING, ERROR, INACTIV
 from kilonova.core.server import ServerShare
 from kilonova.db.queries import shares as rows
 from kilonova.sql.connection import Connection
-from kilonova.workflows import guest_shares, guests, share_access
-from kilonova.workflows.preempt import these_end
-from kilonova.workflows.step import (
+from kilonova.workflows.engine.step import (
     NOTHING,
     TRIES,
     Done,
@@ -27,6 +25,8 @@ from kilonova.workflows.step import (
     Write,
     declare,
 )
+from kilonova.workflows.steps import guest_shares, guests, share_access
+from kilonova.workflows.steps.preempt import these_end
 
 ShareRun = Run[OfShare, NoState]
 

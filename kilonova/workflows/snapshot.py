@@ -11,11 +11,7 @@ from kilonova.compute.servers.snapshot import Snapshot
 from kilonova.compute.servers.volume_image import VolumeImage, discard, thaw
 from kilonova.core.errors import Conflict, Forbidden
 from kilonova.db.queries import servers
-from kilonova.workflows import root_image
-from kilonova.workflows.answered import if_answered
-from kilonova.workflows.guest_orders import ended, failed
-from kilonova.workflows.preempt import change_unless_overridden, others_end
-from kilonova.workflows.step import (
+from kilonova.workflows.engine.step import (
     NOTHING,
     TRIES,
     CommandFailed,
@@ -28,6 +24,10 @@ from kilonova.workflows.step import (
     Workflow,
     declare,
 )
+from kilonova.workflows.guest_orders import ended, failed
+from kilonova.workflows.steps import root_image
+from kilonova.workflows.steps.preempt import change_unless_overridden, others_end
+from kilonova.workflows.steps.request_guard import if_answered
 
 LOG = logging.getLogger(__name__)
 

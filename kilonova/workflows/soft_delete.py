@@ -11,12 +11,8 @@ from kilonova.compute.servers import shares
 from kilonova.core import clock, states
 from kilonova.db.queries import requests, servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows import guest_shares, guest_spec, guests
-from kilonova.workflows.answered import if_answered
-from kilonova.workflows.commands import command
-from kilonova.workflows.moves.confirm import DROP_ORIGINAL
-from kilonova.workflows.preempt import change_unless_overridden, others_end
-from kilonova.workflows.step import (
+from kilonova.workflows.engine.commands import command
+from kilonova.workflows.engine.step import (
     NOTHING,
     TRIES,
     AnyRun,
@@ -30,6 +26,10 @@ from kilonova.workflows.step import (
     Write,
     declare,
 )
+from kilonova.workflows.moves.confirm import DROP_ORIGINAL
+from kilonova.workflows.steps import guest_shares, guest_spec, guests
+from kilonova.workflows.steps.preempt import change_unless_overridden, others_end
+from kilonova.workflows.steps.request_guard import if_answered
 
 
 @declare

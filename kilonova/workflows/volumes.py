@@ -19,10 +19,10 @@ from kilonova.compute.servers.attachments import OfVolume
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import block_devices, servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows import disks, guests, unreleased
-from kilonova.workflows.answered import if_answered
-from kilonova.workflows.commands import command
-from kilonova.workflows.step import NOTHING, TRIES, Done, Failure, Run, Step, Workflow, Write, declare
+from kilonova.workflows.engine.commands import command
+from kilonova.workflows.engine.step import NOTHING, TRIES, Done, Failure, Run, Step, Workflow, Write, declare
+from kilonova.workflows.steps import disks, guests, unreleased
+from kilonova.workflows.steps.request_guard import if_answered
 
 
 class VolumeState(msgspec.Struct, frozen=True, omit_defaults=True):

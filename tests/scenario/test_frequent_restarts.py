@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.workflows.housekeeping import Housekeeper
+from kilonova.workflows.engine.housekeeping import Housekeeper
 from tests.scenario.stage import act, becomes, boot, stage
 
 

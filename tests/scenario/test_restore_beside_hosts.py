@@ -7,7 +7,7 @@ import pytest
 
 from kilonova.sql.sqlite_backup import copy_together
 from kilonova.virt.simulated import SimulatedDriver
-from kilonova.workflows import advance
+from kilonova.workflows.engine import advance
 from tests.scenario.stage import NOTHING, act, becomes, boot, create, delete, server_gone, stage
 from tests.support.waiting import TIMEOUT, until
 

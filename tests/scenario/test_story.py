@@ -14,7 +14,7 @@ from kilonova.cmd.main import main
 from kilonova.cmd.support import scheduler_api
 from kilonova.core.errors import Unavailable
 from kilonova.db.queries import journal_history
-from kilonova.workflows import ports
+from kilonova.workflows.steps import ports
 from tests.databases import Places
 from tests.http.compute.cloud import BASE, COMPUTE, Client
 from tests.scenario.stage import Stage, act, becomes, boot, create, delete, flavor, stage

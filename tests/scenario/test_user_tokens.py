@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from kilonova.core import clock
 from kilonova.embedded.identity import tokens
-from kilonova.workflows import user_token
+from kilonova.workflows.steps import user_token
 from tests.http.compute.cloud import login
 from tests.scenario.stage import IMAGE, act, becomes, boot, create, image, stage
 from tests.scenario.test_admin_password import holders

@@ -52,7 +52,7 @@ from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 from kilonova.virt.driver import GuestState
 from kilonova.workflows.catalogue import WORKFLOWS
-from kilonova.workflows.engine_settings import EngineSettings
+from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.recorder import ServerRecorder
 from tests.sim.hypervisors import EFFECT, Hypervisors
 from tests.sim.turns import Process, SimulatedClock, Turns, caller, current

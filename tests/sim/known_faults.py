@@ -18,7 +18,7 @@ from kilonova.core.context import Context
 from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices
 from kilonova.workflows.catalogue import WORKFLOWS
-from kilonova.workflows.step import Step
+from kilonova.workflows.engine.step import Step
 from tests.sim import cloud
 from tests.workflows.harness import _changed
 

@@ -145,7 +145,8 @@ def test_6_threads_are_started_where_they_are_supervised() -> None:
         for node in ast.walk(tree)
         if isinstance(node, ast.Call | ast.ClassDef)
         for expression in ([node.func] if isinstance(node, ast.Call) else node.bases)
-        if bare.search(made := dotted(expression)) and made != "Timer"  # workflows/timers.py has a class of that name
+        if bare.search(made := dotted(expression))
+        and made != "Timer"  # workflows/engine/timers.py has a class of that name
     ]
     assert astray == []
 

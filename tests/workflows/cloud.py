@@ -61,8 +61,8 @@ from kilonova.sql.migrate import prepare
 from kilonova.virt.driver import GuestState
 from kilonova.virt.simulated import SimulatedDriver
 from kilonova.workflows.catalogue import WORKFLOWS
+from kilonova.workflows.engine.step import Workflow
 from kilonova.workflows.recorder import ServerRecorder
-from kilonova.workflows.step import Workflow
 from tests.workflows.cyborg import Cyborg
 from tests.workflows.folders import quick_folder
 from tests.workflows.harness import (

@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from kilonova.compute.servers.actions import ACTIONS, ROWS
 from kilonova.workflows.catalogue import WORKFLOWS
-from kilonova.workflows.step import NOTHING, Alternates, AnyStep, AnyWorkflow, Done
+from kilonova.workflows.engine.step import NOTHING, Alternates, AnyStep, AnyWorkflow, Done
 from tests.workflows.checkpoint import Checkpoint, save
 from tests.workflows.cloud import Cloud
 from tests.workflows.harness import Injected, _flat, expire_leases

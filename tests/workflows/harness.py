@@ -33,11 +33,11 @@ from kilonova.core.context import preserved
 from kilonova.db.queries import journal as sql
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
-from kilonova.workflows.engine import Engine
-from kilonova.workflows.engine_context import Recorder, SilentRecorder
-from kilonova.workflows.engine_settings import EngineSettings
-from kilonova.workflows.step import Alternates, Done, Step, Workflow
-from kilonova.workflows.timers import Heap, Timer
+from kilonova.workflows.engine.context import Recorder, SilentRecorder
+from kilonova.workflows.engine.engine import Engine
+from kilonova.workflows.engine.settings import EngineSettings
+from kilonova.workflows.engine.step import Alternates, Done, Step, Workflow
+from kilonova.workflows.engine.timers import Heap, Timer
 
 When = Literal["before", "after", "effect"]
 

@@ -22,7 +22,7 @@ from kilonova.core.context import Context, from_message, preserved
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import Server
 from kilonova.embedded.network.host_bandwidth import HostBandwidth
-from kilonova.workflows.step import NOTHING, Done, Step
+from kilonova.workflows.engine.step import NOTHING, Done, Step
 from tests.workflows.census import assert_stable, volumes
 from tests.workflows.cloud import Cloud
 from tests.workflows.harness import Crash, Faults, When

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from kilonova.db import cell_schema
-from kilonova.workflows.step import Failure
+from kilonova.workflows.engine.step import Failure
 from tests.databases import KINDS, Shared
 from tests.workflows.harness import (
     Faults,

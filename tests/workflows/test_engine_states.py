@@ -16,8 +16,8 @@ from kilonova.bus import calls
 from kilonova.conductor.service import Conductor
 from kilonova.core import clock
 from kilonova.db.queries import journal as sql
-from kilonova.workflows.engine import Engine
-from kilonova.workflows.engine_context import SilentRecorder
+from kilonova.workflows.engine.context import SilentRecorder
+from kilonova.workflows.engine.engine import Engine
 from tests.workflows.harness import (
     Crash,
     Faults,

@@ -16,9 +16,9 @@ from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices
-from kilonova.workflows import build
 from kilonova.workflows.catalogue import WORKFLOWS
-from kilonova.workflows.step import NOTHING, NoParams, NoState, Step, Workflow
+from kilonova.workflows.create import build
+from kilonova.workflows.engine.step import NOTHING, NoParams, NoState, Step, Workflow
 from tests.workflows import faults
 from tests.workflows.faults import DELETE, disturb, overrides_of
 from tests.workflows.walk import Walk

@@ -21,7 +21,7 @@ from kilonova.db import cell_schema
 from kilonova.db.queries import block_devices
 from kilonova.embedded.network.tables import PORTS
 from kilonova.embedded.resource import lists
-from kilonova.workflows import accelerators
+from kilonova.workflows.steps import accelerators
 from tests.workflows import moving
 from tests.workflows.census import allocations, assert_stable, attachments, guests, living, ports, volumes
 from tests.workflows.cloud import PROJECT, QUOTAS

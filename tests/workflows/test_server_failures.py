@@ -402,7 +402,7 @@ def test_room_that_could_not_be_given_back_for_an_outage_is_given_back_later(clo
 
 def test_a_build_that_was_handed_over_goes_on_when_the_hand_over_then_fails(clouds: Callable[..., Cloud]) -> None:
     cloud = clouds()
-    from kilonova.workflows import boot as module
+    from kilonova.workflows.create import boot as module
 
     release_builds, module._release_builds = module._release_builds, _refuse_once(module._release_builds)
     try:

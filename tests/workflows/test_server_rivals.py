@@ -10,8 +10,8 @@ import pytest
 from kilonova.compute.servers import device_volumes
 from kilonova.core.request_spec import RequestSpec
 from kilonova.db.queries import requests, servers
-from kilonova.workflows import boot as booting
-from kilonova.workflows import disks, ports
+from kilonova.workflows.create import boot as booting
+from kilonova.workflows.steps import disks, ports
 from tests.workflows.census import assert_stable, living
 from tests.workflows.cloud import Cloud
 from tests.workflows.stories import boot, from_volume, remove, tell, tidy, volume

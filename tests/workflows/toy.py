@@ -16,10 +16,10 @@ from kilonova.db import cell_schema
 from kilonova.db.queries import journal as sql
 from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.sql.engine import Database
-from kilonova.workflows.commands import command
-from kilonova.workflows.engine import Engine
-from kilonova.workflows.engine_context import AgentAddress
-from kilonova.workflows.step import NOTHING, Alternates, Done, Failure, Outcome, Parked, Run, Step, Workflow
+from kilonova.workflows.engine.commands import command
+from kilonova.workflows.engine.context import AgentAddress
+from kilonova.workflows.engine.engine import Engine
+from kilonova.workflows.engine.step import NOTHING, Alternates, Done, Failure, Outcome, Parked, Run, Step, Workflow
 from tests.workflows.harness import Faults, FaultyDatabase, ManualPool, Stage
 
 CELL = "cell1"

@@ -17,7 +17,7 @@ from kilonova.compute.servers.actions import ROWS, Action
 from kilonova.core import states
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.embedded.volumes.volumes import POOLS
-from kilonova.workflows.step import AnyWorkflow
+from kilonova.workflows.engine.step import AnyWorkflow
 from tests.workflows import live_stories, moving
 from tests.workflows.cloud import HOSTS, Cloud
 from tests.workflows.image_requests import create_backup, create_image

@@ -15,10 +15,10 @@ from typing import Any, Final
 from kilonova.api.scheduler.answers import answer, owner_answer
 from kilonova.core import clock
 from kilonova.core.decision import Decision, Outcome
-from kilonova.workflows.plan import CANCELLED
-from kilonova.workflows.step import COMMAND, ENDED
-from kilonova.workflows.story import RUNNING, ActionStory, milliseconds
-from kilonova.workflows.timeline import POLLING, Activity, Period
+from kilonova.workflows.engine.state_machine import CANCELLED
+from kilonova.workflows.engine.step import COMMAND, ENDED
+from kilonova.workflows.engine.timeline import POLLING, Activity, Period
+from kilonova.workflows.server_timeline import RUNNING, ActionStory, milliseconds
 
 _AWAITED: Final = {
     COMMAND: "the host",

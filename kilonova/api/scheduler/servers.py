@@ -15,7 +15,7 @@ from kilonova.core.errors import KilonovaError
 from kilonova.http.fields import Arr, Raw
 from kilonova.http.op import Op, Request
 from kilonova.http.response_types import DECIMAL, FLAG, NUMBER, NUMBER_OR_NONE, TEXT, TEXT_OR_NONE, whole
-from kilonova.workflows import story
+from kilonova.workflows import server_timeline
 
 ServerRequest = Request[ApiContext, FoundServer]
 
@@ -23,7 +23,10 @@ ServerRequest = Request[ApiContext, FoundServer]
 def show_story(req: ServerRequest) -> dict[str, Any]:
     """Show the latest actions on a server on a time axis: decisions, steps, waits, retries and undo."""
     server, internals = req.target.server, req.allowed(STORY_INTERNALS, req.target)
-    told = [server_story.document(one, server.uuid, internals=internals) for one in story.read(req.api, req.target)]
+    told = [
+        server_story.document(one, server.uuid, internals=internals)
+        for one in server_timeline.read(req.api, req.target)
+    ]
     return {"story": {"server": server.uuid, "name": server.display_name, "status": server.status, "actions": told}}
 
 

@@ -2,7 +2,7 @@
 
 One transaction claims the server, cancels the workflows that the action overrides, records the instance action and
 journals the workflow. The last accepted action wins: a cancelled workflow leaves task_state alone, the new one waits
-for its end (`workflows.preempt`), and agents refuse its commands (`bus.guest_commands.Ticket`). A cancelled move that
+for its end (`workflows.steps.preempt`), and agents refuse its commands (`bus.guest_commands.Ticket`). A cancelled move that
 cannot go back still records where the guest is, so the new workflow must read the server again after that wait.
 """
 

@@ -24,7 +24,7 @@ from kilonova.core.server import Server, ServerExtra
 
 
 class Failure(Protocol):
-    """Why a workflow failed; see `workflows.step.Failure`."""
+    """Why a workflow failed; see `workflows.engine.step.Failure`."""
 
     @property
     def step(self) -> str: ...

@@ -12,7 +12,7 @@ from kilonova.cells.cells import API
 from kilonova.compute.api_context import ApiContext
 from kilonova.db.queries import journal_history, repair_evidence, requests, servers
 from kilonova.db.queries.repair_evidence import JournalEntry
-from kilonova.workflows import unreleased
+from kilonova.workflows.steps import unreleased
 
 
 def workflows_of(api: ApiContext, server: str) -> list[JournalEntry]:

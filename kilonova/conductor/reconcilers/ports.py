@@ -28,7 +28,7 @@ from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.core import ids
 from kilonova.db.queries import leftovers, servers
 from kilonova.db.queries.leftovers import Quiet, Standing
-from kilonova.workflows.moves.alignment import bind_ports
+from kilonova.workflows.moves.sync_services import bind_ports
 
 _HOSTS = 100  # whose ports are compared at a time
 _FIELDS = ["id", "device_id", "device_owner", "binding:host_id", "binding:profile", "dns_name"]

@@ -11,7 +11,7 @@ from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.core.server import ServerShare
 from kilonova.db.queries import shares as rows
 from kilonova.sql.engine import Database
-from kilonova.workflows import share_access
+from kilonova.workflows.steps import share_access
 
 
 def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:

@@ -20,7 +20,7 @@ from kilonova.core.errors import Conflict
 from kilonova.core.server import BlockDevice, Server
 from kilonova.db.queries import block_devices, servers
 from kilonova.db.queries.leftovers import Attached
-from kilonova.workflows import disks
+from kilonova.workflows.steps import disks
 
 LOG = logging.getLogger(__name__)
 

@@ -18,7 +18,7 @@ class Order(msgspec.Struct, frozen=True, omit_defaults=True):
     row: name in the table of actions. action, event: names of the instance action and its event. host: the server's at
     that moment. overrides: ids of the workflows that this one has cancelled; None in journals of release 0.1.0.
     answered: False until the request knows the answer of a service that it calls (`compute.journaled_call`).
-    sealed_token: the user's, encrypted (`workflows.user_token`).
+    sealed_token: the user's, encrypted (`workflows.steps.user_token`).
     """
 
     row: str = ""

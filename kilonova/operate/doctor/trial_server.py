@@ -14,8 +14,9 @@ from kilonova.operate.doctor.endpoints import service_token_roles
 from kilonova.operate.doctor.report import Caution, Problem, Report, finding_of
 from kilonova.operate.doctor.trial_resources import Resources
 from kilonova.sql.engine import Database
-from kilonova.workflows import plan, plugging
-from kilonova.workflows.run import now_ms
+from kilonova.workflows.engine import state_machine
+from kilonova.workflows.engine.run import now_ms
+from kilonova.workflows.steps import vif_plugging
 
 _PLUGGED: Final = "network-vif-plugged"
 _EVENTS: Final = "[nova] and [DEFAULT] notify_nova_on_port_{}_changes in neutron.conf"
@@ -108,7 +109,7 @@ class _Trial:
             raise Problem("Kilonova has not learnt of a port's new address: Neutron's events do not arrive.")
         if not self._conf.vif_plugging_timeout:
             return f"network-changed has arrived; {_PLUGGED} is not awaited"
-        if (waited := max(self._waits_for_plugging(), default=0.0)) >= plugging.POLL_S:
+        if (waited := max(self._waits_for_plugging(), default=0.0)) >= vif_plugging.POLL_S:
             details = f"The server has waited {waited:.0f} seconds for {_PLUGGED}. It is late, or is not sent."
             raise Caution(details, _EVENTS.format("status"))
         return f"{_PLUGGED} and network-changed have arrived"
@@ -131,8 +132,8 @@ class _Trial:
         """Yield the seconds of each wait, from the timelines of the server's workflows."""
         for cell in self._cells:
             for row in journal_history.latest(cell, journal.tables_in(cell_schema.metadata), self._server, 5):
-                log = plan.decode(row.log)
-                for period in (*log.timeline, plan.period(log, "", "", now_ms())):
+                log = state_machine.decode(row.log)
+                for period in (*log.timeline, state_machine.period(log, "", "", now_ms())):
                     waits = period.activity.waits if period.activity else ()
                     end = period.start + period.milliseconds
                     yield from ((end - since) / 1000 for event, since in waits if event == _PLUGGED)

@@ -72,7 +72,7 @@ from kilonova.wiring.standalone.shared_resources import Shared
 from kilonova.wiring.webui import with_page
 from kilonova.workflows.action_notifications import ActionNotifications
 from kilonova.workflows.catalogue import WORKFLOWS
-from kilonova.workflows.engine_settings import EngineSettings
+from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.recorder import ServerRecorder
 
 if TYPE_CHECKING:

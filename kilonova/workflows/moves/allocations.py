@@ -9,7 +9,7 @@ from kilonova.clients.rest import Doc
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.port_resources import Resources
 from kilonova.core.server import Server
-from kilonova.workflows.boot import ClaimedTwice
+from kilonova.workflows.create.boot import ClaimedTwice
 
 
 def amounts(document: Doc) -> Resources:

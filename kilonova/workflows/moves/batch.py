@@ -30,7 +30,7 @@ from kilonova.db.queries import migrations, move_batches, servers
 from kilonova.db.queries.migrations import Migration
 from kilonova.db.queries.move_batches import Batch, Member
 from kilonova.sql.connection import Connection
-from kilonova.workflows.step import (
+from kilonova.workflows.engine.step import (
     NOTHING,
     TRIES,
     Done,

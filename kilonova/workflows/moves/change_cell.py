@@ -18,9 +18,9 @@ from kilonova.core.context import Context
 from kilonova.core.errors import NotFound, TryAgain
 from kilonova.db.queries import journal, requests, server_rows, servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows.advance import Cancelled
-from kilonova.workflows.preempt import InTheWay, change_unless_overridden, earlier_ones_end, overridden
-from kilonova.workflows.step import NOTHING, TRIES, Done, Failure, NoState, Run, Step, Workflow, Write, declare
+from kilonova.workflows.engine.advance import Cancelled
+from kilonova.workflows.engine.step import NOTHING, TRIES, Done, Failure, NoState, Run, Step, Workflow, Write, declare
+from kilonova.workflows.steps.preempt import InTheWay, change_unless_overridden, earlier_ones_end, overridden
 
 CellRun = Run[ChangeCell, NoState]
 

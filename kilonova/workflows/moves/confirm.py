@@ -15,9 +15,8 @@ from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import group_hosts, migrations, servers
 from kilonova.db.queries.migrations import Migration
 from kilonova.sql.connection import Connection
-from kilonova.workflows import guests
-from kilonova.workflows.commands import Build
-from kilonova.workflows.step import (
+from kilonova.workflows.engine.commands import Build
+from kilonova.workflows.engine.step import (
     NOTHING,
     AnyRun,
     AnyStep,
@@ -32,6 +31,7 @@ from kilonova.workflows.step import (
     Write,
     declare,
 )
+from kilonova.workflows.steps import guests
 
 _VM_STATES: Final = {states.RUNNING: states.ACTIVE, states.POWER_PAUSED: states.PAUSED}
 

@@ -14,9 +14,7 @@ from kilonova.compute.servers import boot_devices
 from kilonova.compute.servers.port_binding import Vif, with_current_networks
 from kilonova.core.server import BlockDevice, Server, ServerShare
 from kilonova.db.queries import block_devices
-from kilonova.workflows import disks, guest_shares, guests, ports, share_access
-from kilonova.workflows.guest_spec import server_of
-from kilonova.workflows.moves.alignment import align_volumes, bind_ports, compensated
+from kilonova.workflows.engine.step import TRIES, Done, Outcome, Step
 from kilonova.workflows.moves.state import (
     MoveRun,
     MoveState,
@@ -26,7 +24,9 @@ from kilonova.workflows.moves.state import (
     source_host,
     source_of,
 )
-from kilonova.workflows.step import TRIES, Done, Outcome, Step
+from kilonova.workflows.moves.sync_services import align_volumes, bind_ports, compensated
+from kilonova.workflows.steps import disks, guest_shares, guests, ports, share_access
+from kilonova.workflows.steps.guest_spec import server_of
 
 _SHARE_ADDRESS: Final = "share_address"  # note: of the destination
 

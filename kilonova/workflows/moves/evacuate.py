@@ -15,15 +15,8 @@ from kilonova.compute.servers.moves import Move
 from kilonova.core import clock, states
 from kilonova.core.errors import Conflict
 from kilonova.db.queries import migrations
-from kilonova.workflows.commands import command
-from kilonova.workflows.moves import arrival
-from kilonova.workflows.moves.alignment import align_volumes, compensated, hold_hosts
-from kilonova.workflows.moves.arrival import ACCELERATORS, PLUG, RUN, SPAWN, SWITCH
-from kilonova.workflows.moves.connections import CONNECT
-from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, on_each_host
-from kilonova.workflows.moves.state import MoveRun, MoveState, destination_host, record, source_host
-from kilonova.workflows.rebuild import on_host
-from kilonova.workflows.step import (
+from kilonova.workflows.engine.commands import command
+from kilonova.workflows.engine.step import (
     NOTHING,
     TRIES,
     Done,
@@ -35,6 +28,13 @@ from kilonova.workflows.step import (
     Write,
     declare,
 )
+from kilonova.workflows.moves import finish_on_destination
+from kilonova.workflows.moves.connections import CONNECT
+from kilonova.workflows.moves.finish_on_destination import ACCELERATORS, PLUG, RUN, SPAWN, SWITCH
+from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, on_each_host
+from kilonova.workflows.moves.state import MoveRun, MoveState, destination_host, record, source_host
+from kilonova.workflows.moves.sync_services import align_volumes, compensated, hold_hosts
+from kilonova.workflows.rebuild import on_host
 
 _DETACHED = "source_detached"  # note
 _CHECK_EACH_S = 5.0  # a host that has just died looks alive until its last heartbeat is old enough
@@ -107,7 +107,7 @@ def fence(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     outcome = _SWITCH_OFF(api, run) if agent is not None and agent.alive else None
     if isinstance(outcome, Parked):
         return Parked(outcome.waits, _CHECK_EACH_S)
-    arrival.release_source_accelerators(api, run)
+    finish_on_destination.release_source_accelerators(api, run)
     return Done(write=record(run, status="pre-migrating"))
 
 
@@ -121,20 +121,20 @@ def run_alone(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
 
 def release(api: ApiContext, run: MoveRun) -> None:
     """Release what the server had on its old host."""
-    arrival.disconnect_source(api, run)
+    finish_on_destination.disconnect_source(api, run)
     api.placement.delete_allocations(run.params.migration)
     hold_hosts(api, run.state.group, run.subject, destination_host(run))
 
 
 def evacuated(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> Write:
     """Return the server is ACTIVE or STOPPED on its new host."""
-    values = arrival.state_after(run, failure) | {"launched_at": clock.utcnow()}
-    return arrival.end_task(api, run, values, record(run, status="done"))
+    values = finish_on_destination.state_after(run, failure) | {"launched_at": clock.utcnow()}
+    return finish_on_destination.end_task(api, run, values, record(run, status="done"))
 
 
 def evacuated_with_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
     """Return the server is on its new host, in ERROR if its guest does not run."""
-    arrival.try_once(api, run, release)
+    finish_on_destination.try_once(api, run, release)
     return evacuated(api, run, failure)
 
 
@@ -146,4 +146,4 @@ def not_evacuated(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
     unscheduled = not run.state.selections
     kept = failure.code in ("cancelled", LeftAlready.code) or (unscheduled and run.params.forced)
     values = {} if kept else {"vm_state": states.ERROR}
-    return arrival.end_task(api, run, values, record(run, status="error" if unscheduled else "failed"))
+    return finish_on_destination.end_task(api, run, values, record(run, status="error" if unscheduled else "failed"))

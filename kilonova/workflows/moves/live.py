@@ -13,14 +13,14 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.moves import Move
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows import guests, plugging
-from kilonova.workflows.moves import arrival, live_connections, live_guest
-from kilonova.workflows.moves.alignment import compensated, hold_hosts
+from kilonova.workflows.engine.state_machine import CANCELLED
+from kilonova.workflows.engine.step import NOTHING, TRIES, Failure, Outcome, Step, Workflow, Write, declare
+from kilonova.workflows.moves import finish_on_destination, live_connections, live_guest
 from kilonova.workflows.moves.live_guest import GuestLost, has_left
 from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, on_each_host, unschedule
 from kilonova.workflows.moves.state import MoveRun, MoveState, MoveStep, destination_host, record
-from kilonova.workflows.plan import CANCELLED
-from kilonova.workflows.step import NOTHING, TRIES, Failure, Outcome, Step, Workflow, Write, declare
+from kilonova.workflows.moves.sync_services import compensated, hold_hosts
+from kilonova.workflows.steps import guests, vif_plugging
 
 
 @declare
@@ -103,7 +103,7 @@ def _preparations() -> tuple[MoveStep, ...]:
 def plug(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     """Announce the migration, and wait for network-vif-plugged if the options say so. Raises VifsNotPlugged."""
     live_connections.announce(api, run)
-    wait = plugging.until_plugged(live_connections.awaited_vifs, lambda _api, _run: None)
+    wait = vif_plugging.until_plugged(live_connections.awaited_vifs, lambda _api, _run: None)
     return wait(api, run) if api.settings.live_migration_wait_for_vif_plug else None
 
 
@@ -131,7 +131,9 @@ def ended(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> Writ
         if lost and code == CANCELLED:  # for which the recorder adds no fault
             servers.add_fault(connection, run.subject, 500, GuestLost.message, "", None)
 
-    return arrival.end_task(api, run, values, record(run, status="error" if lost else _status(run, code)), explain)
+    return finish_on_destination.end_task(
+        api, run, values, record(run, status="error" if lost else _status(run, code)), explain
+    )
 
 
 def _status(run: MoveRun, code: str) -> str:

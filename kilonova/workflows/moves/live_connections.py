@@ -19,11 +19,11 @@ from kilonova.compute.servers.port_binding import Vif
 from kilonova.core.errors import Invalid
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
-from kilonova.workflows.guest_spec import server_of
-from kilonova.workflows.moves.alignment import align_volumes, bind_ports, check_idle
+from kilonova.workflows.engine.step import Done
 from kilonova.workflows.moves.connections import attach_volumes, server_at_destination
 from kilonova.workflows.moves.state import MoveRun, MoveState, destination_host, source_host
-from kilonova.workflows.step import Done
+from kilonova.workflows.moves.sync_services import align_volumes, bind_ports, check_idle
+from kilonova.workflows.steps.guest_spec import server_of
 
 _AWAITED: Final = "awaited"  # key of a vif in the state of the workflow
 

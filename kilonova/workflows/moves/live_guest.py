@@ -21,11 +21,11 @@ from kilonova.core import states
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows import guests
-from kilonova.workflows.advance import Cancelled
-from kilonova.workflows.moves import arrival, live_connections
+from kilonova.workflows.engine.advance import Cancelled
+from kilonova.workflows.engine.step import CommandFailed, Done, Outcome, Parked
+from kilonova.workflows.moves import finish_on_destination, live_connections
 from kilonova.workflows.moves.state import MoveRun, MoveState, destination_host, record, selection_of, source_host
-from kilonova.workflows.step import CommandFailed, Done, Outcome, Parked
+from kilonova.workflows.steps import guests
 
 # Notes. Undo functions learn these facts, too, and cannot add to the state.
 _LEFT: Final = "left"  # the source's last Progress
@@ -85,8 +85,8 @@ def _described(_api: ApiContext, _run: MoveRun, result: dict[str, Any]) -> Done[
 
 
 def _offer(api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Offer:
-    guest = arrival.guest_at_destination(api, run)
-    claimed = (selection_of(run).limits, arrival.device_providers(run, guest))
+    guest = finish_on_destination.guest_at_destination(api, run)
+    claimed = (selection_of(run).limits, finish_on_destination.device_providers(run, guest))
     return live.Offer(ticket, run.params.migration, guest, *claimed, run.state.description)
 
 
@@ -142,7 +142,7 @@ def _follow(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
         if run.event(name, key) is not None and name not in run.notes:
             run.note(name, True)
     if live.POST_COPY in run.notes:
-        arrival.try_once(api, run, live_connections.activate)
+        finish_on_destination.try_once(api, run, live_connections.activate)
     outcome = _send(api, _WithTicket(run, "migrate"))  # one command for do and undo, so there is one verdict
     if not isinstance(outcome, Parked):
         return outcome
@@ -174,11 +174,11 @@ def _left(api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveSta
     """The guest has left: its traffic and the server's row follow, even if a later action has taken the server."""
     if not has_left(run):
         run.note(_LEFT, result)
-    arrival.try_once(api, run, live_connections.activate)
+    finish_on_destination.try_once(api, run, live_connections.activate)
 
     def write(connection: Connection) -> None:
         servers.lock(connection, run.subject)
-        arrival.write_destination(connection, run)
+        finish_on_destination.write_destination(connection, run)
         record(run, status="post-migrating", **result.get("amounts", {}))(connection)
 
     return Done(write=write)
@@ -205,7 +205,9 @@ def _landed(_api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[Move
 
 
 def _withdraw(_api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Withdraw:
-    disks = run.state.source_disks if ticket.host == source_host(run) else arrival.disks_at_destination(run)
+    disks = (
+        run.state.source_disks if ticket.host == source_host(run) else finish_on_destination.disks_at_destination(run)
+    )
     return live.Withdraw(ticket, run.params.migration, disks)
 
 

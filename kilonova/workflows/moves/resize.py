@@ -36,12 +36,20 @@ from kilonova.core.location import Location
 from kilonova.core.pci.requests import from_text
 from kilonova.db.queries import requests, servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows import guest_shares, guest_spec, guests
-from kilonova.workflows.guest_spec import server_of
-from kilonova.workflows.moves import allocations, arrival
-from kilonova.workflows.moves.alignment import compensated, hold_hosts
-from kilonova.workflows.moves.arrival import PLUG, RUN, SWITCH
+from kilonova.workflows.engine.step import (
+    NOTHING,
+    CommandFailed,
+    Done,
+    Failure,
+    Outcome,
+    Step,
+    Workflow,
+    Write,
+    declare,
+)
+from kilonova.workflows.moves import allocations, finish_on_destination
 from kilonova.workflows.moves.connections import CONNECT
+from kilonova.workflows.moves.finish_on_destination import PLUG, RUN, SWITCH
 from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, on_each_host
 from kilonova.workflows.moves.state import (
     MoveRun,
@@ -53,7 +61,9 @@ from kilonova.workflows.moves.state import (
     source_host,
     source_of,
 )
-from kilonova.workflows.step import NOTHING, CommandFailed, Done, Failure, Outcome, Step, Workflow, Write, declare
+from kilonova.workflows.moves.sync_services import compensated, hold_hosts
+from kilonova.workflows.steps import guest_shares, guest_spec, guests
+from kilonova.workflows.steps.guest_spec import server_of
 
 _COPY_S = 24 * 3600.0  # large disks take hours, and an agent that is down is noticed within minutes
 
@@ -93,7 +103,7 @@ def resize() -> Workflow[Move, MoveState]:
         RUN,
         Step(
             "release",
-            compensated(arrival.disconnect_source),
+            compensated(finish_on_destination.disconnect_source),
             NOTHING,
             why="The source loses volumes and shares. It keeps the original guest, and the room for it.",
             tries=10,
@@ -175,17 +185,17 @@ def _packed(_api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[Move
 
 
 def _unpack(api: ApiContext, run: MoveRun, ticket: Ticket) -> Unpack:
-    guest = arrival.guest_at_destination(api, run)
-    claimed = (selection_of(run).limits, arrival.device_providers(run, guest))
+    guest = finish_on_destination.guest_at_destination(api, run)
+    claimed = (selection_of(run).limits, finish_on_destination.device_providers(run, guest))
     return Unpack(ticket, run.params.migration, guest, run.state.packed, not run.params.stopped, *claimed)
 
 
 def _unpacked(api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
-    return Done(arrival.keep_topology(api, run, result).state, record(run, status="post-migrating"))
+    return Done(finish_on_destination.keep_topology(api, run, result).state, record(run, status="post-migrating"))
 
 
 def _discard_new_copy(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Discard:
-    return Discard(ticket, run.params.migration, "copy", arrival.disks_at_destination(run))
+    return Discard(ticket, run.params.migration, "copy", finish_on_destination.disks_at_destination(run))
 
 
 def _discard_old_copy(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Discard:
@@ -193,12 +203,12 @@ def _discard_old_copy(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Discard
 
 
 def _activate_original(api: ApiContext, run: MoveRun, ticket: Ticket) -> Activate:
-    guest = None if run.params.stopped else arrival.guest_at_destination(api, run)
+    guest = None if run.params.stopped else finish_on_destination.guest_at_destination(api, run)
     return Activate(ticket, run.params.migration, "original", guest, paused=True)
 
 
 def _stop_original(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Power:
-    volumes = tuple(disk for disk in arrival.disks_at_destination(run) if disk.volume_id)
+    volumes = tuple(disk for disk in finish_on_destination.disks_at_destination(run) if disk.volume_id)
     return Power(ticket, "shutdown", 0, shares=run.state.mounts, disks=volumes, if_there=True)
 
 
@@ -221,7 +231,7 @@ def restart_source(version: Version, api: ApiContext, run: MoveRun) -> Outcome[M
 def release_copy(api: ApiContext, run: MoveRun) -> None:
     """Release what the server had on the host of its copy."""
     back = destination_of(run)
-    arrival.disconnect_source(api, run)
+    finish_on_destination.disconnect_source(api, run)
     allocations.assign(api, server_of(api, run), {run.params.migration: {}, run.subject: back.allocations})
     hold_hosts(api, run.state.group, run.subject, back.host)
 
@@ -232,7 +242,7 @@ def release_copy(api: ApiContext, run: MoveRun) -> None:
 def resized(api: ApiContext, run: MoveRun, power_state: int | None = None) -> Write:
     """Return the server waits for its user. The migration record keeps the source, for a revert."""
     _count_flavor(api, run, destination_of(run))
-    values = arrival.state_after(run) | {"vm_state": states.RESIZED, "launched_at": clock.utcnow()}
+    values = finish_on_destination.state_after(run) | {"vm_state": states.RESIZED, "launched_at": clock.utcnow()}
     if power_state is not None:
         values["power_state"] = power_state
     if run.params.auto_disk_config is not None:
@@ -240,42 +250,42 @@ def resized(api: ApiContext, run: MoveRun, power_state: int | None = None) -> Wr
     back = Move(
         run.params.migration, destination=source_of(run), stopped=run.params.stopped, cross_cell=run.params.cross_cell
     )
-    return arrival.end_task(
+    return finish_on_destination.end_task(
         api, run, values, record(run, status="finished", revert=msgspec.to_builtins(back)), _into_cell(api, run)
     )
 
 
 def resized_with_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
     """Return the server waits for its user all the same, who can revert it if the copy does not run."""
-    arrival.try_once(api, run, arrival.disconnect_source)
+    finish_on_destination.try_once(api, run, finish_on_destination.disconnect_source)
     return resized(api, run, states.POWER_PAUSED if failure.step == "run" and not run.params.stopped else None)
 
 
 def not_resized(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
     """Return the server keeps its state and its flavor."""
     _count_flavor(api, run)
-    return arrival.end_task(api, run, {}, record(run, status="error"))
+    return finish_on_destination.end_task(api, run, {}, record(run, status="error"))
 
 
 def reverted(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> Write:
     """Return the server is ACTIVE or STOPPED, as before the resize."""
     _count_flavor(api, run, destination_of(run))
-    return arrival.end_task(
-        api, run, arrival.state_after(run, failure), record(run, status="reverted"), _into_cell(api, run)
+    return finish_on_destination.end_task(
+        api, run, finish_on_destination.state_after(run, failure), record(run, status="reverted"), _into_cell(api, run)
     )
 
 
 def reverted_with_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
     """Return the server has its original guest. It is in ERROR if that does not run."""
     guests.send_once(api, run, guest_discard, _discard_old_copy, source_host(run))
-    arrival.try_once(api, run, release_copy)
+    finish_on_destination.try_once(api, run, release_copy)
     return reverted(api, run, failure)
 
 
 def not_reverted(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
     """Return the server waits for its user again."""
     _count_flavor(api, run)
-    return arrival.end_task(api, run, {}, record(run, status="finished"))
+    return finish_on_destination.end_task(api, run, {}, record(run, status="finished"))
 
 
 def _into_cell(api: ApiContext, run: MoveRun) -> Write:

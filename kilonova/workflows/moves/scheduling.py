@@ -20,17 +20,17 @@ from kilonova.core.port_resources import held_by, with_allocation
 from kilonova.core.request_spec import FlavorSpec
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import requests, servers, shares
-from kilonova.workflows import guest_spec
-from kilonova.workflows.answered import if_answered
-from kilonova.workflows.boot import ClaimedTwice
-from kilonova.workflows.build import NoMoreHosts
-from kilonova.workflows.group_hosts import GroupForbidsHosts
-from kilonova.workflows.guest_spec import server_of
+from kilonova.workflows.create.boot import ClaimedTwice
+from kilonova.workflows.create.build import NoMoreHosts
+from kilonova.workflows.create.group_hosts import GroupForbidsHosts
+from kilonova.workflows.engine.step import NOTHING, TRIES, Alternates, Done, Outcome, Parked, Step
 from kilonova.workflows.moves import allocations
-from kilonova.workflows.moves.alignment import compensated, hold_hosts
 from kilonova.workflows.moves.state import MoveRun, MoveState, MoveStep, record, selection_of, source_of
-from kilonova.workflows.preempt import earlier_ones_end
-from kilonova.workflows.step import NOTHING, TRIES, Alternates, Done, Outcome, Parked, Step
+from kilonova.workflows.moves.sync_services import compensated, hold_hosts
+from kilonova.workflows.steps import guest_spec
+from kilonova.workflows.steps.guest_spec import server_of
+from kilonova.workflows.steps.preempt import earlier_ones_end
+from kilonova.workflows.steps.request_guard import if_answered
 
 
 def settle(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:

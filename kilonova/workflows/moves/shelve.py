@@ -18,18 +18,18 @@ from kilonova.compute.servers.shelve import SHELVED_AT, SHELVED_IMAGE, Shelve, o
 from kilonova.core import clock, states
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows import guests, root_image
-from kilonova.workflows.advance import Cancelled
-from kilonova.workflows.guest_spec import server_of
-from kilonova.workflows.moves import arrival
-from kilonova.workflows.moves.alignment import compensated, hold_hosts
-from kilonova.workflows.moves.arrival import SWITCH
+from kilonova.workflows.engine.advance import Cancelled
+from kilonova.workflows.engine.step import NOTHING, TRIES, Done, Failure, Outcome, Run, Step, Workflow, Write, declare
+from kilonova.workflows.moves import finish_on_destination
 from kilonova.workflows.moves.connections import CONNECT
+from kilonova.workflows.moves.finish_on_destination import SWITCH
 from kilonova.workflows.moves.scheduling import SETTLE
 from kilonova.workflows.moves.state import MoveRun, MoveState, source_host
+from kilonova.workflows.moves.sync_services import compensated, hold_hosts
 from kilonova.workflows.moves.unshelve import check_image
-from kilonova.workflows.preempt import change_unless_overridden, earlier_ones_end, overridden
-from kilonova.workflows.step import NOTHING, TRIES, Done, Failure, Outcome, Run, Step, Workflow, Write, declare
+from kilonova.workflows.steps import guests, root_image
+from kilonova.workflows.steps.guest_spec import server_of
+from kilonova.workflows.steps.preempt import change_unless_overridden, earlier_ones_end, overridden
 
 
 class ShelveState(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -157,24 +157,26 @@ def _destroy(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Destroy:
 
 def release(api: ApiContext, run: MoveRun) -> None:
     """Release what the server had on its host."""
-    arrival.disconnect_source(api, run)
-    arrival.release_source_accelerators(api, run)
+    finish_on_destination.disconnect_source(api, run)
+    finish_on_destination.release_source_accelerators(api, run)
     api.placement.delete_allocations(run.subject)
     hold_hosts(api, run.state.group, run.subject)
 
 
 def offloaded(api: ApiContext, run: MoveRun) -> Write:
     """Return the server is SHELVED_OFFLOADED."""
-    return arrival.end_task(api, run, {"vm_state": states.SHELVED_OFFLOADED, "power_state": states.SHUTDOWN})
+    return finish_on_destination.end_task(
+        api, run, {"vm_state": states.SHELVED_OFFLOADED, "power_state": states.SHUTDOWN}
+    )
 
 
 def offloaded_with_error(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
     """Return the server has left its host all the same."""
     guests.send_once(api, run, guest_destroy, _destroy, source_host(run))
-    arrival.try_once(api, run, release)
+    finish_on_destination.try_once(api, run, release)
     return offloaded(api, run)
 
 
 def not_offloaded(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
     """Return the server stays SHELVED."""
-    return arrival.end_task(api, run, {})
+    return finish_on_destination.end_task(api, run, {})

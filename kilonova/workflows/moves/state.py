@@ -14,7 +14,7 @@ from kilonova.core.request_spec import Selection
 from kilonova.core.server import BlockDevice, ServerShare
 from kilonova.db.queries import migrations
 from kilonova.sql.connection import Connection
-from kilonova.workflows.step import Run, Step, Write
+from kilonova.workflows.engine.step import Run, Step, Write
 
 
 class MoveState(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -16,16 +16,28 @@ from kilonova.core.errors import Conflict, Forbidden, Unavailable
 from kilonova.core.server import Server
 from kilonova.db.queries import requests, servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows import guest_spec, root_image, soft_delete
-from kilonova.workflows.guest_spec import server_of
-from kilonova.workflows.moves import arrival
-from kilonova.workflows.moves.alignment import compensated
-from kilonova.workflows.moves.arrival import ACCELERATORS, PLUG, RUN, SPAWN, SWITCH
+from kilonova.workflows import soft_delete
+from kilonova.workflows.engine.step import (
+    NOTHING,
+    TRIES,
+    AnyRun,
+    Failure,
+    NoParams,
+    NoState,
+    Step,
+    Workflow,
+    Write,
+    declare,
+)
+from kilonova.workflows.moves import finish_on_destination
 from kilonova.workflows.moves.connections import CONNECT
+from kilonova.workflows.moves.finish_on_destination import ACCELERATORS, PLUG, RUN, SPAWN, SWITCH
 from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, on_each_host
 from kilonova.workflows.moves.state import MoveRun, MoveState
-from kilonova.workflows.preempt import earlier_ones_end
-from kilonova.workflows.step import NOTHING, TRIES, AnyRun, Failure, NoParams, NoState, Step, Workflow, Write, declare
+from kilonova.workflows.moves.sync_services import compensated
+from kilonova.workflows.steps import guest_spec, root_image
+from kilonova.workflows.steps.guest_spec import server_of
+from kilonova.workflows.steps.preempt import earlier_ones_end
 
 LOG = logging.getLogger(__name__)
 
@@ -101,7 +113,7 @@ def release(api: ApiContext, run: MoveRun) -> None:
     """Pin the server to the requested zone, and release what it needed while it had no host."""
     with api.cells.api.write() as connection:
         requests.change_spec(connection, run.subject, availability_zone=run.params.zone or None)
-    arrival.disconnect_source(api, run)
+    finish_on_destination.disconnect_source(api, run)
     _delete_image(api, run)
 
 
@@ -114,29 +126,29 @@ def _forget_shelving(uuid: str, connection: Connection) -> None:
 
 def unshelved(api: ApiContext, run: MoveRun) -> Write:
     """Return the server is ACTIVE."""
-    values = arrival.state_after(run) | {"launched_at": clock.utcnow()}
-    return arrival.end_task(api, run, values, partial(_forget_shelving, run.subject))
+    values = finish_on_destination.state_after(run) | {"launched_at": clock.utcnow()}
+    return finish_on_destination.end_task(api, run, values, partial(_forget_shelving, run.subject))
 
 
 def unshelved_with_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
     """Return the server is on its new host. If its guest does not run, it is in ERROR and keeps the image."""
     if failure.step == RUN.name:
-        arrival.try_once(api, run, arrival.disconnect_source)
-        return arrival.end_task(api, run, arrival.state_after(run, failure))
-    arrival.try_once(api, run, release)
+        finish_on_destination.try_once(api, run, finish_on_destination.disconnect_source)
+        return finish_on_destination.end_task(api, run, finish_on_destination.state_after(run, failure))
+    finish_on_destination.try_once(api, run, release)
     return unshelved(api, run)
 
 
 def still_shelved(api: ApiContext, run: AnyRun, _failure: Failure) -> Write:
     """The server keeps its state, also without its image: the image service may only have hidden that for a while."""
-    return arrival.end_task(api, run, {})
+    return finish_on_destination.end_task(api, run, {})
 
 
 def started(api: ApiContext, run: AnyRun) -> Write:
     """Return the server is ACTIVE."""
     values = {"vm_state": states.ACTIVE, "power_state": states.RUNNING}
     more = (partial(guest_spec.store_connections, run), partial(_forget_shelving, run.subject))
-    return arrival.end_task(api, run, values, *more)
+    return finish_on_destination.end_task(api, run, values, *more)
 
 
 def started_with_error(api: ApiContext, run: AnyRun, _failure: Failure) -> Write:

@@ -9,8 +9,8 @@ from kilonova.bus.calls import Event
 from kilonova.core.errors import Conflict
 from kilonova.db.queries import journal as sql
 from kilonova.sql.engine import Database
-from kilonova.workflows.engine_settings import EngineSettings
-from kilonova.workflows.step import Done, Failure, Parked, Run, Step, Workflow
+from kilonova.workflows.engine.settings import EngineSettings
+from kilonova.workflows.engine.step import Done, Failure, Parked, Run, Step, Workflow
 from tests.workflows.harness import Driver, Faults, JumpingClock, Stage
 from tests.workflows.toy import CELL, SERVER, begin, make_world, rows
 

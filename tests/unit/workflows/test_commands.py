@@ -9,10 +9,10 @@ import pytest
 
 from kilonova.bus import calls, guest_commands
 from kilonova.core.errors import Unavailable
-from kilonova.workflows.command_outbox import FIRST_RESEND_S, CommandOutbox
-from kilonova.workflows.commands import command
-from kilonova.workflows.engine_context import AgentAddress
-from kilonova.workflows.step import NOTHING, Failure, Parked, Run, Step, Workflow
+from kilonova.workflows.engine.command_outbox import FIRST_RESEND_S, CommandOutbox
+from kilonova.workflows.engine.commands import command
+from kilonova.workflows.engine.context import AgentAddress
+from kilonova.workflows.engine.step import NOTHING, Failure, Parked, Run, Step, Workflow
 from tests.unit.workflows.lab import Lab
 from tests.workflows.harness import JumpingClock, ManualPool, ManualTimers, jumping_clock
 from tests.workflows.toy import CELL, SERVER, destroy, guest_of, spawn, untyped

@@ -12,9 +12,9 @@ from kilonova.bus.guest import GuestSpec
 from kilonova.core.errors import TryAgain
 from kilonova.db.queries import journal as sql
 from kilonova.sql.engine import Database
-from kilonova.workflows.engine import Engine
-from kilonova.workflows.engine_context import SilentRecorder
-from kilonova.workflows.step import NOTHING, Done, Parked, Run, Step, Workflow
+from kilonova.workflows.engine.context import SilentRecorder
+from kilonova.workflows.engine.engine import Engine
+from kilonova.workflows.engine.step import NOTHING, Done, Parked, Run, Step, Workflow
 from tests.unit.workflows.lab import Seen, said, steps, waiting
 from tests.workflows.harness import (
     Faults,

@@ -9,7 +9,7 @@ import pytest
 
 from kilonova.bus.bus import NoAnswer
 from kilonova.core.context import Context
-from kilonova.workflows.disks import HostSilent, connector_of
+from kilonova.workflows.steps.disks import HostSilent, connector_of
 
 
 def silent(*_arguments: object, **_options: object) -> NoReturn:

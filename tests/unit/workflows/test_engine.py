@@ -13,8 +13,8 @@ from kilonova.core.context import Context, current, preserved
 from kilonova.core.errors import Conflict, Unavailable
 from kilonova.db.queries import journal as sql
 from kilonova.db.queries.new_workflow import NewWorkflow
-from kilonova.workflows.preempt import others_end
-from kilonova.workflows.step import NOTHING, Alternates, Done, Failure, Run, Step
+from kilonova.workflows.engine.step import NOTHING, Alternates, Done, Failure, Run, Step
+from kilonova.workflows.steps.preempt import others_end
 from tests.unit.workflows.lab import Lab, Seen, said, steps, waiting
 from tests.workflows.toy import CELL, SERVER, begin, kept_events, untyped
 

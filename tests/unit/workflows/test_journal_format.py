@@ -4,7 +4,7 @@ import json
 
 import sqlalchemy as sa
 
-from kilonova.workflows import plan
+from kilonova.workflows.engine import state_machine
 from tests.unit.workflows.lab import steps
 from tests.workflows.toy import CELL, begin, untyped
 
@@ -48,4 +48,4 @@ def test_an_entry_of_a_newer_format_is_left_unchanged(lab, caplog):
 
 
 def test_the_format_is_no_part_of_a_decoded_log():
-    assert plan.decode(plan.encode(plan.Log(attempt=2))) == plan.Log(attempt=2)
+    assert state_machine.decode(state_machine.encode(state_machine.Log(attempt=2))) == state_machine.Log(attempt=2)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from kilonova.bus.calls import Event
-from kilonova.workflows.step import NOTHING, Alternates, Done, Parked, Run, Step
+from kilonova.workflows.engine.step import NOTHING, Alternates, Done, Parked, Run, Step
 from tests.unit.workflows.lab import Lab, Seen, steps, waiting
 from tests.workflows.toy import CELL, SERVER, kept_events, untyped
 

@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from kilonova.core.errors import Conflict, Unavailable
-from kilonova.workflows import plan as machine
-from kilonova.workflows.plan import Checkpoint
-from kilonova.workflows.step import NOTHING, Alternates, CommandFailed, Failure, Step, StepFailed
-from kilonova.workflows.timeline import MAX_PERIODS, Period
+from kilonova.workflows.engine import state_machine
+from kilonova.workflows.engine.state_machine import Checkpoint
+from kilonova.workflows.engine.step import NOTHING, Alternates, CommandFailed, Failure, Step, StepFailed
+from kilonova.workflows.engine.timeline import MAX_PERIODS, Period
 from tests.workflows.toy import untyped
 
 
@@ -33,7 +33,7 @@ def plan(
     last_return: str | None = None,
     nothing: Iterable[str] = (),
     retriable: Any = None,
-) -> machine.Plan:
+) -> state_machine.Plan:
     inner = tuple(group)
     made = {name: step(name, undo=NOTHING if name in nothing else _undo) for name in names}
     steps: list[Step | Alternates] = []
@@ -43,23 +43,23 @@ def plan(
                 steps.append(Alternates(tuple(made[n] for n in inner), lambda api, run: True, retriable))
         else:
             steps.append(made[name])
-    return machine.flatten(untyped("w", tuple(steps), last_return=last_return))
+    return state_machine.flatten(untyped("w", tuple(steps), last_return=last_return))
 
 
-def at(p: machine.Plan, name: str) -> Checkpoint:
+def at(p: state_machine.Plan, name: str) -> Checkpoint:
     """The checkpoint with every step before `name` done."""
-    checkpoint = machine.started(Checkpoint(), 1)
+    checkpoint = state_machine.started(Checkpoint(), 1)
     while p.steps[checkpoint.step].name != name:
-        checkpoint = machine.step_done(p, checkpoint, {"n": p.steps[checkpoint.step].name}, 1)
+        checkpoint = state_machine.step_done(p, checkpoint, {"n": p.steps[checkpoint.step].name}, 1)
     return checkpoint
 
 
-def undo_all(p: machine.Plan, checkpoint: Checkpoint) -> list[str]:
+def undo_all(p: state_machine.Plan, checkpoint: Checkpoint) -> list[str]:
     """Names of the steps undone until something else comes."""
     names = []
-    while not checkpoint.log.end and not machine.needs_candidate(checkpoint):
+    while not checkpoint.log.end and not state_machine.needs_candidate(checkpoint):
         names.append(p.steps[checkpoint.step].name)
-        checkpoint = machine.step_undone(p, checkpoint, 2)
+        checkpoint = state_machine.step_undone(p, checkpoint, 2)
     return names
 
 
@@ -69,11 +69,11 @@ def failure(*, retriable: bool = True, code: str = "x") -> Failure:
 
 def test_each_step_done_starts_the_next_and_the_last_ends_the_workflow() -> None:
     p = plan("a", "b")
-    checkpoint = machine.started(Checkpoint(), 5)
+    checkpoint = state_machine.started(Checkpoint(), 5)
     assert (checkpoint.state, checkpoint.step, checkpoint.log.since, checkpoint.fresh) == ("running", 0, 5, False)
-    checkpoint = machine.step_done(p, checkpoint, {"x": 1}, 9)
+    checkpoint = state_machine.step_done(p, checkpoint, {"x": 1}, 9)
     assert (checkpoint.state, checkpoint.step, checkpoint.log.outputs) == ("running", 1, {"a": {"x": 1}})
-    checkpoint = machine.step_done(p, checkpoint, {}, 12)
+    checkpoint = state_machine.step_done(p, checkpoint, {}, 12)
     assert checkpoint.state == "done"
     assert checkpoint.log.timeline == (Period("a", "done", 5, 4), Period("b", "done", 9, 3))
 
@@ -81,23 +81,23 @@ def test_each_step_done_starts_the_next_and_the_last_ends_the_workflow() -> None
 @pytest.mark.parametrize(("failing", "expected"), [("a", ["a"]), ("b", ["b", "a"]), ("c", ["c", "b", "a"])])
 def test_every_step_that_started_is_undone_in_reverse_the_failed_one_too(failing: str, expected: list[str]) -> None:
     p = plan("a", "b", "c")
-    assert undo_all(p, machine.step_failed(p, at(p, failing), failure(), 1)) == expected
+    assert undo_all(p, state_machine.step_failed(p, at(p, failing), failure(), 1)) == expected
 
 
 def test_undos_that_are_nothing_cost_no_turn() -> None:
     p = plan("a", "b", "c", nothing=("a", "c"))
-    assert undo_all(p, machine.step_failed(p, at(p, "c"), failure(), 1)) == ["b"]
+    assert undo_all(p, state_machine.step_failed(p, at(p, "c"), failure(), 1)) == ["b"]
     p = plan("a", "b", nothing=("a", "b"))
-    assert machine.step_failed(p, at(p, "b"), failure(), 1).log.end == "undone"
+    assert state_machine.step_failed(p, at(p, "b"), failure(), 1).log.end == "undone"
 
 
 def test_a_retriable_failure_inside_unwinds_the_group_only_and_starts_it_anew() -> None:
     p = plan("a", "b", "c", "d", group=("b", "c"))
-    checkpoint = machine.step_failed(p, at(p, "c"), failure(), 1)
+    checkpoint = state_machine.step_failed(p, at(p, "c"), failure(), 1)
     assert undo_all(p, checkpoint) == ["c", "b"]
-    checkpoint = machine.step_undone(p, machine.step_undone(p, checkpoint, 1), 1)
-    assert machine.needs_candidate(checkpoint)
-    again = machine.next_attempt(p, checkpoint, 7)
+    checkpoint = state_machine.step_undone(p, state_machine.step_undone(p, checkpoint, 1), 1)
+    assert state_machine.needs_candidate(checkpoint)
+    again = state_machine.next_attempt(p, checkpoint, 7)
     assert (again.state, p.steps[again.step].name, again.log.attempt) == ("running", "b", 2)
     assert set(again.log.outputs) == {"a"}
     assert (again.log.back, again.log.failure, again.log.since) == (None, None, 7)
@@ -105,68 +105,72 @@ def test_a_retriable_failure_inside_unwinds_the_group_only_and_starts_it_anew() 
 
 def test_with_no_candidate_left_the_steps_before_the_group_are_undone() -> None:
     p = plan("a", "b", "c", group=("b", "c"))
-    checkpoint = machine.step_undone(p, machine.step_failed(p, at(p, "b"), failure(), 1), 1)
-    assert machine.needs_candidate(checkpoint)
-    assert undo_all(p, machine.no_candidate(p, checkpoint)) == ["a"]
+    checkpoint = state_machine.step_undone(p, state_machine.step_failed(p, at(p, "b"), failure(), 1), 1)
+    assert state_machine.needs_candidate(checkpoint)
+    assert undo_all(p, state_machine.no_candidate(p, checkpoint)) == ["a"]
 
 
 def test_a_group_at_the_start_with_no_candidate_ends() -> None:
     p = plan("a", "b", group=("a", "b"))
-    checkpoint = machine.step_undone(p, machine.step_failed(p, at(p, "a"), failure(), 1), 1)
-    assert machine.no_candidate(p, checkpoint).log.end == "undone"
+    checkpoint = state_machine.step_undone(p, state_machine.step_failed(p, at(p, "a"), failure(), 1), 1)
+    assert state_machine.no_candidate(p, checkpoint).log.end == "undone"
 
 
-@pytest.mark.parametrize("kwargs", [{"retriable": False}, {"code": machine.CANCELLED}])
+@pytest.mark.parametrize("kwargs", [{"retriable": False}, {"code": state_machine.CANCELLED}])
 def test_a_failure_that_is_not_retriable_or_a_cancellation_undoes_all_steps(kwargs: Any) -> None:
     p = plan("a", "b", group=("b",), retriable=None if "retriable" in kwargs else lambda f: True)
-    assert undo_all(p, machine.step_failed(p, at(p, "b"), failure(**kwargs), 1)) == ["b", "a"]
+    assert undo_all(p, state_machine.step_failed(p, at(p, "b"), failure(**kwargs), 1)) == ["b", "a"]
 
 
 def test_the_groups_own_rule_overrides_the_failures_word() -> None:
     p = plan("a", "b", group=("b",), retriable=lambda f: f.code == "ok")
-    assert machine.step_failed(p, at(p, "b"), failure(retriable=False, code="ok"), 1).log.back == machine.Rollback(
-        1, True
-    )
-    assert machine.step_failed(p, at(p, "b"), failure(retriable=True, code="no"), 1).log.back == machine.Rollback(
-        0, False
-    )
+    assert state_machine.step_failed(
+        p, at(p, "b"), failure(retriable=False, code="ok"), 1
+    ).log.back == state_machine.Rollback(1, True)
+    assert state_machine.step_failed(
+        p, at(p, "b"), failure(retriable=True, code="no"), 1
+    ).log.back == state_machine.Rollback(0, False)
 
 
 def test_a_failure_after_the_group_undoes_the_group_without_asking_for_another() -> None:
     p = plan("a", "b", "c", group=("a", "b"))
-    assert undo_all(p, machine.step_failed(p, at(p, "c"), failure(), 1)) == ["c", "b", "a"]
+    assert undo_all(p, state_machine.step_failed(p, at(p, "c"), failure(), 1)) == ["c", "b", "a"]
 
 
 def test_beyond_the_last_return_nothing_is_undone() -> None:
     p = plan("a", "b", "c", last_return="b")
-    assert machine.step_failed(p, at(p, "b"), failure(), 1).log.back == machine.Rollback(0)
-    checkpoint = machine.step_failed(p, at(p, "c"), failure(), 1)
+    assert state_machine.step_failed(p, at(p, "b"), failure(), 1).log.back == state_machine.Rollback(0)
+    checkpoint = state_machine.step_failed(p, at(p, "c"), failure(), 1)
     assert (checkpoint.log.end, checkpoint.log.back) == ("failed", None)
 
 
 def test_notes_outlive_undo_and_attempts_and_none_removes_them() -> None:
     p = plan("a", "b", group=("b",))
-    checkpoint = machine.with_note(at(p, "b"), "k", 1)
-    checkpoint = machine.next_attempt(p, machine.step_undone(p, machine.step_failed(p, checkpoint, failure(), 1), 1), 1)
+    checkpoint = state_machine.with_note(at(p, "b"), "k", 1)
+    checkpoint = state_machine.next_attempt(
+        p, state_machine.step_undone(p, state_machine.step_failed(p, checkpoint, failure(), 1), 1), 1
+    )
     assert checkpoint.log.notes == {"k": 1}
-    assert machine.with_note(checkpoint, "k", None).log.notes == {}
+    assert state_machine.with_note(checkpoint, "k", None).log.notes == {}
 
 
 def test_a_log_is_stored_and_read_equal() -> None:
     p = plan("a", "b", "c", group=("b",))
-    checkpoint = machine.parked(
-        machine.awaiting_retry(machine.with_note(at(p, "b"), "k", [1]), failure(), 2, 8), (("e", "k"),), 9
+    checkpoint = state_machine.parked(
+        state_machine.awaiting_retry(state_machine.with_note(at(p, "b"), "k", [1]), failure(), 2, 8), (("e", "k"),), 9
     )
-    checkpoint = Checkpoint(checkpoint.state, checkpoint.step, machine.step_failed(p, checkpoint, failure(), 3).log)
-    assert machine.decode(machine.encode(checkpoint.log)) == checkpoint.log
-    assert machine.decode("{}") == machine.Log()
+    checkpoint = Checkpoint(
+        checkpoint.state, checkpoint.step, state_machine.step_failed(p, checkpoint, failure(), 3).log
+    )
+    assert state_machine.decode(state_machine.encode(checkpoint.log)) == checkpoint.log
+    assert state_machine.decode("{}") == state_machine.Log()
 
 
 def test_the_timeline_is_bounded() -> None:
     p = plan("a")
-    checkpoint = machine.started(Checkpoint(), 1)
+    checkpoint = state_machine.started(Checkpoint(), 1)
     for _ in range(MAX_PERIODS + 50):
-        checkpoint = machine.next_attempt(p, machine.step_failed(p, checkpoint, failure(), 1), 1)
+        checkpoint = state_machine.next_attempt(p, state_machine.step_failed(p, checkpoint, failure(), 1), 1)
     assert len(checkpoint.log.timeline) == MAX_PERIODS
 
 
@@ -183,7 +187,7 @@ def test_the_timeline_is_bounded() -> None:
 def test_failures_tell_their_code_and_whether_another_may_be_tried(
     error: Exception, code: str, status: int, retriable: bool
 ) -> None:
-    found = machine.to_failure(error, "s")
+    found = state_machine.to_failure(error, "s")
     assert (found.code, found.status, found.retriable) == (code, status, retriable)
 
 

@@ -10,7 +10,8 @@ import pytest
 from kilonova.compute.servers.interfaces import AttachInterface
 from kilonova.compute.servers.ports import MADE_FOR
 from kilonova.core.port_resources import groups_of, with_allocation
-from kilonova.workflows import interfaces, ports
+from kilonova.workflows import interfaces
+from kilonova.workflows.steps import ports
 
 PORT = "p1"
 GROUPS = {"request_groups": [{"id": "bw", "resources": {"X": 1}}, {"id": "pps", "resources": {"Y": 1}}]}

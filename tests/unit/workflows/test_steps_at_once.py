@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from kilonova.core.errors import Conflict
-from kilonova.workflows.step import Done, Step
+from kilonova.workflows.engine.step import Done, Step
 from tests.unit.workflows.lab import Lab, Seen, said
 from tests.workflows.toy import untyped
 

@@ -16,10 +16,10 @@ from kilonova.conductor.service import Conductor
 from kilonova.db.queries import journal as sql
 from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.sql.engine import Database
-from kilonova.workflows.engine import Engine
-from kilonova.workflows.engine_context import AgentAddress, SilentRecorder
-from kilonova.workflows.engine_settings import EngineSettings
-from kilonova.workflows.step import NOTHING, Done, Parked, Run, Step
+from kilonova.workflows.engine.context import AgentAddress, SilentRecorder
+from kilonova.workflows.engine.engine import Engine
+from kilonova.workflows.engine.settings import EngineSettings
+from kilonova.workflows.engine.step import NOTHING, Done, Parked, Run, Step
 from tests.support.waiting import until
 from tests.workflows.toy import untyped
 

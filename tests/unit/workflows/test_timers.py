@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from kilonova.workflows.timers import Heap, TimerThread
+from kilonova.workflows.engine.timers import Heap, TimerThread
 
 
 def test_timers_fire_in_order_of_their_deadline_and_an_earlier_one_overtakes() -> None:

@@ -17,8 +17,8 @@ from kilonova.core.context import Context
 from kilonova.core.request_spec import FlavorSpec
 from kilonova.core.server import Server, ServerExtra
 from kilonova.workflows.catalogue import WORKFLOWS
-from kilonova.workflows.plan import flatten
-from kilonova.workflows.step import Failure
+from kilonova.workflows.engine.state_machine import flatten
+from kilonova.workflows.engine.step import Failure
 
 MOMENT = datetime(2026, 1, 2, 3, 4, 5, 678900)
 KEY = {

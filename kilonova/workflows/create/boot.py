@@ -1,0 +1,405 @@
+"""Workflow `boot`, in the API database: schedules the servers of one request and hands each over to its cell.
+
+The hand-over writes to two databases, in a fixed order:
+
+1. In the cell: insert the server and its workflow `build`, on hold.
+2. In the API database: delete the build request and set the cell in the instance mapping.
+3. In the cell: release the workflow `build`.
+
+A build request that is missing in part 2 was deleted by the user, so part 1 is undone and the allocation deleted. A
+server without a host goes to cell0 in the same way, in ERROR with a fault. Each part is idempotent, so the step can be
+repeated after a crash.
+
+If the API database was restored from an earlier moment than the cells, a server may be in a cell although its build
+request still waits. Such a server is not scheduled again, but mapped to the cell that it is in.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from kilonova.bus.calls import SelectDestinations, select_destinations
+from kilonova.cells import group_hosts
+from kilonova.cells.cells import CELL0
+from kilonova.clients.placement import ConsumerConflict
+from kilonova.compute.accelerators import profile_of
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.availability import zone_of_host
+from kilonova.compute.servers import boot_volumes, device_volumes
+from kilonova.compute.servers.actions import CREATE
+from kilonova.compute.servers.create import Boot
+from kilonova.compute.waking import wake
+from kilonova.core import clock, ids, states
+from kilonova.core.context import Context
+from kilonova.core.errors import Unavailable
+from kilonova.core.request_spec import GroupSpec, RequestSpec, Selection
+from kilonova.core.scheduling import NoValidHost
+from kilonova.core.server import Server
+from kilonova.db.queries import actions, block_devices, journal, requests, servers
+from kilonova.db.queries.new_workflow import NewWorkflow, Order
+from kilonova.sql.connection import Connection
+from kilonova.workflows.create.build_parameters import Build
+from kilonova.workflows.engine.step import NOTHING, Done, Run, Step, Workflow, declare
+from kilonova.workflows.steps.request_guard import RequestLost
+
+LOG = logging.getLogger(__name__)
+
+_OLD_S: Final = 30.0
+"""Requests older than this are looked up in the cells, as they may be from a backup. Others are spared the queries."""
+
+
+class ClaimedTwice(Unavailable):
+    """A scheduler that stood still has carried out an earlier request of the same boot. The next try releases both."""
+
+    code, message = "claimed_twice", "An earlier request has claimed a host for the same server: {reason}"
+
+
+class BootState(msgspec.Struct, frozen=True, omit_defaults=True):
+    """selections: the hosts of each server, the claimed one before the alternates. fault: why there are none."""
+
+    selections: dict[str, tuple[Selection, ...]] = {}
+    fault: dict[str, Any] | None = None
+
+
+BootRun = Run[Boot, BootState]
+
+
+@declare
+def boot() -> Workflow[Boot, BootState]:
+    """Schedules the servers of one request, and hands each over to the cell of its host."""
+    return Workflow(
+        "boot",
+        Boot,
+        BootState,
+        (
+            Step(
+                "schedule",
+                schedule,
+                NOTHING,
+                why="All servers of the request get a host, or none does. Eight tries bridge 90 s without a scheduler.",
+                tries=8,
+            ),
+            Step(
+                "hand_over",
+                hand_over,
+                NOTHING,
+                why="The row moves to the host's cell, or to cell0 when there is no host. A deletion meanwhile wins.",
+                tries=5,
+            ),
+        ),
+        on_failed=failed,
+    )
+
+
+def schedule(api: ApiContext, run: BootRun) -> Done[BootState]:
+    """Have the scheduler select and claim hosts for all servers or for none.
+
+    A request that already failed, with `fault` in the parameters or while it reserved volumes, is not scheduled.
+    """
+    uuids = run.params.servers
+    if run.params.fault is not None:
+        return Done(BootState(fault=run.params.fault))
+    if not run.order.answered:
+        return Done(BootState(fault={"code": 500, "text": RequestLost().text}))
+    run.on_fenced(lambda: _release_unused_claims(api, uuids), at_end=True)
+    pending = requests.several(api.cells.api, uuids)
+    there = _in_cells(api, pending)
+    if run.epoch > 1 or run.tries:  # an earlier call may have claimed hosts without storing them
+        _release_claims(api, [uuid for uuid in uuids if uuid not in there])
+    wanted = [uuid for uuid in uuids if uuid in pending and uuid not in there]
+    if not wanted:
+        return Done(BootState(there))
+    specs = requests.specs(api.cells.api, wanted[:1]) or requests.specs(api.cells.api, wanted)
+    if not specs:  # all servers were deleted meanwhile
+        return Done(BootState(there))
+    spec = next(iter(specs.values()))
+    if spec.group is not None:
+        spec = msgspec.structs.replace(spec, group=_with_hosts(api, spec.group))
+    request = SelectDestinations(msgspec.structs.replace(spec, num_instances=len(wanted)), tuple(wanted))
+    asked_at = clock.monotonic()
+    try:
+        answer = api.bus.call(select_destinations, request, ctx=run.ctx)
+    except NoValidHost as error:
+        LOG.error("Failed to schedule instances %s: %s", ", ".join(wanted), error.text)
+        details = str(error.details.get("explanation", ""))
+        return Done(BootState(there, fault={"code": 500, "text": error.text, "details": details}))
+    except ConsumerConflict as error:
+        raise ClaimedTwice(reason=error.text) from error
+    LOG.debug("Took %.2f seconds to select hosts for %d instances", clock.monotonic() - asked_at, len(wanted))
+    for uuid, (first, *others) in zip(wanted, answer.selections, strict=True):
+        LOG.debug(
+            "[instance: %s] Selected host: %s; Selected node: %s; Alternates: %s",
+            uuid,
+            first.host,
+            first.node,
+            [(row.host, row.node) for row in others],
+        )
+    return Done(BootState(there | dict(zip(wanted, answer.selections, strict=True))))
+
+
+def _in_cells(api: ApiContext, pending: Mapping[str, requests.BuildRequest]) -> dict[str, tuple[Selection, ...]]:
+    """Where the servers of old requests are that a cell has already, also if it has deleted them."""
+    old = [uuid for uuid, request in pending.items() if request.server.created_at < clock.after(-_OLD_S)]
+    found: dict[str, tuple[Selection, ...]] = {}
+    for cell in api.cells.every() if old else ():
+        for server in servers.several(cell.database, old):
+            host, node, provider = server.host or "", server.node or "", server.compute_id or ""
+            found[server.uuid] = (Selection(host, node, provider, cell.uuid, allocation_request=""),)
+    return found
+
+
+def _release_claims(api: ApiContext, uuids: Collection[str]) -> None:
+    """Delete the allocations of servers and their hosts in server groups."""
+    for uuid in uuids:
+        api.placement.delete_allocations(uuid)
+    group_hosts.release(api.cells.api, uuids)
+
+
+def _with_hosts(api: ApiContext, group: GroupSpec) -> GroupSpec:
+    """Return the group with the hosts of its members."""
+    hosts = {host for _, host in group_hosts.held(api.cells, group.uuid)}
+    return msgspec.structs.replace(group, hosts=tuple(sorted(hosts)))
+
+
+def hand_over(api: ApiContext, run: BootRun) -> Done[BootState]:
+    """Move every server to its host's cell, or to cell0 when it has no host. Servers deleted meanwhile are removed."""
+    selections, fault = run.state.selections, run.state.fault
+    pending = requests.several(api.cells.api, run.params.servers)
+    specs = requests.specs(api.cells.api, list(pending))
+    by_cell: dict[str, list[requests.BuildRequest]] = {}
+    for uuid, request in pending.items():
+        if uuid in specs and (uuid in selections or fault is not None):  # else deleted meanwhile
+            by_cell.setdefault(_cell_of(selections.get(uuid)), []).append(request)
+    for request in by_cell.get(CELL0, ()):
+        boot_volumes.give_back(api, run.ctx, request.server, request.devices)
+    for cell, waiting in by_cell.items():
+        _insert_servers(api, run, cell, waiting, selections, specs, fault)
+    mapped = _map_to_cells(api, run, selections)
+    _remove_unmapped(api, run, selections, mapped)
+    _release_claims(api, set(selections) - mapped)
+    _release_builds(api, run, {uuid: _cell_of(selections[uuid]) for uuid in selections if uuid in mapped})
+    return Done()
+
+
+def _cell_of(selections: tuple[Selection, ...] | None) -> str:
+    return selections[0].cell_uuid if selections else CELL0
+
+
+def build_id(run_id: str, server: str) -> str:
+    """Return the id of a server's workflow `build`. It is the same in every try, so that only one is inserted."""
+    return ids.derived_uuid(run_id, server)
+
+
+def _insert_servers(
+    api: ApiContext,
+    run: BootRun,
+    cell: str,
+    waiting: list[requests.BuildRequest],
+    selections: Mapping[str, tuple[Selection, ...]],
+    specs: dict[str, RequestSpec],
+    fault: dict[str, Any] | None,
+) -> None:
+    """Insert servers with their workflows `build` into a cell, or in ERROR when they have no host."""
+    database, tables = api.database(cell)
+    sealed = _sealed_password(api, run)
+    zones = {
+        request.server.uuid: zone_of_host(api, selections[request.server.uuid][0].host)
+        for request in waiting
+        if request.server.uuid in selections
+    }
+
+    def insert(connection: Connection) -> None:
+        for request in waiting:
+            uuid = request.server.uuid
+            if servers.read(connection, uuid, deleted=True) is not None:
+                continue
+            if uuid not in selections:
+                _insert_failed(connection, run.ctx, request, fault or {})
+                continue
+            first = selections[uuid][0]
+            server = msgspec.structs.replace(
+                request.server,
+                host=first.host,
+                node=first.node,
+                launched_on=first.host,
+                compute_id=first.provider_uuid,
+                availability_zone=zones[uuid],
+                created_at=request.server.created_at,
+            )
+            servers.insert(connection, server, request.extra, request.tags)
+            block_devices.insert(connection, uuid, request.devices)
+            actions.start(connection, uuid, "create", run.ctx)
+            volumes = bool(device_volumes.volumes_of(request.devices))
+            row = _new_build(run, server, specs[uuid], selections[uuid], sealed, has_volumes=volumes)
+            journal.insert(connection, tables, row, held=True)
+
+    try:
+        with database.write() as connection:
+            insert(connection)
+    except Exception as error:
+        if not servers.taken(error):
+            raise
+        # A conductor that has lost the workflow without knowing it has inserted some of them: insert the others.
+        with database.write() as connection:
+            insert(connection)
+
+
+def _new_build(
+    run: BootRun,
+    server: Server,
+    spec: RequestSpec,
+    selections: tuple[Selection, ...],
+    sealed: str | None,
+    *,
+    has_volumes: bool,
+) -> NewWorkflow:
+    """Return the workflow that builds a server on its selected hosts."""
+    profile = profile_of(spec.flavor.extra_specs)
+    params = Build(
+        selections,
+        interfaces=spec.requested_networks,
+        groups=spec.security_groups,
+        sealed_password=sealed,
+        group=None if spec.group is None else spec.group.uuid,
+        device_profile=profile or "",
+        project_id=server.project_id if profile else "",
+        has_volumes=has_volumes,
+    )
+    order = Order(CREATE.name, CREATE.action, CREATE.event, selections[0].host, sealed_token=run.order.sealed_token)
+    return NewWorkflow(
+        id=build_id(run.id, server.uuid),
+        name="build" if profile is None else "build_with_accelerators",
+        subject=server.uuid,
+        params=params,
+        context=run.ctx.to_message(),
+        order=order,
+    )
+
+
+def _sealed_password(api: ApiContext, run: BootRun) -> str | None:
+    """Return the encrypted password for the guests.
+
+    One that release 0.1.0 has journaled in plain text is encrypted here.
+    """
+    plain = run.params.password
+    if plain and api.passwords:
+        return api.passwords.seal(plain)
+    return run.params.sealed_password
+
+
+def _insert_failed(connection: Connection, ctx: Context, request: requests.BuildRequest, fault: dict[str, Any]) -> None:
+    """Insert a server without a host, in ERROR, with a fault and a failed instance action."""
+    server = msgspec.structs.replace(request.server, vm_state=states.ERROR, task_state=None)
+    servers.insert(connection, server, request.extra, request.tags)
+    block_devices.insert(connection, server.uuid, request.devices)
+    actions.start(connection, server.uuid, "create", ctx)
+    event = "conductor_schedule_and_build_instances"
+    actions.open_event(connection, server.uuid, "create", ctx.request_id, event, None)
+    text, details = str(fault.get("text", "")), str(fault.get("details", ""))
+    action = actions.close_events(
+        connection,
+        server.uuid,
+        "create",
+        ctx.request_id,
+        traceback="\n".join(filter(None, (text, details))),
+        details=text[:255],
+    )
+    if action is not None:
+        actions.close(connection, action, failed=True)
+    servers.add_fault(connection, server.uuid, int(fault.get("code", 500)), text, details, None)
+
+
+def _map_to_cells(api: ApiContext, run: BootRun, selections: Mapping[str, tuple[Selection, ...]]) -> set[str]:
+    """Set the cell of each server in its mapping, and delete its build request.
+
+    Returns the servers that are mapped to the selected cell now. The others were deleted, or another conductor has
+    mapped them to another cell.
+    """
+    uuids = run.params.servers
+    mapped: set[str] = set()
+    with api.cells.api.write() as connection:
+        known = requests.mappings(connection, uuids)
+        for uuid in uuids:
+            mapping = known.get(uuid)
+            if mapping is None:
+                continue
+            cell = _cell_of(selections.get(uuid))
+            if mapping.cell_uuid is not None:
+                if mapping.cell_uuid == cell:  # set by an earlier try
+                    mapped.add(uuid)
+            elif requests.drop_request(connection, uuid):
+                requests.set_cell(connection, uuid, cell)
+                mapped.add(uuid)
+                if cell == CELL0:
+                    connection.announce(uuid)
+    return mapped
+
+
+def _remove_unmapped(
+    api: ApiContext, run: BootRun, selections: Mapping[str, tuple[Selection, ...]], mapped: set[str]
+) -> None:
+    """Remove servers from their cells that the API database does not map there."""
+    for uuid in run.params.servers:
+        if uuid not in mapped:
+            _remove_from_cell(api, run, _cell_of(selections.get(uuid)), uuid)
+
+
+def _remove_from_cell(api: ApiContext, run: BootRun, cell: str, uuid: str) -> None:
+    database, tables = api.database(cell)
+    with database.write() as connection:
+        journal.discard(connection, tables, build_id(run.id, uuid))
+        if not servers.mark_deleted(connection, uuid, clock.utcnow()):
+            return
+        block_devices.delete_of(connection, uuid)
+        text = "The server was not handed over to this cell."
+        action = actions.close_events(connection, uuid, "create", run.ctx.request_id, traceback=text, details=text)
+        if action is not None:
+            actions.close(connection, action, failed=True)
+
+
+def _release_builds(api: ApiContext, run: BootRun, cells: dict[str, str]) -> None:
+    """Start the workflows `build` that are on hold. cells: by server."""
+    for cell in sorted(set(cells.values())):
+        database, tables = api.database(cell)
+        held = [build_id(run.id, uuid) for uuid in cells if cells[uuid] == cell]
+        with database.write() as connection:
+            released = [workflow for workflow in held if journal.release(connection, tables, workflow)]
+        for workflow in released:
+            wake(api, cell, workflow, run.ctx)
+
+
+def failed(api: ApiContext, run: BootRun, failure: Any) -> None:
+    """Put servers without a cell into cell0, in ERROR, and release their claims. Builds of the others continue."""
+    fault = {"code": 500, "text": failure.text}
+    uuids = run.params.servers
+    LOG.error("Failed to schedule instances %s: %s", ", ".join(uuids), failure.text)
+    pending = requests.several(api.cells.api, uuids)
+    selections = run.state.selections
+    if pending:
+        _insert_servers(api, run, CELL0, list(pending.values()), {}, {}, fault)
+    # This commit decides where each server is, also if a conductor that has lost the workflow still runs its hand-over.
+    in_cell0 = _map_to_cells(api, run, {})
+    _remove_unmapped(api, run, {}, in_cell0)
+    for server in servers.several(api.cells.database(CELL0), sorted(in_cell0)):
+        boot_volumes.give_back(api, run.ctx, server, block_devices.of(api.cells.database(CELL0), server.uuid))
+    for uuid in in_cell0 & set(selections):
+        _remove_from_cell(api, run, _cell_of(selections[uuid]), uuid)
+    _release_builds(api, run, _cells_of(api, uuids))
+    _release_unused_claims(api, uuids)
+
+
+def _cells_of(api: ApiContext, uuids: Sequence[str]) -> dict[str, str]:
+    """Return the cells of those servers that were handed over to the cell of a host."""
+    with api.cells.api.read() as connection:
+        known = requests.mappings(connection, uuids)
+    return {uuid: row.cell_uuid for uuid, row in known.items() if row.cell_uuid and row.cell_uuid != CELL0}
+
+
+def _release_unused_claims(api: ApiContext, uuids: Sequence[str]) -> None:
+    """Release what was claimed for servers that were not handed over to the cell of a host."""
+    cells = _cells_of(api, uuids)
+    _release_claims(api, [uuid for uuid in uuids if uuid not in cells])

@@ -1,0 +1,310 @@
+"""Workflow `build`, in the server's cell: builds a server on its claimed host.
+
+After a failure that another host may not have, the build is tried on the next alternate. Errors of the network, the
+image, quotas, volumes or accelerators end the build. Everything that a failed attempt created is removed.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from kilonova.bus.guest_commands import Destroy, Power, Spawn, Ticket, guest_destroy, guest_power, guest_spawn
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.availability import zone_of_host
+from kilonova.core import clock, json, states
+from kilonova.core.errors import KilonovaError
+from kilonova.core.pci.placement import providers_of
+from kilonova.core.port_resources import with_allocation
+from kilonova.core.request_spec import Selection
+from kilonova.core.server import ServerExtra
+from kilonova.db.queries import compute_nodes, servers
+from kilonova.sql.connection import Connection
+from kilonova.workflows.create import group_hosts
+from kilonova.workflows.create.build_devices import devices, give_back_volumes, local_disks, undo_devices
+from kilonova.workflows.create.build_parameters import Build, BuildRun, BuildState, is_repeated, server_of
+from kilonova.workflows.engine.commands import command
+from kilonova.workflows.engine.step import (
+    NOTHING,
+    TRIES,
+    Alternates,
+    Done,
+    Failure,
+    Outcome,
+    Step,
+    Workflow,
+    Write,
+    declare,
+)
+from kilonova.workflows.steps import accelerators, guests, ports, user_token, vif_plugging
+from kilonova.workflows.steps.guest_spec import guest_of
+
+
+@declare
+def build() -> Workflow[Build, BuildState]:
+    """Builds a server on its claimed host. After a failure of that host the build is tried on the next alternate."""
+    return _workflow("build")
+
+
+@declare
+def build_with_accelerators() -> Workflow[Build, BuildState]:
+    """Workflow `build` for flavors with a device profile. It is separate because journals store the index of a step."""
+    return _workflow(
+        "build_with_accelerators",
+        Step(
+            "accelerators",
+            lambda api, run: accelerators.bind(
+                api, run, run.params.device_profile, run.params.project_id, _selection(run)
+            ),
+            lambda api, run: accelerators.release(api, run, run.params.device_profile),
+            why="Devices are bound to the provider that the claim has chosen.",
+            tries=TRIES,
+        ),
+    )
+
+
+def _workflow(name: str, *after_claim: Step[Build, BuildState]) -> Workflow[Build, BuildState]:
+    destroy = command(guest_destroy, build=_destroy, host=_host, seconds=600)
+    steps = (
+        Step("claim", claim, unclaim, why="First, so that no other server takes the capacity. Its undo runs last."),
+        *after_claim,
+        Step(
+            "networking",
+            networking,
+            undo_networking,
+            why="Ports are bound to a host, so the host comes first. The undo keeps the user's own ports.",
+            task_state="networking",
+            tries=TRIES,
+            retries=lambda api: api.settings.network_allocate_retries,
+        ),
+        Step(
+            "block_devices",
+            guests.until_agent_answers(devices, _host),
+            undo_devices,
+            why="The undo detaches all volumes, and deletes only those that were made for this server.",
+            task_state="block_device_mapping",
+            tries=TRIES,
+            at_once=local_disks,
+        ),
+        Step(
+            "spawn",
+            guests.while_agent_up(
+                command(guest_spawn, build=_spawn, host=_host, done=_spawned), _host, guests.try_another_host
+            ),
+            guests.while_agent_up(destroy, _host, guests.leave_guest),
+            why="The guest starts paused while its interfaces are not plugged: it must not boot without its network.",
+            task_state="spawning",
+        ),
+        Step(
+            "plug",
+            vif_plugging.until_plugged(_vifs, _resume),
+            NOTHING,
+            why="Lets the guest run once the network service says that its interfaces work.",
+            tries=TRIES,
+            at_once=run_from_the_start,
+        ),
+    )
+    alternates = Alternates(steps, next_candidate=next_candidate, retriable=retriable)
+    return Workflow(name, Build, BuildState, (alternates,), on_done=complete, on_failed=failed)
+
+
+_BEING_DELETED = ("deleting", "soft-deleting")
+
+
+class NoMoreHosts(KilonovaError):
+    """The alternate host could not be claimed."""
+
+    status, code, message = 500, "claim_failed", "The next host that was chosen has no room any more."
+    retriable = True
+
+
+def _selection(run: BuildRun) -> Selection:
+    return run.params.selections[run.attempt - 1]
+
+
+# -- claim -------------------------------------------------------------------------------------------------------
+
+
+def claim(api: ApiContext, run: BuildRun) -> Done[BuildState]:
+    """Claim an alternate host; the scheduler has claimed the first. Both are checked against the server's group."""
+    group_hosts.reserve(api, run, _host(run))
+    if run.attempt == 1:
+        return Done()
+    chosen = _selection(run)
+    server = server_of(api, run)
+    request = json.loads(chosen.allocation_request)
+    if is_repeated(run):
+        api.placement.delete_allocations(run.subject)
+    claimed = api.placement.claim(
+        run.subject, request, server.project_id, server.user_id, version=chosen.allocation_request_version
+    )
+    if not claimed:
+        raise NoMoreHosts(host=chosen.host)
+    zone = zone_of_host(api, chosen.host)
+    values = {
+        "host": chosen.host,
+        "node": chosen.node,
+        "launched_on": chosen.host,
+        "compute_id": chosen.provider_uuid,
+        "availability_zone": zone,
+    }
+    return Done(write=lambda connection: _set(connection, run.subject, values))
+
+
+def unclaim(api: ApiContext, run: BuildRun) -> Done[BuildState]:
+    """Delete the allocation, and remove the host from the server."""
+    group_hosts.release(api, run, _host(run))
+    api.placement.delete_allocations(run.subject)
+    values = {"host": None, "node": None, "compute_id": None}
+
+    def write(connection: Connection) -> None:
+        if run.failure is not None and run.failure.code not in group_hosts.NOT_HOST_FAULTS:
+            compute_nodes.count_build(connection, _selection(run).host, failed=True)
+        servers.set_topology(connection, run.subject, None)
+        _set(connection, run.subject, values)
+
+    return Done(write=write)
+
+
+def _set(connection: Connection, uuid: str, values: dict[str, Any]) -> None:
+    servers.change(connection, uuid, values)
+
+
+# -- networking ----------------------------------------------------------------------------------------------------
+
+
+def networking(api: ApiContext, run: BuildRun) -> Done[BuildState]:
+    """Create the missing ports, and bind all ports to the host."""
+    server, interfaces = server_of(api, run), list(run.params.interfaces)
+    if any(entry.get("resource_request") for entry in interfaces):
+        mappings = json.loads(_selection(run).allocation_request)["mappings"]
+        interfaces = [with_allocation(entry, mappings) for entry in interfaces]
+    made: list[str] = []
+    run.on_fenced(lambda: ports.delete_unused(api, made, run.state.vifs), at_end=True)
+    user = run.ctx.with_token(user_token.of(api, run))
+    vifs = ports.ensure(api, server, interfaces, run.params.groups, may_exist=is_repeated(run), made=made, ctx=user)
+    if not vifs:
+        return Done()
+    return Done(BuildState(vifs=tuple(vifs)), lambda connection: _set(connection, run.subject, {"network_info": vifs}))
+
+
+def undo_networking(api: ApiContext, run: BuildRun) -> Done[BuildState]:
+    """Delete the ports that the build created, and unbind the users' own."""
+    interfaces = run.params.interfaces
+    if interfaces:
+        given = [entry["port"] for entry in interfaces if entry["port"]]
+        run.on_fenced(lambda: ports.bind_again(api, run, given))
+        ports.release(api, run.subject, run.ctx.project_id or "", given, building=interfaces)
+    return Done(write=lambda connection: _set(connection, run.subject, {"network_info": []}))
+
+
+# -- spawn -----------------------------------------------------------------------------------------------------------
+
+
+def _spawn(api: ApiContext, run: BuildRun, ticket: Ticket) -> Spawn:
+    database = api.cells.database(run.database)
+    server = server_of(api, run)
+    extra = servers.extras(database, [run.subject]).get(run.subject, ServerExtra())
+    vifs = run.state.vifs
+    guest = guest_of(server, extra, vifs, run.state.disks, _password(api, run))
+    chosen = _selection(run)
+    if run.state.arqs:
+        guest = msgspec.structs.replace(guest, accelerators=run.state.arqs)
+    cards: dict[str, list[str]] = {}
+    if guest.pci_requests:
+        cards = providers_of(guest.pci_requests, json.loads(chosen.allocation_request).get("mappings") or {})
+    return Spawn(
+        ticket, guest, paused=vif_plugging.starts_paused(api, run.state.vifs), limits=chosen.limits, devices_from=cards
+    )
+
+
+def _destroy(_api: ApiContext, run: BuildRun, ticket: Ticket) -> Destroy:
+    return Destroy(ticket, run.state.disks)
+
+
+def _password(api: ApiContext, run: BuildRun) -> str | None:
+    """Return the guest's administrator password, decrypted. Raises PasswordUnreadable."""
+    sealed = run.params.sealed_password
+    return api.passwords.open(sealed) if sealed else run.params.password
+
+
+def _spawned(_api: ApiContext, run: BuildRun, result: dict[str, Any]) -> Done[BuildState]:
+    """Store the NUMA cells and PCI devices that the host has dedicated to the guest."""
+    topology = result.get("numa_topology")
+    if not topology:
+        return Done()
+    return Done(write=lambda connection: servers.set_topology(connection, run.subject, topology))
+
+
+def _host(run: BuildRun) -> str:
+    return _selection(run).host
+
+
+def _resume(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
+    seconds = api.settings.vif_plugging_timeout + 600  # counted from the start of the step, which includes the wait
+    act = command(guest_power, build=lambda api, run, ticket: Power(ticket, "running"), host=_host, seconds=seconds)
+    return guests.while_agent_up(act, _host, guests.try_another_host)(api, run)
+
+
+def _vifs(run: BuildRun) -> tuple[dict[str, Any], ...]:
+    return run.state.vifs
+
+
+def run_from_the_start(api: ApiContext, run: BuildRun) -> Done[BuildState] | None:
+    """Ends the step `plug` for a guest that runs already, unless the end of the build completes attachments."""
+    return None if run.state.attachments or vif_plugging.starts_paused(api, run.state.vifs) else Done()
+
+
+def complete(api: ApiContext, run: BuildRun) -> Write:
+    """Set the volumes to "in-use" and the server to ACTIVE."""
+    for attachment in run.state.attachments:
+        api.volumes.complete_attachment(run.ctx, attachment)
+    host = _host(run)
+
+    def write(connection: Connection) -> None:
+        values = {
+            "vm_state": states.ACTIVE,
+            "task_state": None,
+            "power_state": states.RUNNING,
+            "progress": 0,
+            "launched_at": clock.utcnow(),
+        }
+        if not servers.change(connection, run.subject, values, not_tasks=_BEING_DELETED):
+            values.pop("task_state")  # a delete is under way and keeps its task_state
+            servers.change(connection, run.subject, values)
+        compute_nodes.count_build(connection, host, failed=False)
+
+    return write
+
+
+def failed(api: ApiContext, run: BuildRun, failure: Failure) -> Write:
+    """Set the server to ERROR, unless the user has cancelled the build."""
+    group_hosts.keep_decision(api, run, failure)
+    forget_volumes = give_back_volumes(api, run)
+
+    def write(connection: Connection) -> None:
+        forget_volumes(connection)
+        if failure.code == "cancelled":
+            return
+        values = {
+            "vm_state": states.ERROR,
+            "task_state": None,
+            "power_state": states.NOSTATE,
+            "host": None,
+            "node": None,
+            "compute_id": None,
+        }
+        servers.change(connection, run.subject, values, not_tasks=_BEING_DELETED)
+
+    return write
+
+
+def next_candidate(api: ApiContext, run: BuildRun) -> bool:
+    """Return whether the scheduler selected another alternate."""
+    return run.attempt < len(run.params.selections)
+
+
+def retriable(failure: Failure) -> bool:
+    """Return whether the build may be tried on another host after this failure."""
+    return failure.retriable and failure.code != "cancelled"

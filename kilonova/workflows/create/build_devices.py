@@ -1,0 +1,185 @@
+"""The step `block_devices` of workflow `build`: creates and attaches the volumes of a server."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from kilonova.clients.volumes import VolumeUnusable
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers import boot_volumes, device_volumes
+from kilonova.compute.servers.device_volumes import BEING_CREATED
+from kilonova.core.errors import KilonovaError
+from kilonova.core.server import BlockDevice, Server
+from kilonova.db.queries import block_devices, servers
+from kilonova.sql.connection import Connection
+from kilonova.workflows.create.build_parameters import BuildRun, BuildState, is_repeated, server_of
+from kilonova.workflows.engine.step import Done, Outcome, Parked, Write
+from kilonova.workflows.steps import disks, user_token
+
+
+class VolumeNotMade(KilonovaError):
+    """A volume that the server needs did not become available."""
+
+    status, code, message = 500, "volume_not_made", "Build failed: volume {volume} is {state}, not available."
+
+
+class NoUserToken(KilonovaError):
+    """An API of an earlier release has accepted the request, or the conductor lacks the key of the API."""
+
+    code = "no_user_token"
+    message = "A new volume needs the request's token, which is not available. Create the server again."
+
+
+def local_disks(api: ApiContext, run: BuildRun) -> Done[BuildState] | None:
+    """Return the disks of a server without volumes."""
+    if run.params.has_volumes:
+        return None
+    mapped = block_devices.of(api.cells.database(run.database), run.subject)
+    return Done(BuildState(disks=tuple(disks.disk_of(device, None) for device in mapped)))
+
+
+def devices(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
+    """Create the missing volumes, wait until all are available, and attach them."""
+    database = api.cells.database(run.database)
+    mapped = block_devices.of(database, run.subject)
+    wanted = device_volumes.volumes_of(mapped)
+    if not wanted:
+        return Done(BuildState(disks=tuple(disks.disk_of(device, None) for device in mapped)))
+    server = server_of(api, run)
+    may_exist = is_repeated(run) or "volumes" in run.notes or run.order.sealed_token is None
+    if "volumes" not in run.notes:
+        run.note("volumes", True)
+    created: dict[str, str] = {}  # by the device's uuid
+    attached: list[str] = []
+    run.on_fenced(lambda: disks.delete_replaced(api, database, run.subject, created))
+    run.on_fenced(lambda: disks.delete_unused(api, run.ctx, created.values(), attached, _used(run)), at_end=True)
+    volumes: dict[str, dict[str, Any]] = {}
+    for device in wanted:
+        volume = volumes[device.uuid] = _volume_of(api, run, server, device, may_exist=may_exist)
+        if device.volume_id is None:
+            created[device.uuid] = volume["id"]
+        if volume["status"] not in ("available", "in-use", "reserved", "attaching", *BEING_CREATED):
+            raise VolumeNotMade(volume=volume["id"], state=volume["status"])
+    for volume in volumes.values():
+        if volume["status"] in BEING_CREATED or not _reserve_shared(api, run, volume):
+            interval = api.settings.block_device_allocate_retries_interval
+            if run.elapsed > api.settings.block_device_allocate_retries * interval:
+                raise VolumeNotMade(volume=volume["id"], state=volume["status"])
+            return Parked((), min(interval, 0.05 + run.elapsed), disks.keep_choice(wanted, volumes))
+    return _attach_volumes(api, run, server, mapped, volumes, attached, may_exist=may_exist)
+
+
+def _volume_of(
+    api: ApiContext, run: BuildRun, server: Server, device: BlockDevice, *, may_exist: bool
+) -> dict[str, Any]:
+    """Return the volume of a device, created if there is none.
+
+    may_exist: the request or an earlier call may have done so.
+    """
+    if device.volume_id:
+        return api.volumes.show(run.ctx, device.volume_id)
+    if may_exist and (found := device_volumes.created_for(api, run.ctx, device)) is not None:
+        return found
+    with user_token.as_user(api, run) as user:
+        if user.auth_token is None:
+            raise NoUserToken
+        return device_volumes.create(api, user, server, device)
+
+
+def _reserve_shared(api: ApiContext, run: BuildRun, volume: dict[str, Any]) -> bool:
+    """Reserve a multiattach volume. Returns False while the volume service attaches it to another server."""
+    if not volume.get("multiattach") or device_volumes.attachments_of(api, volume["id"], run.subject):
+        return True
+    try:
+        api.volumes.create_attachment(run.ctx, volume["id"], run.subject)
+    except VolumeUnusable:
+        return False
+    return True
+
+
+def _attach_volumes(
+    api: ApiContext,
+    run: BuildRun,
+    server: Server,
+    mapped: list[BlockDevice],
+    volumes: dict[str, dict[str, Any]],
+    attached: list[str],
+    *,
+    may_exist: bool,
+) -> Done[BuildState]:
+    attachments: dict[str, dict[str, Any]] = {}
+    for device in device_volumes.volumes_of(mapped):
+        volume = volumes[device.uuid]
+        reserved = may_exist or device.source_type == "volume" or bool(volume.get("multiattach"))
+        made = disks.attach(api, run.ctx, server, volume["id"], device.device_name, may_exist=reserved)
+        attachments[device.uuid] = made
+        attached.append(made["id"])
+    known = [
+        msgspec.structs.replace(device, volume_id=volumes[device.uuid]["id"]) if device.uuid in volumes else device
+        for device in mapped
+    ]
+    documents = [disks.disk_of(device, attachments.get(device.uuid)) for device in known]
+    shown = [
+        {"id": volumes[device.uuid]["id"], "delete_on_termination": device.delete_on_termination}
+        for device in mapped
+        if device.uuid in volumes
+    ]
+
+    def write(connection: Connection) -> None:
+        for uuid, attachment in attachments.items():
+            block_devices.change(
+                connection,
+                uuid,
+                volume_id=volumes[uuid]["id"],
+                attachment_id=attachment["id"],
+                connection_info=disks.connection_text(attachment),
+            )
+        servers.change(connection, run.subject, {"attachments": shown})
+
+    return Done(BuildState(disks=tuple(documents), attachments=tuple(attached)), write)
+
+
+def _used(run: BuildRun) -> set[str | None]:
+    """Ids of the server's volumes and attachments."""
+    return {*run.state.attachments, *(disk.volume_id for disk in run.state.disks)}
+
+
+def undo_devices(api: ApiContext, run: BuildRun) -> Done[BuildState]:
+    """Detach the volumes, and delete those that the build created.
+
+    Those that the request created stay for the next host, because the build could not create them again.
+    """
+    wanted = device_volumes.volumes_of(block_devices.of(api.cells.database(run.database), run.subject))
+    if not wanted:
+        return Done()
+    deleted = device_volumes.to_create(wanted) if run.order.sealed_token else []
+    for device in wanted:
+        if device not in deleted:
+            device_volumes.detach(api, run.ctx, run.subject, device)
+    finished = device_volumes.give_back(api, run.ctx, run.subject, deleted)
+
+    def write(connection: Connection) -> None:
+        for device in wanted:
+            block_devices.change(connection, device.uuid, attachment_id=None, connection_info=None)
+        for device in deleted if finished else ():  # the others are left to `give_back_volumes`
+            block_devices.change(connection, device.uuid, volume_id=None)
+        servers.change(connection, run.subject, {"attachments": []})
+
+    return Done(write=write)
+
+
+def give_back_volumes(api: ApiContext, run: BuildRun) -> Write:
+    """After the last attempt: give back what the request has reserved or created, and what an undo has left."""
+    database = api.cells.database(run.database)
+    server = servers.get(database, run.subject, deleted=True) if run.params.has_volumes else None
+    mapped = block_devices.of(database, run.subject) if server is not None else []
+    if server is not None:
+        boot_volumes.give_back(api, run.ctx, server, mapped)
+
+    def write(connection: Connection) -> None:
+        for device in device_volumes.to_create(mapped):
+            block_devices.change(connection, device.uuid, volume_id=None)
+
+    return write

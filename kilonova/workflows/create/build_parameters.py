@@ -1,0 +1,65 @@
+"""The parameters and the state of workflow `build`, and functions that several of its steps need."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from kilonova.bus.guest import Disk
+from kilonova.compute.api_context import ApiContext
+from kilonova.core.errors import KilonovaError
+from kilonova.core.request_spec import Selection
+from kilonova.core.server import Server
+from kilonova.db.queries import servers
+from kilonova.workflows.engine.step import Run
+
+
+class Build(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The parameters of a build.
+
+    selections: the host of each attempt; the scheduler has claimed the first. interfaces: the requested networks and
+    ports. groups: names of security groups. group: uuid of the server group. sealed_password: the guest's administrator
+    password, encrypted. password: the same in plain text, from journals of release 0.1.0. device_profile, project_id:
+    set for accelerators only. has_volumes: False if the server has none.
+    """
+
+    selections: tuple[Selection, ...]
+    interfaces: tuple[dict[str, Any], ...] = ()
+    groups: tuple[str, ...] = ()
+    sealed_password: str | None = None
+    password: str | None = None
+    group: str | None = None
+    device_profile: str = ""
+    project_id: str = ""
+    has_volumes: bool = True
+
+
+class BuildState(msgspec.Struct, frozen=True, omit_defaults=True):
+    """vifs: the server's interfaces. disks: as the agent gets them. attachments: ids. arqs: bound accelerators."""
+
+    vifs: tuple[dict[str, Any], ...] = ()
+    disks: tuple[Disk, ...] = ()
+    attachments: tuple[str, ...] = ()
+    arqs: tuple[dict[str, Any], ...] = ()
+
+
+BuildRun = Run[Build, BuildState]
+
+
+class ServerGone(KilonovaError):
+    """The server was deleted during its build."""
+
+    status, code, message = 404, "cancelled", "Server {server} is gone."
+
+
+def server_of(api: ApiContext, run: BuildRun) -> Server:
+    server = servers.get(api.cells.database(run.database), run.subject)
+    if server is None:
+        raise ServerGone(server=run.subject)
+    return server
+
+
+def is_repeated(run: BuildRun) -> bool:
+    """Return whether an earlier call of the step may have created something in another service."""
+    return run.epoch > 1 or run.tries > 0

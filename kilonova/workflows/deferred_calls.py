@@ -1,0 +1,84 @@
+"""Workflows that finish the calls of an API request to other services. They change no server.
+
+`delete_volumes` always runs on a conductor. The other calls are made by the request itself. A conductor repeats them
+when the API process died or the other service did not answer (`compute.journaled_call.hold`).
+"""
+
+from __future__ import annotations
+
+import logging
+
+from kilonova.clients.placement import ProviderNotFound
+from kilonova.clients.volumes import VolumeUnusable
+from kilonova.compute import hosts
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.hosts import ForgetHost, MirrorAggregates
+from kilonova.compute.servers import device_volumes
+from kilonova.compute.servers.boot_volumes import DeleteVolumes
+from kilonova.workflows.engine.step import NOTHING, Failure, NoState, Parked, Run, Step, Workflow, declare
+
+LOG = logging.getLogger(__name__)
+
+_LONGEST_CREATION_S = 6 * 3600
+
+
+@declare
+def delete_volumes() -> Workflow[DeleteVolumes, NoState]:
+    """Give back the volumes of a server that was not built. If it was deleted, delete_on_termination applies."""
+    return Workflow(
+        "delete_volumes",
+        DeleteVolumes,
+        NoState,
+        (Step("delete", _delete_volumes, NOTHING, why="Volumes that are already deleted are skipped.", tries=10),),
+        on_failed=_give_back_at_least,
+    )
+
+
+@declare
+def mirror_aggregates() -> Workflow[MirrorAggregates, NoState]:
+    """Copies the aggregates of a host to its resource provider in Placement."""
+    return Workflow(
+        "mirror_aggregates",
+        MirrorAggregates,
+        NoState,
+        (Step("mirror", _mirror, NOTHING, why="The scheduler asks Placement for hosts by aggregate.", tries=10),),
+    )
+
+
+@declare
+def forget_host() -> Workflow[ForgetHost, NoState]:
+    """Remove a deleted host from Placement and from the API database."""
+    return Workflow(
+        "forget_host",
+        ForgetHost,
+        NoState,
+        (Step("forget", _forget, NOTHING, why="Placement must not offer a deleted host.", tries=10),),
+    )
+
+
+def _delete_volumes(api: ApiContext, run: Run[DeleteVolumes, NoState]) -> Parked | None:
+    if not device_volumes.give_back(api, run.ctx, run.subject, run.params.devices):
+        if run.elapsed < _LONGEST_CREATION_S:
+            return Parked((), min(120.0, 0.05 + run.elapsed / 2))
+        LOG.warning("A volume for server %s is still being created, and stays", run.subject)
+    for volume in run.params.volumes:
+        try:
+            api.volumes.delete(run.ctx, volume)
+        except VolumeUnusable as error:
+            LOG.warning("Volume %s of server %s was to be deleted with it, but stays: %s", volume, run.subject, error)
+    return None
+
+
+def _give_back_at_least(api: ApiContext, run: Run[DeleteVolumes, NoState], _failure: Failure) -> None:
+    device_volumes.give_back(api, run.ctx, run.subject, run.params.devices)
+
+
+def _mirror(api: ApiContext, run: Run[MirrorAggregates, NoState]) -> None:
+    try:
+        hosts.mirror_aggregates(api, run.subject, run.params.host)
+    except ProviderNotFound:
+        LOG.warning("Host %s has no resource provider, whose aggregates could be set", run.params.host)
+
+
+def _forget(api: ApiContext, run: Run[ForgetHost, NoState]) -> None:
+    hosts.forget(api, run.database, run.params.host, run.params.providers)

@@ -1,0 +1,344 @@
+"""Advances a workflow by one step: calls the step function and commits the checkpoint that follows from its outcome.
+
+Only one thread advances a workflow at a time. Functions that return a bool say whether the workflow can run on at once;
+False means that it is parked or has ended. LostWorkflow, and errors that the engine retries, are raised to the caller.
+"""
+
+from __future__ import annotations
+
+import logging
+import traceback
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from kilonova.core import seeds
+from kilonova.core.errors import KilonovaError, Unavailable
+from kilonova.db.queries import journal as sql
+from kilonova.sql.shortage import shortage
+from kilonova.workflows.engine import state_machine
+from kilonova.workflows.engine.compensations import Compensations
+from kilonova.workflows.engine.context import Recorder
+from kilonova.workflows.engine.journal import WriteFailed, attempt_started, commit
+from kilonova.workflows.engine.run import ActiveRun, now_ms
+from kilonova.workflows.engine.state_machine import Checkpoint
+from kilonova.workflows.engine.step import CANCEL, Done, Failure, FailureHook, Outcome, Parked, Step, StepFailed, Write
+
+LOG = logging.getLogger(__name__)
+
+HOOK_TRIES = 10
+WRITE_TRIES = 5
+"""How often a step's SQL may fail because of a lost connection or a deadlock before the step counts as failed."""
+
+
+class Cancelled(StepFailed):
+    """The workflow was cancelled, for example by a later action on the same server."""
+
+    code, message = state_machine.CANCELLED, "The operation was cancelled."
+
+
+@dataclass(frozen=True, slots=True)
+class Services:
+    """The parts of the engine that `run_step` uses.
+
+    on_parked(run, waits, seconds, expired) wakes the run after so many seconds, when its deadline has expired or not.
+    on_ended is called after the commit. unjournaled_s: see `EngineSettings`.
+    """
+
+    api: Any
+    recorder: Recorder
+    journal: Callable[[str], sql.Journal]
+    on_parked: Callable[[ActiveRun, Sequence[tuple[str, str]], float, bool], None]
+    close_commands: Callable[[ActiveRun], None]
+    compensations: Compensations
+    on_ended: Callable[[ActiveRun, list[sql.Live]], None]
+    unjournaled_s: float
+
+
+def run_step(services: Services, run: ActiveRun) -> bool:
+    """Advance a run by one step, undo, or closing hook."""
+    run.entry.source = run.entry.source or seeds.source_for("workflow", run.id)
+    with seeds.use(run.entry.source):
+        return _run_step(services, run)
+
+
+def _run_step(services: Services, run: ActiveRun) -> bool:
+    if run.checkpoint.log.end:
+        return _run_closing_hook(services, run)
+    if state_machine.needs_candidate(run.checkpoint):
+        return _try_next_candidate(services, run)
+    step = run.plan.steps[run.checkpoint.step]
+    run.compensations.clear()
+    try:
+        return _call_step(services, run, step)
+    except Exception as error:
+        services.compensations.begin(run, fenced=isinstance(error, sql.LostWorkflow))
+        raise
+
+
+def _call_step(services: Services, run: ActiveRun, step: Step[Any, Any]) -> bool:
+    try:
+        if _cancelled(run):
+            raise Cancelled()
+        outcome = (step.undo if run.undoing else step.do)(services.api, run)
+        return _handle_outcome(services, run, step, outcome)
+    except sql.LostWorkflow:
+        raise
+    except WriteFailed as error:
+        _raise_if_engine_retries(run, error.cause)
+        return _handle_failure(services, run, step, error.cause)
+    except Exception as error:
+        _raise_if_engine_retries(run, error)
+        return _handle_failure(services, run, step, error)
+
+
+def start_failed(run: ActiveRun, error: Exception) -> Checkpoint:
+    """Return the checkpoint of a new workflow for which the recorder could not record the start."""
+    step = run.plan.steps[0]
+    return state_machine.step_failed(
+        run.plan, state_machine.started(run.checkpoint, now_ms()), _to_failure(error, step), now_ms()
+    )
+
+
+def _handle_outcome(services: Services, run: ActiveRun, step: Step[Any, Any], outcome: Outcome[Any]) -> bool:
+    if isinstance(outcome, Parked):
+        return _park(services, run, outcome)
+    run.observe_reports()
+    result: Done[Any] = outcome if isinstance(outcome, Done) else Done()
+    if run.undoing:
+        return _commit_undone(services, run, result.write)
+    checkpoint = state_machine.step_done(run.plan, run.checkpoint, result.state, now_ms())
+    writes, records = [result.write], [_record_step(services, run, step, None)]
+    while not checkpoint.ended:
+        following = run.plan.steps[checkpoint.step]
+        more = _done_at_once(services, run, following, checkpoint)
+        if more is None:
+            started = partial(services.recorder.step_started, run=run, step=following)
+            return _commit_transition(services, run, checkpoint, (*writes, *records, started))
+        checkpoint = state_machine.step_done(run.plan, checkpoint, more.state, now_ms())
+        writes.append(more.write)
+        records.append(_record_step(services, run, following, None))
+    return _commit_done(services, run, checkpoint, writes, records)
+
+
+def _done_at_once(services: Services, run: ActiveRun, step: Step[Any, Any], checkpoint: Checkpoint) -> Done[Any] | None:
+    """Return the outcome of the step that begins with this checkpoint, if it does nothing outside the databases."""
+    if step.at_once is None:
+        return None
+    before = run.checkpoint
+    run.checkpoint = checkpoint
+    try:
+        return None if _cancelled(run) else step.at_once(services.api, run)
+    except Exception:
+        return None  # the step before has not failed: when this one is called, it meets the error itself
+    finally:
+        run.checkpoint = before
+
+
+def _park(services: Services, run: ActiveRun, parked: Parked) -> bool:
+    waits = tuple((name, key) for name, key in parked.waits)
+    if run.has_new_event(waits):
+        return True  # the event arrived during the call: call the step again
+    checkpoint = state_machine.parked(run.checkpoint, waits, now_ms())
+    if parked.write is None and run.elapsed < services.unjournaled_s:
+        # A conductor that adopts the workflow calls the step again, whether the journal says "running" or "parked".
+        run.checkpoint = checkpoint
+        first = min(parked.seconds, services.unjournaled_s)
+        services.on_parked(run, waits, first, first == parked.seconds)
+    else:
+        _commit_parked(services, run, checkpoint, waits, parked.seconds, parked.write)
+    return False
+
+
+def _commit_parked(
+    services: Services,
+    run: ActiveRun,
+    checkpoint: Checkpoint,
+    waits: Sequence[tuple[str, str]],
+    seconds: float,
+    write: Write | None = None,
+) -> None:
+    commit(services.journal(run.database), run, checkpoint, wake_ms=int(seconds * 1000), writes=(write,))
+    run.entry.failures = 0
+    services.on_parked(run, waits, seconds, True)
+
+
+def _commit_transition(
+    services: Services,
+    run: ActiveRun,
+    checkpoint: Checkpoint,
+    writes: Sequence[Write | None],
+    *,
+    new_attempt: bool = False,
+) -> bool:
+    """Commit a checkpoint that leaves the current step. new_attempt: delete the events of the attempt before."""
+    consumed = run.consumed_events()
+    others = commit(
+        services.journal(run.database), run, checkpoint, consume=consumed, keep_events=not new_attempt, writes=writes
+    )
+    run.entry.failures = 0
+    run.discard_events(consumed)
+    if new_attempt:
+        run.entry.stale = True
+    services.close_commands(run)
+    if checkpoint.ended:
+        services.on_ended(run, others)
+    return not checkpoint.ended
+
+
+def _commit_done(
+    services: Services, run: ActiveRun, checkpoint: Checkpoint, writes: Sequence[Write | None], records: Sequence[Write]
+) -> bool:
+    """Call `on_done`, and commit the last step's SQL, the hook's and the end of the workflow in one transaction."""
+    hook, before = run.plan.workflow.on_done, run.checkpoint
+    closing = None
+    if hook is not None:
+        # the hook reads the outputs of all steps from a run that has not ended
+        run.checkpoint = Checkpoint(before.state, before.step, checkpoint.log)
+        try:
+            closing = hook(services.api, run)
+        finally:
+            run.checkpoint = before
+    end = _record_end(services, run, None)
+    return _commit_transition(services, run, checkpoint, (*writes, closing, *records, end))
+
+
+def _handle_failure(services: Services, run: ActiveRun, step: Step[Any, Any], error: Exception) -> bool:
+    run.observe_reports()
+    tries = run.checkpoint.log.tries + 1
+    if run.undoing:
+        if tries < step.undo_tries:
+            LOG.warning("undo of %s in %s %s failed, trying again: %s", step.name, run.name, run.id, error)
+            return _park_for_retry(services, run, error, 60.0)
+        LOG.error("undo of %s in %s %s is given up", step.name, run.name, run.id, exc_info=error)
+        return _commit_undone(services, run, None, abandoned=True)
+    if tries < _allowed_tries(services.api, step, error):
+        LOG.info("step %s of %s %s failed, trying again: %s", step.name, run.name, run.id, error)
+        return _park_for_retry(services, run, error, 30.0)
+    failure = _to_failure(error, step)
+    LOG.log(
+        logging.INFO if isinstance(error, KilonovaError) else logging.ERROR,
+        "step %s of %s %s failed: %s",
+        step.name,
+        run.name,
+        run.id,
+        error,
+        exc_info=None if isinstance(error, KilonovaError) else error,
+    )
+    checkpoint = state_machine.step_failed(run.plan, run.checkpoint, failure, now_ms())
+    return _commit_failure(services, run, checkpoint, _record_step(services, run, step, failure))
+
+
+def _allowed_tries(api: Any, step: Step[Any, Any], error: Exception) -> int:
+    """How many times a step may be tried in total when it fails with this error."""
+    if getattr(error, "code", None) == state_machine.CANCELLED:
+        return 1
+    retries = step.retries(api) if step.retries else 0
+    return max(1 + retries, step.tries if isinstance(error, Unavailable) else 1)
+
+
+def _commit_failure(services: Services, run: ActiveRun, checkpoint: Checkpoint, record: Write) -> bool:
+    """Commit a failed step, also when the recorder cannot record it, for example because the server is deleted."""
+    try:
+        return _commit_transition(services, run, checkpoint, (record,))
+    except WriteFailed as error:
+        _raise_if_engine_retries(run, error.cause)
+        LOG.warning("%s %s: the failure could not be recorded: %s", run.name, run.id, error.cause)
+        return _commit_transition(services, run, checkpoint, ())
+
+
+def _park_for_retry(services: Services, run: ActiveRun, error: Exception, longest: float) -> bool:
+    services.close_commands(run)  # the next try sends a new command
+    seconds = min(longest, 2.0 ** min(run.tries, 10))
+    failure, now = state_machine.to_failure(error, run.step), now_ms()
+    checkpoint = state_machine.awaiting_retry(run.checkpoint, failure, now, now + int(seconds * 1000))
+    _commit_parked(services, run, checkpoint, (), seconds)
+    return False
+
+
+def _commit_undone(services: Services, run: ActiveRun, write: Write | None, *, abandoned: bool = False) -> bool:
+    checkpoint = state_machine.step_undone(run.plan, run.checkpoint, now_ms(), abandoned=abandoned)
+    return _commit_transition(services, run, checkpoint, (write,))
+
+
+def _try_next_candidate(services: Services, run: ActiveRun) -> bool:
+    """Start the next attempt of `Alternates`, or undo the steps before it when there is no other candidate."""
+    plan = run.plan
+    try:
+        another = plan.alternates is not None and plan.alternates.next_candidate(services.api, run)
+    except Exception as error:
+        _raise_if_engine_retries(run, error)
+        LOG.exception("%s %s: asking for another candidate failed", run.name, run.id)
+        another = False
+    if not another:
+        return _commit_transition(services, run, state_machine.no_candidate(plan, run.checkpoint), ())
+    checkpoint = state_machine.next_attempt(plan, run.checkpoint, now_ms())
+    record = attempt_started(services.recorder, run, plan.steps[checkpoint.step])
+    try:
+        return _commit_transition(services, run, checkpoint, (record,), new_attempt=True)
+    except WriteFailed as error:
+        _raise_if_engine_retries(run, error.cause)
+        LOG.warning("%s %s: another attempt could not be started: %s", run.name, run.id, error.cause)
+        return _commit_transition(services, run, state_machine.no_candidate(plan, run.checkpoint), ())
+
+
+def _run_closing_hook(services: Services, run: ActiveRun) -> bool:
+    """Call on_failed or on_error, and end the workflow."""
+    workflow, log = run.plan.workflow, run.checkpoint.log
+    failure = log.failure or Failure("", "internal", "The workflow failed.")
+    hook: FailureHook[Any, Any] | None = workflow.on_failed
+    if log.end == "failed":
+        hook = workflow.on_error or workflow.on_failed
+    checkpoint = Checkpoint(log.end or "undone", max(0, run.checkpoint.step), log)
+    record = _record_end(services, run, failure)
+    try:
+        write = hook(services.api, run, failure) if hook else None
+        return _commit_transition(services, run, checkpoint, (write, record))
+    except sql.LostWorkflow:
+        raise
+    except Exception as error:
+        cause = error.cause if isinstance(error, WriteFailed) else error
+        _raise_if_engine_retries(run, cause)
+        tries = log.tries + 1
+        if tries < HOOK_TRIES:
+            LOG.warning("closing %s %s failed, trying again", run.name, run.id, exc_info=cause)
+            return _park_for_retry(services, run, cause, 60.0)
+        LOG.critical("closing %s %s is given up", run.name, run.id, exc_info=cause)
+        return _commit_transition(services, run, checkpoint, ())
+
+
+def _cancelled(run: ActiveRun) -> bool:
+    if run.undoing or run.plan.past_last_return(run.checkpoint.step):
+        return False
+    return any(event.name == CANCEL and event.key == run.id for event in run.events)
+
+
+def _raise_if_engine_retries(run: ActiveRun, error: Exception) -> None:
+    """Raise an error that is not the step's fault again, for the engine to repeat the call."""
+    if engine_retries(error, run.entry.failures):
+        raise error
+
+
+def engine_retries(error: Exception, failures: int) -> bool:
+    """Return whether the engine repeats a call after this error, without counting it as a failure of the step.
+
+    It does so for as long as the machine lacks disk space, memory or its database, and up to WRITE_TRIES times after
+    other lost connections and deadlocks. failures: the number of such errors in a row so far.
+    """
+    return shortage(error) is not None or (sql.transient(error) and failures < WRITE_TRIES)
+
+
+def _to_failure(error: Exception, step: Step[Any, Any]) -> Failure:
+    explanation = error.details.get("explanation") if isinstance(error, KilonovaError) else None
+    expected = isinstance(error, KilonovaError) and error.status != 500
+    details = explanation or ("" if expected else "".join(traceback.format_exception(error)))
+    return state_machine.to_failure(error, step.name, str(details)[-4000:])
+
+
+def _record_step(services: Services, run: ActiveRun, step: Step[Any, Any], failure: Failure | None) -> Write:
+    return lambda connection: services.recorder.step_finished(connection, run, step, failure)
+
+
+def _record_end(services: Services, run: ActiveRun, failure: Failure | None) -> Write:
+    return lambda connection: services.recorder.workflow_finished(connection, run, run.plan.workflow, failure)

@@ -1,0 +1,198 @@
+"""Delivers commands to agents at least once: each is sent again until the agent reports or the step ends.
+
+The bus may lose or duplicate a cast. A command is therefore sent again when the agent's epoch changes, because its
+process has restarted, when two heartbeats in a row do not list the command, and after a back-off. Agents execute a
+command id once and repeat the report. At most `limit` commands are open per agent; others queue here, urgent ones
+first.
+
+The outbox is in memory only. After a restart of the conductor the steps are called again and open their commands anew.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections import OrderedDict, deque
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from typing import Any
+
+from kilonova.bus.bus import Bus
+from kilonova.bus.call import Call
+from kilonova.core.context import Context
+from kilonova.core.errors import KilonovaError
+from kilonova.core.pool import Executor
+from kilonova.workflows.engine.context import AgentAddress
+from kilonova.workflows.engine.timers import Timer, Timers
+
+LOG = logging.getLogger(__name__)
+
+FIRST_RESEND_S = 15.0
+LAST_RESEND_S = 60.0
+MAX_OMISSIONS = 2
+"""A command is sent again when so many heartbeats in a row omit it. One may cross the report on the bus."""
+
+
+@dataclass(slots=True, eq=False)
+class OpenCommand:
+    """A command without a report. epoch: the agent's epoch when the command was last sent, None while it is queued.
+
+    omissions: how many heartbeats in a row have not listed it.
+    """
+
+    id: str
+    workflow: tuple[str, str]
+    host: str
+    row: Call[Any, Any]
+    request: Any
+    ctx: Context
+    agent: str
+    epoch: int | None = None
+    omissions: int = 0
+    backoff: float = FIRST_RESEND_S
+    timer: Timer | None = None
+
+
+class CommandOutbox:
+    """The open commands of one conductor. All methods are thread-safe. Casts are made outside the lock."""
+
+    def __init__(
+        self,
+        bus: Bus,
+        agent_of: Callable[[str], AgentAddress | None],
+        timers: Timers,
+        pool: Executor,
+        *,
+        limit: int = 500,
+    ) -> None:
+        self._bus, self._agent_of, self._timers, self._pool, self._limit = bus, agent_of, timers, pool, limit
+        self._lock = threading.Lock()
+        self._commands: dict[str, OpenCommand] = {}
+        self._sent: dict[str, OrderedDict[str, OpenCommand]] = {}  # by agent
+        self._queued: dict[tuple[str, bool], deque[OpenCommand]] = {}  # by agent and urgency
+        self._of_workflow: dict[tuple[str, str], set[str]] = {}
+
+    def open(
+        self, workflow: tuple[str, str], host: str, id_: str, row: Call[Any, Any], request: Any, ctx: Context
+    ) -> bool:
+        """Send or queue a command. It replaces an open one with the same id and a request of an older epoch.
+
+        Returns False when the host never had an agent.
+        """
+        address = self._agent_of(host)
+        if address is None:
+            return False
+        with self._lock:
+            known = self._commands.get(id_)
+            if known is not None and known.request == request:
+                return True
+        self.close(id_)
+        command = OpenCommand(id_, workflow, host, row, request, ctx, address.agent)
+        with self._lock:
+            self._commands[id_] = command
+            self._of_workflow.setdefault(workflow, set()).add(id_)
+            sent = self._sent.setdefault(command.agent, OrderedDict())
+            if len(sent) >= self._limit:
+                self._queued.setdefault((command.agent, row.urgent), deque()).append(command)
+                return True
+            sent[id_] = command
+        self._send(command, address.epoch)
+        return True
+
+    def close(self, id_: str) -> None:
+        """Stop repeating a command, and send the next one in the agent's queue."""
+        with self._lock:
+            command = self._commands.pop(id_, None)
+            if command is None:
+                return
+            ids = self._of_workflow.get(command.workflow)
+            if ids is not None:
+                ids.discard(id_)
+                if not ids:
+                    del self._of_workflow[command.workflow]
+            if command.timer is not None:
+                command.timer.cancel()
+            following = self._pop_next(command)
+        if following is not None:
+            self._resend(following)
+
+    def close_all(self, workflow: tuple[str, str]) -> None:
+        """Close every command of a workflow."""
+        if workflow in self._of_workflow:
+            for id_ in list(self._of_workflow.get(workflow, ())):
+                self.close(id_)
+
+    def agent_seen(self, agent: str, epoch: int, in_hand: Collection[str]) -> int:
+        """Process a heartbeat, which lists the commands in the agent's hands. Returns how many were sent again."""
+        held = set(in_hand)
+        lost = []
+        with self._lock:
+            for command in self._sent.get(agent, {}).values():
+                command.omissions = 0 if command.id in held else command.omissions + 1
+                if command.epoch is None or command.epoch != epoch or command.omissions >= MAX_OMISSIONS:
+                    lost.append(command)
+        for command in lost:
+            self._send(command, epoch)
+        return len(lost)
+
+    def open_counts(self, agent: str) -> tuple[int, int]:
+        """Return the numbers of sent and of queued commands of an agent."""
+        with self._lock:
+            waiting = [*self._queued.get((agent, True), ()), *self._queued.get((agent, False), ())]
+            return len(self._sent.get(agent, ())), sum(command.id in self._commands for command in waiting)
+
+    def _pop_next(self, command: OpenCommand) -> OpenCommand | None:
+        """Free the place of a sent command. Returns the queued one that takes it. Call it with the lock held."""
+        sent = self._sent.get(command.agent)
+        if sent is None or sent.pop(command.id, None) is None:
+            return None
+        for urgent in (True, False):
+            queue = self._queued.get((command.agent, urgent))
+            while queue:
+                turn = queue.popleft()
+                if self._commands.get(turn.id) is turn:
+                    sent[turn.id] = turn
+                    return turn
+            self._queued.pop((command.agent, urgent), None)
+        if not sent:
+            del self._sent[command.agent]
+        return None
+
+    def _resend(self, command: OpenCommand) -> None:
+        address = self._agent_of(command.host)
+        if address is not None and address.agent != command.agent:
+            self._change_agent(command, address.agent)
+        self._send(command, address.epoch if address else -1)
+
+    def _change_agent(self, command: OpenCommand, agent: str) -> None:
+        """Assign a command to the agent that serves its host now."""
+        with self._lock:
+            following = self._pop_next(command)
+            command.agent = agent
+            self._sent.setdefault(agent, OrderedDict())[command.id] = command
+        if following is not None:
+            self._resend(following)
+
+    def _send(self, command: OpenCommand, epoch: int) -> None:
+        with self._lock:
+            if self._commands.get(command.id) is not command:
+                return
+            command.epoch, command.omissions = epoch, 0
+            if command.timer is not None:
+                command.timer.cancel()
+            command.timer = self._timers.after(command.backoff, self._pool.submit, self._resend_overdue, command)
+            command.backoff = min(LAST_RESEND_S, command.backoff * 2)
+        try:
+            self._bus.cast(command.row, command.request, to=command.agent, ctx=command.ctx)
+        except KilonovaError as error:
+            LOG.info(
+                "command %s %s could not be sent to %s, trying again later: %s",
+                command.row.name,
+                command.id,
+                command.agent,
+                error,
+            )
+
+    def _resend_overdue(self, command: OpenCommand) -> None:
+        LOG.info("command %s %s was not reported yet, sending it again", command.row.name, command.id)
+        self._resend(command)

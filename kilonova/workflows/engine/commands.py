@@ -1,0 +1,87 @@
+"""`command(…)` makes a step function that sends a command to an agent and waits for the agent's report."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from kilonova.bus.call import Call
+from kilonova.bus.calls import COMMANDS, WORKFLOW_OVERRIDDEN, CommandReport
+from kilonova.bus.guest_commands import Ticket
+from kilonova.workflows.engine.step import (
+    COMMAND,
+    AnyRun,
+    CommandFailed,
+    Delivered,
+    Done,
+    Outcome,
+    Parked,
+    StepFunction,
+)
+
+Build = Callable[[Any, AnyRun, Ticket], Any]
+
+
+def command(
+    row: Call[Any, Any],
+    *,
+    build: Build,
+    host: Callable[[AnyRun], str | None],
+    seconds: float = 3600.0,
+    done: Callable[[Any, AnyRun, dict[str, Any]], Done[Any]] | None = None,
+) -> StepFunction[Any, Any]:
+    """Return a step function that sends one command to the agent of `host(run)` and waits for its report.
+
+    build(api, run, ticket) makes the request. It is called again after a restart or an adoption, and must then return
+    an equal request but for the ticket's epoch. done(api, run, result) turns the agent's result into the step's.
+    host(run) returns None when there is nothing to do, as in undo functions that run before a host was chosen.
+
+    CommandFailed as the agent reports it, with the code GUEST_UNHARMED where the guest is as it was before; with the
+    code "command_timeout" when no report comes within `seconds` of the step's start, and "no_agent" when the host never
+    had an agent. Both of these are retriable.
+    """
+    if row.name not in COMMANDS:
+        raise ValueError(f"{row.name} is no command to an agent")
+
+    def run_command(api: Any, run: AnyRun) -> Outcome[Any]:
+        where = host(run)
+        if where is None:
+            return Done()
+        ticket = run.ticket(where)
+        report = run.event(COMMAND, ticket.id)
+        if report is not None:
+            if run.undoing and report.payload["error_code"] == WORKFLOW_OVERRIDDEN:
+                return Done()  # the database was restored; the host did its part before the later workflow began
+            result = _result(report)
+            return done(api, run, result) if done else Done()
+        left = seconds - run.elapsed
+        if left <= 0:
+            raise CommandFailed(
+                "command_timeout", f"{row.name} on {where}: no report in {seconds:g} seconds", retriable=True
+            )
+        run.open_command(row, build(api, run, ticket), ticket)
+        return Parked(((COMMAND, ticket.id),), left)
+
+    return run_command
+
+
+def payload_of(report: CommandReport) -> dict[str, Any]:
+    """Return the payload of the event that carries an agent's report."""
+    return {
+        "ok": report.ok,
+        "result": report.result,
+        "error_code": report.error_code,
+        "error": report.error,
+        "retriable": report.retriable,
+        "phases": report.phases,
+    }
+
+
+def _result(report: Delivered) -> dict[str, Any]:
+    """Return the result of a successful command. Raises CommandFailed for any other."""
+    if report.payload["ok"]:
+        return dict(report.payload["result"])
+    code = report.payload["error_code"] or CommandFailed.code
+    raise CommandFailed(
+        code, report.payload["error"] or f"The command failed: {code}", retriable=report.payload["retriable"]
+    )

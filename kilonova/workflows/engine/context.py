@@ -1,0 +1,77 @@
+"""The interfaces that the engine needs from its process: databases, agents' addresses, and a recorder."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, NamedTuple, Protocol
+
+from kilonova.bus.bus import Bus
+from kilonova.db.queries.journal import JournalTables
+from kilonova.sql.connection import Connection
+from kilonova.sql.engine import Database
+from kilonova.workflows.engine.step import Failure, Run, Step, Workflow
+
+
+class AgentAddress(NamedTuple):
+    """The agent process that serves a host: its bus address, its current epoch, and whether it sends heartbeats."""
+
+    agent: str
+    epoch: int
+    up: bool
+
+
+class EngineContext(Protocol):
+    """The part of `compute.api_context.ApiContext` that the engine uses. Step functions get the same object."""
+
+    @property
+    def bus(self) -> Bus: ...
+
+    def databases(self) -> Sequence[str]:
+        """Names of the databases with a journal: "api" and the uuid of every cell."""
+        ...
+
+    def database(self, name: str) -> tuple[Database, JournalTables]:
+        """Return a database and the tables of its journal. KeyError for an unknown name."""
+        ...
+
+    def agent_of(self, host: str) -> AgentAddress | None:
+        """Return the agent that serves a host; None when there never was one."""
+        ...
+
+
+class Recorder(Protocol):
+    """Writes what users see of a workflow: task_state, instance actions with their events, faults.
+
+    The methods run inside the journal's transaction on `run.database` and make no remote call. `attempt_started` comes
+    before the first step, and again for each further candidate of `Alternates`. Undo steps are not reported. An error
+    of None means success.
+    """
+
+    def attempt_started(self, connection: Connection, run: Run[Any, Any]) -> None: ...
+    def step_started(self, connection: Connection, run: Run[Any, Any], step: Step[Any, Any]) -> None: ...
+    def step_finished(
+        self, connection: Connection, run: Run[Any, Any], step: Step[Any, Any], error: Failure | None
+    ) -> None: ...
+    def workflow_finished(
+        self, connection: Connection, run: Run[Any, Any], workflow: Workflow[Any, Any], error: Failure | None
+    ) -> None: ...
+
+
+class SilentRecorder:
+    """Records nothing: for workflows that no user sees."""
+
+    def attempt_started(self, connection: Connection, run: Run[Any, Any]) -> None:
+        pass
+
+    def step_started(self, connection: Connection, run: Run[Any, Any], step: Step[Any, Any]) -> None:
+        pass
+
+    def step_finished(
+        self, connection: Connection, run: Run[Any, Any], step: Step[Any, Any], error: Failure | None
+    ) -> None:
+        pass
+
+    def workflow_finished(
+        self, connection: Connection, run: Run[Any, Any], workflow: Workflow[Any, Any], error: Failure | None
+    ) -> None:
+        pass

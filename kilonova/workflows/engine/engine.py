@@ -1,0 +1,500 @@
+"""Runs journaled workflows: claims them, advances each in one thread at a time, parks and wakes them.
+
+The journal is the only durable state. In memory the engine has an `Entry` for each workflow that this conductor runs.
+A conductor owns its workflows for as long as it renews its lease; after that others adopt them, and the fenced writes
+of the former owner raise LostWorkflow.
+
+`start` begins a housekeeping thread. Tests and simulations pass their own executor and timers instead, and call
+`renew`, `poll` and `sweep` themselves.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from kilonova.bus.call import Call
+from kilonova.bus.calls import CommandReport, Event, Wake, wake_workflow
+from kilonova.bus.guest_commands import Ticket
+from kilonova.core import clock, turns
+from kilonova.core.context import current, preserved
+from kilonova.core.errors import KilonovaError
+from kilonova.core.fair_queue import FairQueue
+from kilonova.core.pool import Executor, Pool
+from kilonova.db.queries import journal as sql
+from kilonova.db.queries.new_workflow import NewWorkflow
+from kilonova.sql.shortage import log_failure, shortage
+from kilonova.workflows.engine import advance, state_machine
+from kilonova.workflows.engine.command_outbox import CommandOutbox
+from kilonova.workflows.engine.commands import payload_of
+from kilonova.workflows.engine.compensations import Compensations
+from kilonova.workflows.engine.context import EngineContext, Recorder
+from kilonova.workflows.engine.housekeeping import Housekeeper
+from kilonova.workflows.engine.journal import WriteFailed, claim, commit, read_entry, reload
+from kilonova.workflows.engine.run import ActiveRun, EngineCallbacks, Entry
+from kilonova.workflows.engine.settings import EngineSettings
+from kilonova.workflows.engine.state_machine import Checkpoint, Plan
+from kilonova.workflows.engine.step import CANCEL, COMMAND, CommandFailed, Delivered, Workflow
+from kilonova.workflows.engine.timers import Timers, TimerThread
+
+LOG = logging.getLogger(__name__)
+
+
+class Engine:
+    """The engine of one conductor. me: the conductor's id, the same after a restart."""
+
+    def __init__(
+        self,
+        api: EngineContext,
+        workflows: Iterable[Workflow[Any, Any]],
+        recorder: Recorder,
+        *,
+        me: str,
+        host: str = "",
+        pool: Executor | None = None,
+        timers: Timers | None = None,
+        settings: EngineSettings | None = None,
+    ) -> None:
+        self.settings = settings or EngineSettings()
+        self.me, self.host = me, host or me
+        self._api = api
+        self._plans: dict[str, Plan] = {workflow.name: state_machine.flatten(workflow) for workflow in workflows}
+        self._pool: Executor = pool or Pool("workflow", self.settings.threads, service="conductor")
+        self._timers: Timers = timers or TimerThread("deadlines")
+        self._lock = threading.Lock()
+        self._entries: dict[tuple[str, str], Entry] = {}
+        self._ready: FairQueue[Entry] = FairQueue()  # those that wait for a thread
+        self._without_plan: set[tuple[str, str]] = set()
+        self._journals: dict[str, sql.Journal] = {}
+        self._lease_lapses: dict[str, int] = {}
+        self._lease_ends: dict[str, float] = {}  # monotonic time, from before the renewal, so never later than it ends
+        self._stopped = False
+        self._housekeeper: Housekeeper | None = None
+        self._recorder = recorder
+        self.outbox = CommandOutbox(
+            api.bus, api.agent_of, self._timers, self._pool, limit=self.settings.commands_per_agent
+        )
+        self._callbacks = EngineCallbacks(self._read_events, self._commit_note, self._open_command)
+        self._compensations = Compensations(self.journal, self._pool)
+        self._services = advance.Services(
+            api,
+            recorder,
+            self.journal,
+            self._on_parked,
+            self._close_commands,
+            self._compensations,
+            self._on_ended,
+            self.settings.unjournaled_s,
+        )
+
+    def start(self) -> None:
+        """Recover, then start the housekeeping thread."""
+        self.recover()
+        s = self.settings
+        self._housekeeper = Housekeeper(
+            [(self.renew, s.renew_s), (self.poll, s.poll_s), (self.sweep, s.sweep_s), (self.prune, s.prune_s)]
+        )
+        self._housekeeper.start()
+
+    # -- interface of the conductor ----------------------------------------------------------------------------------
+
+    def wake(self, database: str, workflow: str) -> None:
+        """Run a new workflow, or call the step of a parked one again. KeyError for an unknown database."""
+        self.journal(database)
+        asking = current()
+        with self._lock:
+            entry = self._entries.get((database, workflow))
+            if entry is None:
+                entry = self._entries[database, workflow] = Entry(
+                    database, workflow, project=(asking and asking.project_id) or ""
+                )
+            entry.stale = True
+            self._schedule(entry)
+
+    def submit(self, database: str, new: NewWorkflow) -> None:
+        """Add a workflow to the journal, unless its id exists, and run it."""
+        journal = self.journal(database)
+        with journal.database.write() as connection:
+            sql.insert(connection, journal.tables, new)
+        self.wake(database, new.id)
+
+    def cancel(self, database: str, subject: str, workflow: str) -> None:
+        """Make a workflow fail and be undone, unless it is past its last return."""
+        self.deliver([Event(database, subject, CANCEL, workflow)])
+
+    def deliver(self, events: Sequence[Event]) -> None:
+        """Store events for the unfinished workflows of their subjects, and wake those that wait for them."""
+        by_database: dict[str, list[Event]] = {}
+        for event in events:
+            by_database.setdefault(event.database, []).append(event)
+        for database, some in by_database.items():
+            journal = self.journal(database)
+            found: list[tuple[Event, list[sql.Live]]] = []
+            with journal.database.write() as connection:
+                for event in some:
+                    payload = {"status": event.status}
+                    if sql.add_event(connection, journal.tables, event.server, event.name, event.key, payload):
+                        found.append((event, sql.live_of(connection, journal.tables, event.server)))
+                    else:
+                        LOG.info("unexpected event %s %s for %s", event.name, event.key, event.server)
+            for event, live in found:
+                self._wake_receivers(database, live, event.name, event.key)
+
+    def deliver_report(self, report: CommandReport) -> None:
+        """Give an agent's report to its workflow. When another conductor runs it, store the report and notify it."""
+        ticket = report.ticket
+        event = Delivered(COMMAND, ticket.id, payload_of(report))
+        self.outbox.close(ticket.id)
+        with self._lock:
+            entry = self._entries.get((ticket.database, ticket.workflow))
+            if entry is not None and entry.epoch is not None:
+                entry.inbox.append(event)
+                self._schedule_if_awaited(entry, event.name, event.key)
+                return
+        self._store_report(ticket.database, ticket.workflow, ticket.server, event)
+
+    def agent_seen(self, agent: str, epoch: int, in_hand: Sequence[str] = ()) -> None:
+        """Process an agent's heartbeat: commands that the agent seems to have lost are sent again.
+
+        in_hand: ids of the commands that it is working on.
+        """
+        self.outbox.agent_seen(agent, epoch, in_hand)
+
+    @property
+    def live(self) -> int:
+        """The number of workflows that this conductor runs, including parked ones."""
+        return len(self._entries)
+
+    def journal(self, name: str) -> sql.Journal:
+        """Return the journal of a database. KeyError for an unknown one."""
+        found = self._journals.get(name)
+        if found is None:
+            database, tables = self._api.database(name)
+            found = self._journals[name] = sql.Journal(database, tables, self.me)
+        return found
+
+    # -- housekeeping ------------------------------------------------------------------------------------------------
+
+    def recover(self) -> None:
+        """Take a lease in every database, and resume the workflows that this conductor owned before its restart."""
+        for name in self._api.databases():
+            self._write_lease(name)
+            self._adopt_own(name)
+
+    def renew(self) -> None:
+        """Renew the lease in every database. Where it had lapsed, claim all workflows again."""
+        for name in self._api.databases():
+            self._renew_lease(name)
+
+    def poll(self, limit: int = 500) -> int:
+        """Adopt workflows whose owner's lease has lapsed, or that have no owner. Returns how many were found.
+
+        Also calls the compensations whose workflow has ended, and counts them.
+        """
+        found = self._compensations.poll()
+        for name in self._api.databases():
+            journal = self.journal(name)
+            with journal.database.read() as connection:
+                ids = journal.orphans(connection, limit)
+            for id_ in ids:
+                if (name, id_) not in self._entries and (name, id_) not in self._without_plan:
+                    found += 1
+                    self.wake(name, id_)
+        return found
+
+    def sweep(self) -> None:
+        """Wake parked workflows that have stored events, in case a wake-up was lost."""
+        for name in self._api.databases():
+            journal = self.journal(name)
+            with journal.database.read() as connection:
+                ids = journal.parked_with_events(connection)
+            for id_ in ids:
+                self.wake(name, id_)
+
+    def prune(self) -> int:
+        """Delete workflows that ended more than `retain_s` ago. Returns how many."""
+        count = 0
+        for name in self._api.databases():
+            journal = self.journal(name)
+            while True:
+                with journal.database.write() as connection:
+                    batch = journal.prune(connection, self.settings.retain_s)
+                count += batch
+                if batch < 500:
+                    break
+        return count
+
+    def close(self) -> None:
+        """Start no more steps, wait for the running ones, and end the leases, so that others adopt the workflows."""
+        self._stopped = True
+        if self._housekeeper is not None:
+            self._housekeeper.close()
+        self._timers.close()
+        self._pool.close()
+        for name in self._api.databases():
+            try:
+                self._write_lease(name, -1.0)  # in the past, so that it has lapsed for the coarsest database clock too
+            except Exception as error:  # the cell is down; the lease lapses by itself
+                log_failure(LOG, error, "The lease in database %s could not be ended", name)
+
+    def _store_report(self, database: str, workflow: str, subject: str, event: Delivered) -> None:
+        """Store a report for a workflow that another conductor runs, and notify that conductor."""
+        journal = self.journal(database)
+        with journal.database.write() as connection:
+            live = [one for one in sql.live_of(connection, journal.tables, subject) if one.id == workflow]
+            if live:
+                sql.add_event(connection, journal.tables, subject, event.name, event.key, event.payload)
+        self._wake_receivers(database, live, event.name, event.key)
+
+    # -- running one workflow ----------------------------------------------------------------------------------------
+
+    def _schedule(self, entry: Entry) -> None:
+        """Have a thread advance the workflow. Call it with the lock held."""
+        if entry.busy:
+            entry.signalled = True
+        elif not self._stopped:
+            entry.busy = True
+            self._ready.put(entry.project, entry)
+            self._pool.submit(self._run_next)
+
+    def _schedule_if_awaited(self, entry: Entry, name: str, key: str) -> None:
+        """Schedule a workflow if this event concerns it now. Call it with the lock held."""
+        if entry.busy or (name, key) in entry.waits or (name == CANCEL and key == entry.id):
+            self._schedule(entry)
+
+    def _run_next(self) -> None:
+        """Advance one of the scheduled workflows. The projects take turns."""
+        with self._lock:
+            entry = self._ready.get()
+        self._run_entry(entry)
+
+    def _run_entry(self, entry: Entry) -> None:
+        while True:
+            wait = self._run_until_parked(entry)
+            with self._lock:
+                if entry.dropped:
+                    return
+                if entry.signalled and wait is None:
+                    entry.signalled = False
+                    continue
+                entry.busy = entry.signalled = False
+                if wait is not None:
+                    self._set_timer(entry, wait, expired=False)
+                elif entry.run is not None:
+                    self._unload(entry)
+                return
+
+    def _run_until_parked(self, entry: Entry) -> float | None:
+        """Advance a workflow until it parks or ends. Returns the seconds to wait for the next try after an error."""
+        try:
+            self._advance(entry)
+        except sql.LostWorkflow as error:
+            LOG.warning("%s", error)
+            self._drop(entry)
+            run, inbox = entry.run, entry.inbox
+            if run is not None and inbox:  # agents sent these reports here before the new owner was known
+                for event in inbox:
+                    self._store_report(entry.database, entry.id, run.subject, event)
+        except Exception as error:
+            entry.failures += 1
+            # It is unknown whether the last commit succeeded. A new claim raises the epoch, which tells the steps to
+            # look for their earlier work.
+            entry.run, entry.epoch, entry.stale = None, None, True
+            passing = shortage(error)
+            wait = min(4.0 if passing else 60.0, 0.25 * 2.0 ** min(entry.failures, 10))
+            LOG.warning(
+                "workflow %s: trying again in %.1f s: %s", entry.id, wait, error, exc_info=None if passing else error
+            )
+            return wait
+        return None
+
+    def _advance(self, entry: Entry) -> None:
+        with preserved():
+            while True:
+                run = self._owned_run(entry)
+                if run is None:
+                    return
+                run.ctx.update_store()
+                with self._lock:
+                    entry.waits = frozenset()
+                    run.inbox_seen = len(entry.inbox)
+                    run.expired, entry.expired = run.expired or entry.expired, False
+                    if entry.timer is not None:
+                        entry.timer.cancel()
+                        entry.timer = None
+                runnable = advance.run_step(self._services, run)
+                run.expired = False
+                if not runnable or self._stopped:
+                    return
+                turns.let_others()
+
+    def _load_run(self, entry: Entry) -> ActiveRun | None:
+        journal = self.journal(entry.database)
+        entry.stale = False  # before loading the row, whose `eventful` may set it again
+        if entry.epoch is not None:
+            entry.run = reload(journal, entry, lambda row: self._new_run(entry, row))
+            return entry.run
+        entry.run = self._claim(entry, journal)
+        if entry.run is None:
+            self._hand_to_owner(entry, journal)
+        return entry.run
+
+    def _claim(self, entry: Entry, journal: sql.Journal) -> ActiveRun | None:
+        try:
+            return claim(journal, entry, lambda row: self._new_run(entry, row), self._recorder)
+        except WriteFailed as error:
+            entry.epoch, cause = None, error.cause
+            if advance.engine_retries(cause, entry.failures):
+                raise cause from error
+        except BaseException:
+            entry.epoch = None
+            raise
+        return claim(journal, entry, lambda row: self._new_failed_run(entry, row, cause), self._recorder)
+
+    def _new_run(self, entry: Entry, row: sql.Row) -> ActiveRun | None:
+        found = read_entry(row, self._plans)
+        if found is None:
+            self._without_plan.add(entry.key)
+        return None if found is None else ActiveRun(entry, row, *found, self._callbacks)
+
+    def _new_failed_run(self, entry: Entry, row: sql.Row, error: Exception) -> ActiveRun | None:
+        run = self._new_run(entry, row)
+        if run is not None and run.checkpoint.fresh:
+            run.checkpoint = advance.start_failed(run, error)
+        return run
+
+    def _hand_to_owner(self, entry: Entry, journal: sql.Journal) -> None:
+        """Drop a workflow that could not be claimed, and notify the conductor that owns it, if any."""
+        self._drop(entry)
+        with journal.database.read() as connection:
+            row = journal.load(connection, entry.id)
+        if row is not None and row.state in sql.LIVE and row.owner not in (None, self.me):
+            self._notify_conductor(str(row.owner), entry.database, entry.id)
+
+    def _drop(self, entry: Entry) -> None:
+        with self._lock:
+            entry.dropped = True
+            if entry.timer is not None:
+                entry.timer.cancel()
+            if self._entries.get(entry.key) is entry:
+                del self._entries[entry.key]
+                if entry.signalled:  # woken meanwhile: a new claim shows whether this conductor may run it again
+                    self._schedule(
+                        self._entries.setdefault(entry.key, Entry(entry.database, entry.id, project=entry.project))
+                    )
+        self.outbox.close_all(entry.key)
+
+    def _unload(self, entry: Entry) -> None:
+        """Free the memory of a parked run when there are too many. Call it with the lock held."""
+        if len(self._entries) > self.settings.kept_runs:
+            entry.run, entry.stale = None, True
+
+    # -- callbacks of `advance` --------------------------------------------------------------------------------------
+
+    def _on_parked(self, run: ActiveRun, waits: Sequence[tuple[str, str]], seconds: float, expired: bool) -> None:
+        entry = run.entry
+        with self._lock:
+            entry.waits = frozenset(waits)
+            self._set_timer(entry, seconds, expired=expired)
+
+    def _set_timer(self, entry: Entry, seconds: float, *, expired: bool = True) -> None:
+        if entry.timer is not None:
+            entry.timer.cancel()
+        entry.timer = self._timers.after(seconds, self._on_timer, entry, expired)
+
+    def _on_timer(self, entry: Entry, expired: bool) -> None:
+        with self._lock:
+            if not entry.dropped:
+                entry.expired, entry.timer = entry.expired or expired, None
+                self._schedule(entry)
+
+    def _close_commands(self, run: ActiveRun) -> None:
+        self.outbox.close_all(run.entry.key)
+
+    def _on_ended(self, run: ActiveRun, others: list[sql.Live]) -> None:
+        LOG.info("workflow %s %s of %s ended: %s", run.name, run.id, run.subject, run.checkpoint.state)
+        self._drop(run.entry)
+        self._wake_receivers(run.database, others, "ended", run.id)
+
+    def _wake_receivers(self, database: str, live: Iterable[sql.Live], name: str, key: str) -> None:
+        """Wake these workflows after an event was stored for them, on other conductors through the bus."""
+        for one in live:
+            with self._lock:
+                entry = self._entries.get((database, one.id))
+                if entry is not None:
+                    entry.stale = True
+                    self._schedule_if_awaited(entry, name, key)
+                    continue
+            if one.owner is not None and one.state in sql.LIVE:
+                if one.owner == self.me:
+                    self.wake(database, one.id)
+                else:
+                    self._notify_conductor(one.owner, database, one.id)
+
+    def _notify_conductor(self, owner: str, database: str, workflow: str) -> None:
+        try:
+            self._api.bus.cast(wake_workflow, Wake(database, workflow), to=owner)
+        except KilonovaError as error:
+            LOG.info("conductor %s could not be notified of workflow %s: %s", owner, workflow, error)
+
+    # -- callbacks of a run ------------------------------------------------------------------------------------------
+
+    def _read_events(self, run: ActiveRun) -> list[sql.StoredEvent]:
+        journal = self.journal(run.database)
+        with journal.database.read() as connection:
+            return journal.events(connection, run.subject)
+
+    def _commit_note(self, run: ActiveRun, checkpoint: Checkpoint) -> None:
+        commit(self.journal(run.database), run, checkpoint)
+
+    def _open_command(self, run: ActiveRun, row: Call[Any, Any], request: Any, ticket: Ticket) -> None:
+        if not self.outbox.open(run.entry.key, ticket.host, ticket.id, row, request, run.ctx):
+            raise CommandFailed("no_agent", "No agent serves the host of the server.", retriable=True)
+
+    def _owned_run(self, entry: Entry) -> ActiveRun | None:
+        """Return the run of a workflow that this conductor owns, else None.
+
+        After a lapse of the lease it is claimed again.
+        """
+        if clock.monotonic() > self._lease_ends.get(entry.database, -1.0):
+            self._renew_lease(entry.database)
+        lapses = self._lease_lapses.get(entry.database, 0)
+        if entry.lapses != lapses:
+            entry.run, entry.epoch, entry.stale, entry.lapses = None, None, True, lapses
+        return entry.run or self._load_run(entry)
+
+    # -- leases ----------------------------------------------------------------------------------------------------
+
+    def _renew_lease(self, name: str) -> None:
+        known = name in self._lease_ends
+        if self._write_lease(name) < 0 and known:
+            LOG.warning("the lease of conductor %s in %s had lapsed", self.me, name)
+            self._recheck_entries(name)
+            self._adopt_own(name)
+
+    def _write_lease(self, name: str, seconds: float | None = None) -> int:
+        """Set the lease's duration. Returns the milliseconds that were left, negative when it had lapsed."""
+        journal, before = self.journal(name), clock.monotonic()
+        length = self.settings.lease_s if seconds is None else seconds
+        with journal.database.write() as connection:
+            left = journal.lease(connection, self.host, int(length * 1000))
+        if left < 0 and name in self._lease_ends:
+            self._lease_lapses[name] = self._lease_lapses.get(name, 0) + 1
+        self._lease_ends[name] = before + length  # last, so that a thread that sees the new lease sees the lapse too
+        return left
+
+    def _adopt_own(self, name: str) -> None:
+        journal = self.journal(name)
+        with journal.database.read() as connection:
+            ids = journal.mine(connection)
+        for id_ in ids:
+            if (name, id_) not in self._entries:
+                self.wake(name, id_)
+
+    def _recheck_entries(self, name: str) -> None:
+        """Schedule all workflows of a database, whose threads then claim them again or drop them."""
+        with self._lock:
+            for entry in [entry for entry in self._entries.values() if entry.database == name]:
+                self._schedule(entry)

@@ -1,0 +1,154 @@
+"""Writes the journal for the engine: each checkpoint in one transaction with the SQL of the step and the recorder."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+from kilonova.db.queries import journal as sql
+from kilonova.sql.connection import Connection
+from kilonova.workflows.engine import state_machine
+from kilonova.workflows.engine.context import Recorder
+from kilonova.workflows.engine.run import ActiveRun, Entry, now_ms
+from kilonova.workflows.engine.state_machine import Checkpoint, Plan
+from kilonova.workflows.engine.step import ENDED, Step, UnknownWorkflow, Write
+
+LOG = logging.getLogger(__name__)
+
+
+class WriteFailed(Exception):
+    """SQL of a step or of the recorder raised `cause`. The whole transaction was rolled back."""
+
+    def __init__(self, cause: Exception) -> None:
+        super().__init__(str(cause))
+        self.cause = cause
+
+
+def commit(
+    journal: sql.Journal,
+    run: ActiveRun,
+    checkpoint: Checkpoint,
+    *,
+    wake_ms: int | None = None,
+    consume: Sequence[int] = (),
+    keep_events: bool = True,
+    writes: Sequence[Write | None] = (),
+) -> list[sql.Live]:
+    """Store a run's next checkpoint, with `writes` in the same transaction.
+
+    wake_ms: the deadline of a parked run, in milliseconds from now. consume: ids of events to delete. When the workflow
+    ends with this checkpoint, the subject's other unfinished workflows are returned. After LostWorkflow, WriteFailed or
+    a database error the run keeps its earlier checkpoint.
+    """
+    before, others = run.checkpoint, []
+    run.checkpoint = checkpoint  # before the writes, which read the new state from the run
+    try:
+        with journal.database.write() as connection:
+            _write_checkpoint(journal, connection, run, checkpoint, wake_ms)
+            journal.consume(connection, consume)
+            if not keep_events:
+                journal.forget_events(connection, run.subject, keep=("cancel", "ended"))
+            for write in writes:
+                _execute(write, connection)
+            if checkpoint.ended:
+                others = _publish_end(journal, connection, run)
+    except BaseException:
+        run.checkpoint = before
+        raise
+    return others
+
+
+def claim(
+    journal: sql.Journal, entry: Entry, new_run: Callable[[sql.Row], ActiveRun | None], recorder: Recorder
+) -> ActiveRun | None:
+    """Become the owner of a workflow at its next epoch, and start its first step when it is new.
+
+    Returns None when the workflow has ended, is held or has a living owner, and when `new_run` returns None. After an
+    error of the database or of the recorder the owner is the one before.
+    """
+    with journal.database.write() as connection:
+        row = journal.claim(connection, entry.id)
+        run = None if row is None else new_run(row)
+        if row is None or run is None:
+            return None
+        first = run.checkpoint.fresh
+        run.checkpoint = (
+            state_machine.started(run.checkpoint, now_ms())
+            if first
+            else state_machine.adopted(run.plan, run.checkpoint, now_ms())
+        )
+        checkpoint = run.checkpoint
+        epoch = journal.take(
+            connection, row, state=checkpoint.state, step=checkpoint.step, log=state_machine.encode(checkpoint.log)
+        )
+        entry.epoch = epoch  # the recorder may read it; the caller resets it after an error
+        if first:
+            _execute(attempt_started(recorder, run, run.plan.steps[0]), connection)
+    return run
+
+
+def reload(journal: sql.Journal, entry: Entry, new_run: Callable[[sql.Row], ActiveRun | None]) -> ActiveRun | None:
+    """Load a workflow that this conductor owns from the journal. Raises LostWorkflow when another has adopted it."""
+    with journal.database.read() as connection:
+        row = journal.load(connection, entry.id)
+    if row is None or row.owner != journal.me or row.epoch != entry.epoch or row.state not in sql.LIVE:
+        raise sql.LostWorkflow(id=entry.id, epoch=entry.epoch)
+    return new_run(row)
+
+
+def read_entry(row: sql.Row, plans: Mapping[str, Plan]) -> tuple[Plan, Checkpoint] | None:
+    """Read the plan and checkpoint of an entry. Logs an error and returns None if only another release can run it."""
+    try:
+        log = state_machine.decode(row.log)
+        if row.name not in plans:
+            raise UnknownWorkflow(name=row.name)
+    except (state_machine.JournalNewer, UnknownWorkflow) as error:
+        LOG.error("Workflow %s is left to other conductors: %s", row.id, error)
+        return None
+    return plans[row.name], Checkpoint(row.state, row.step, log)
+
+
+def attempt_started(recorder: Recorder, run: ActiveRun, first: Step[Any, Any]) -> Write:
+    """SQL that records the start of an attempt and of its first step."""
+
+    def write(connection: Connection) -> None:
+        recorder.attempt_started(connection, run)
+        recorder.step_started(connection, run, first)
+
+    return write
+
+
+def _write_checkpoint(
+    journal: sql.Journal, connection: Connection, run: ActiveRun, checkpoint: Checkpoint, wake_ms: int | None
+) -> None:
+    failure = checkpoint.log.failure
+    journal.write(
+        connection,
+        run.id,
+        run.epoch,
+        state=checkpoint.state,
+        step=checkpoint.step,
+        log=state_machine.encode(checkpoint.log),
+        wake_ms=wake_ms,
+        error=None if failure is None else f"{failure.step}: {failure.code}: {failure.text}",
+    )
+
+
+def _execute(write: Write | None, connection: Connection) -> None:
+    if write is None:
+        return
+    try:
+        write(connection)
+    except Exception as error:
+        raise WriteFailed(error) from error
+
+
+def _publish_end(journal: sql.Journal, connection: Connection, run: ActiveRun) -> list[sql.Live]:
+    """Send the event ENDED to the subject's other unfinished workflows, which are returned."""
+    others = [live for live in sql.live_of(connection, journal.tables, run.subject) if live.id != run.id]
+    if others:
+        sql.add_event(connection, journal.tables, run.subject, ENDED, run.id, {"state": run.checkpoint.state})
+    elif run.may_have_events:
+        journal.forget_events(connection, run.subject)
+    return others

@@ -1,0 +1,257 @@
+"""A workflow in memory: `ActiveRun` is the `step.Run` that step functions get, `Entry` is the engine's bookkeeping.
+
+The engine's lock guards the fields of an entry. A run is used only by the thread that advances the workflow.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import Any
+
+import msgspec
+
+from kilonova.bus.call import Call
+from kilonova.bus.guest_commands import Ticket
+from kilonova.core import clock, json, seeds
+from kilonova.core.context import Context, from_message
+from kilonova.db.queries import journal as sql
+from kilonova.db.queries.new_workflow import Order
+from kilonova.workflows.engine import state_machine
+from kilonova.workflows.engine.state_machine import Checkpoint, Plan
+from kilonova.workflows.engine.step import COMMAND, MOVED_TO, Delivered, Failure
+from kilonova.workflows.engine.timers import Timer
+
+
+def now_ms() -> int:
+    """Milliseconds since 1970 by this process's clock."""
+    return int(clock.utcnow().replace(tzinfo=UTC).timestamp() * 1000)
+
+
+@dataclass(slots=True, eq=False)
+class Entry:
+    """A workflow that this conductor runs, or is about to claim.
+
+    epoch: None until the workflow is claimed. run: None while it is not loaded. busy: a thread is advancing it.
+    signalled: it was woken while busy, so it runs again. dropped: this conductor no longer runs it. stale: the database
+    may hold events that the run has not read. expired: the deadline of the last `Parked` has passed. waits: the events
+    that a parked run waits for. inbox: agents' reports, kept in memory only, because agents repeat them. failures:
+    errors of the database or the machine in a row. lapses: how often the conductor's lease had lapsed at the claim.
+    project: that of the request which woke it first, if it is known. source: its random numbers, if there is a seed.
+    """
+
+    database: str
+    id: str
+    epoch: int | None = None
+    run: ActiveRun | None = None
+    busy: bool = False
+    signalled: bool = False
+    dropped: bool = False
+    stale: bool = True
+    expired: bool = False
+    waits: frozenset[tuple[str, str]] = frozenset()
+    inbox: list[Delivered] = field(default_factory=list)
+    timer: Timer | None = None
+    failures: int = 0
+    lapses: int = 0
+    project: str = ""
+    source: seeds.Source | None = None
+
+    @property
+    def key(self) -> tuple[str, str]:
+        return self.database, self.id
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Compensation:
+    """What `Run.on_fenced` has registered. at_end: to be called only when the workflow has ended."""
+
+    function: Callable[[], object]
+    at_end: bool
+
+
+@dataclass(frozen=True, slots=True)
+class EngineCallbacks:
+    """Functions of the engine that a run calls."""
+
+    read_events: Callable[[ActiveRun], list[sql.StoredEvent]]
+    commit_note: Callable[[ActiveRun, Checkpoint], None]
+    open_command: Callable[[ActiveRun, Call[Any, Any], Any, Ticket], None]
+
+
+class ActiveRun:
+    """The engine's implementation of `step.Run`.
+
+    looked_up: (name, key) of the events that the current step has asked for. inbox_seen: length of the entry's inbox
+    when the step function was called.
+    """
+
+    __slots__ = (
+        "_callbacks",
+        "_document",
+        "_order",
+        "_params",
+        "_state",
+        "_stored",
+        "checkpoint",
+        "compensations",
+        "ctx",
+        "entry",
+        "expired",
+        "inbox_seen",
+        "looked_up",
+        "name",
+        "plan",
+        "subject",
+    )  # fmt: skip
+
+    def __init__(
+        self, entry: Entry, row: sql.Row, plan: Plan, checkpoint: Checkpoint, callbacks: EngineCallbacks
+    ) -> None:
+        self.entry, self.plan, self.checkpoint = entry, plan, checkpoint
+        self.name, self.subject = row.name, row.subject
+        self._document: dict[str, Any] = json.loads(row.params)
+        self._params: Any = None
+        self._state: tuple[Any, Any] = (None, None)
+        self._order = msgspec.convert(self._document, Order)
+        self.ctx: Context = from_message(json.loads(row.context), overwrite=False)
+        self.expired = row.state == "parked" and row.wake_in is not None and row.wake_in <= 0
+        self.inbox_seen = 0
+        self.looked_up: set[tuple[str, str]] = set()
+        self.compensations: list[Compensation] = []
+        self._stored: list[tuple[int, Delivered]] = []
+        entry.stale = entry.stale or row.eventful
+        self._callbacks = callbacks
+
+    def on_fenced(self, compensation: Callable[[], object], *, at_end: bool = False) -> None:
+        self.compensations.append(Compensation(compensation, at_end))
+
+    @property
+    def id(self) -> str:
+        return self.entry.id
+
+    @property
+    def database(self) -> str:
+        return self.entry.database
+
+    @property
+    def epoch(self) -> int:
+        return self.entry.epoch or 0
+
+    @property
+    def step(self) -> str:
+        return self.plan.steps[max(0, self.checkpoint.step)].name
+
+    @property
+    def order(self) -> Order:
+        host = self.notes.get(MOVED_TO)
+        return self._order if host is None else msgspec.structs.replace(self._order, host=host)
+
+    @property
+    def params(self) -> Any:
+        if self._params is None:
+            self._params = msgspec.convert(self._document, self.plan.workflow.params)
+        return self._params
+
+    @property
+    def state(self) -> Any:
+        outputs = self.checkpoint.log.outputs
+        if self._state[0] is not outputs:
+            fields = {name: value for output in outputs.values() for name, value in output.items()}
+            self._state = (outputs, msgspec.convert(fields, self.plan.workflow.state))
+        return self._state[1]
+
+    @property
+    def notes(self) -> Mapping[str, Any]:
+        return self.checkpoint.log.notes
+
+    @property
+    def attempt(self) -> int:
+        return self.checkpoint.log.attempt
+
+    @property
+    def tries(self) -> int:
+        return self.checkpoint.log.tries
+
+    @property
+    def elapsed(self) -> float:
+        """Seconds since the step began. Jumps of the system clock do not count."""
+        since = datetime.fromtimestamp(self.checkpoint.log.since / 1000, UTC).replace(tzinfo=None)
+        return max(0.0, clock.age(since))
+
+    @property
+    def undoing(self) -> bool:
+        return self.checkpoint.log.back is not None
+
+    @property
+    def failure(self) -> Failure | None:
+        return self.checkpoint.log.failure
+
+    @property
+    def events(self) -> Sequence[Delivered]:
+        self.reload_events()
+        return [event for _, event in self._stored] + self.entry.inbox
+
+    def event(self, name: str, key: str = "") -> Delivered | None:
+        found = [event for event in self.events if event.name == name and event.key == key]
+        if not found:
+            return None
+        self.looked_up.add((name, key))
+        return found[-1]
+
+    def note(self, key: str, value: Any) -> None:
+        self._callbacks.commit_note(self, state_machine.with_note(self.checkpoint, key, value))
+
+    def ticket(self, host: str) -> Ticket:
+        step = self.step + (".undo" if self.undoing else "") + (f".{self.tries}" if self.tries else "")
+        overrides = self.order.overrides or ()
+        return Ticket(self.database, self.id, step, self.attempt, self.epoch, self.subject, host, overrides)
+
+    def open_command(self, row: Call[Any, Any], request: Any, ticket: Ticket) -> None:
+        self.checkpoint = state_machine.observed(self.checkpoint, host=ticket.host)
+        self._callbacks.open_command(self, row, request, ticket)
+
+    # -- for the engine ----------------------------------------------------------------------------------------------
+
+    def observe_reports(self) -> None:
+        """Add the phases in the agents' reports that the current step has read to its timeline."""
+        for event in (*(event for _, event in self._stored), *self.entry.inbox):
+            if (event.name, event.key) in self.looked_up and event.payload.get("phases"):
+                self.checkpoint = state_machine.observed(self.checkpoint, phases=event.payload["phases"])
+
+    def reload_events(self) -> bool:
+        """Read the subject's events from the database if there may be new ones. Returns whether there were."""
+        if not self.entry.stale:
+            return False
+        self.entry.stale = False  # before reading, so that an event that arrives meanwhile sets it again
+        known = {id_ for id_, _ in self._stored}
+        rows = self._callbacks.read_events(self)
+        self._stored = [(row.id, Delivered(row.name, row.key, json.loads(row.payload))) for row in rows]
+        return any(id_ not in known for id_, _ in self._stored)
+
+    def has_new_event(self, waits: Sequence[tuple[str, str]]) -> bool:
+        """Return whether one of these events has arrived since the step function was called."""
+        return (self.reload_events() or len(self.entry.inbox) > self.inbox_seen) and self.has_event(waits)
+
+    @property
+    def may_have_events(self) -> bool:
+        """Whether the database may hold events for the subject."""
+        return self.entry.stale or bool(self._stored)
+
+    def has_event(self, waits: Sequence[tuple[str, str]]) -> bool:
+        """Return whether one of these events has arrived."""
+        wanted = set(waits)
+        return any((event.name, event.key) in wanted for event in self.events)
+
+    def consumed_events(self) -> list[int]:
+        """Ids of the stored events that the current step has waited for or asked for."""
+        taken = self.looked_up | set(self.checkpoint.log.waits)
+        return [id_ for id_, event in self._stored if (event.name, event.key) in taken]
+
+    def discard_events(self, ids: Sequence[int]) -> None:
+        """Drop these stored events and all agents' reports from memory, after the end of a step."""
+        discarded = set(ids)
+        self._stored = [(id_, event) for id_, event in self._stored if id_ not in discarded]
+        self.entry.inbox[:] = [event for event in self.entry.inbox if event.name != COMMAND]
+        self.looked_up = set()

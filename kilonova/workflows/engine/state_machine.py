@@ -1,0 +1,300 @@
+"""The state machine of a workflow: pure functions that turn a checkpoint and an event into the next checkpoint.
+
+The journal stores each checkpoint: the workflow's state, the index of its current step, and a log. While the workflow
+runs forward, the current step has started and is not done. While it is undone, it is the step whose undo comes next.
+When `log.end` is set, only the closing hook is left to run. Nothing here reads the clock or does I/O.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any, Literal
+
+import msgspec
+
+from kilonova.core.errors import Conflict, KilonovaError
+from kilonova.db.queries.journal import FORMAT
+from kilonova.workflows.engine.step import NOTHING, Alternates, Failure, Step, Workflow
+from kilonova.workflows.engine.timeline import MAX_PERIODS, POLLING, Activity, Period, brief, waiting
+
+CANCELLED = "cancelled"
+"""Failure code of a cancelled workflow. No other candidate is tried after it."""
+
+_IDLE = Activity()
+
+
+class Rollback(msgspec.Struct, frozen=True, omit_defaults=True):
+    """to: index of the last step to undo. alternate: afterwards `Alternates` may try its next candidate."""
+
+    to: int
+    alternate: bool = False
+
+
+class Log(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The part of a checkpoint that the journal stores as JSON.
+
+    since: start of the current step or undo, in milliseconds since 1970; 0 before the first step. outputs: for each
+    finished step, the fields of the workflow's state that it has set. back: set while steps are undone. end: set when
+    only the closing hook is left. timeline: the tries of steps that have ended. activity: that of the current try.
+    """
+
+    attempt: int = 1
+    since: int = 0
+    tries: int = 0
+    outputs: dict[str, dict[str, Any]] = {}
+    notes: dict[str, Any] = {}
+    waits: tuple[tuple[str, str], ...] = ()
+    back: Rollback | None = None
+    failure: Failure | None = None
+    end: Literal["", "undone", "failed"] = ""
+    timeline: tuple[Period, ...] = ()
+    activity: Activity = _IDLE
+    format: int = 0  # only in the stored text, so that it is never omitted as a default
+
+
+class _Header(msgspec.Struct):
+    """What the logs of all formats have in common."""
+
+    format: int = 1
+
+
+class JournalNewer(Conflict):
+    code = "journal_newer"
+    message = (
+        "The workflow's journal entry has format {found}, and this version of Kilonova reads formats up to {known}:"
+        " a newer version wrote it, and a conductor of that version must finish it."
+    )
+
+
+class Checkpoint(msgspec.Struct, frozen=True):
+    """The progress of a workflow, as the journal stores it."""
+
+    state: str = "running"
+    step: int = 0
+    log: Log = Log()
+
+    @property
+    def fresh(self) -> bool:
+        """Whether no step has been started yet."""
+        return self.log.since == 0
+
+    @property
+    def ended(self) -> bool:
+        return self.state in ("done", "undone", "failed")
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """A workflow as a flat list of steps.
+
+    group: indexes of the steps inside `Alternates`, empty when the workflow has none. last_return: index of the step
+    after which nothing is undone any more.
+    """
+
+    workflow: Workflow[Any, Any]
+    steps: tuple[Step[Any, Any], ...]
+    group: range
+    alternates: Alternates[Any, Any] | None
+    last_return: int
+
+    def in_alternates(self, step: int) -> bool:
+        return step in self.group
+
+    def past_last_return(self, step: int) -> bool:
+        """Return whether a failure of this step ends the workflow without undoing anything."""
+        return step > self.last_return
+
+
+_ENCODER = msgspec.json.Encoder()
+_DECODER, _HEADER_DECODER = msgspec.json.Decoder(Log), msgspec.json.Decoder(_Header)
+
+
+def encode(log: Log) -> str:
+    """Encode a log in the current format."""
+    return _ENCODER.encode(msgspec.structs.replace(log, format=FORMAT)).decode()
+
+
+def decode(text: str) -> Log:
+    """Decode a log. Raises JournalNewer."""
+    found = _HEADER_DECODER.decode(text).format
+    if found > FORMAT:
+        raise JournalNewer(found=found, known=FORMAT)
+    return msgspec.structs.replace(_DECODER.decode(text), format=0)
+
+
+def flatten(workflow: Workflow[Any, Any]) -> Plan:
+    steps: list[Step[Any, Any]] = []
+    group, alternates = range(0), None
+    for item in workflow.steps:
+        if isinstance(item, Alternates):
+            group, alternates = range(len(steps), len(steps) + len(item.steps)), item
+            steps.extend(item.steps)
+        else:
+            steps.append(item)
+    names = [step.name for step in steps]
+    last = names.index(workflow.last_return) if workflow.last_return else len(steps)
+    return Plan(workflow, tuple(steps), group, alternates, last)
+
+
+def started(checkpoint: Checkpoint, now: int) -> Checkpoint:
+    """Return the first step starts."""
+    return Checkpoint("running", 0, msgspec.structs.replace(checkpoint.log, since=now))
+
+
+def adopted(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoint:
+    """Return a conductor has adopted the workflow. The step's time starts anew, as nobody worked on it before."""
+    log = checkpoint.log
+    if 0 <= checkpoint.step < len(plan.steps) and log.since <= now:
+        log = _with_period(log, period(log, plan.steps[checkpoint.step].name, "interrupted", now))
+    return Checkpoint(checkpoint.state, checkpoint.step, msgspec.structs.replace(log, since=now))
+
+
+def step_done(plan: Plan, checkpoint: Checkpoint, state: Any, now: int) -> Checkpoint:
+    """Return the current step is done and has set these fields of the workflow's state.
+
+    The next step starts, if any.
+    """
+    step = plan.steps[checkpoint.step]
+    last = checkpoint.step + 1 == len(plan.steps)
+    log = _next_log(
+        checkpoint,
+        step.name,
+        "done",
+        now,
+        outputs={**checkpoint.log.outputs, step.name: msgspec.to_builtins(state) or {}},
+    )
+    return Checkpoint("done" if last else "running", checkpoint.step if last else checkpoint.step + 1, log)
+
+
+def step_failed(plan: Plan, checkpoint: Checkpoint, failure: Failure, now: int) -> Checkpoint:
+    """Return the current step failed. Its undo comes next, or the closing hook when the step is past the last return.
+
+    After a retriable failure inside `Alternates` only the steps there are undone.
+    """
+    if checkpoint.log.back is None and plan.past_last_return(checkpoint.step):
+        return Checkpoint(
+            "undoing",
+            checkpoint.step,
+            _next_log(checkpoint, failure.step, "failed", now, failure=failure, end="failed"),
+        )
+    retry = plan.alternates is not None and plan.in_alternates(checkpoint.step) and _retriable(plan.alternates, failure)
+    back = Rollback(plan.group.start, True) if retry else Rollback(0)
+    log = _next_log(checkpoint, failure.step, "failed", now, failure=failure, back=back)
+    return _skip_empty_undos(plan, Checkpoint("undoing", checkpoint.step, log))
+
+
+def step_undone(plan: Plan, checkpoint: Checkpoint, now: int, *, abandoned: bool = False) -> Checkpoint:
+    """Return the undo of the current step is done, or was given up."""
+    name = plan.steps[checkpoint.step].name
+    log = _next_log(checkpoint, name, "abandoned" if abandoned else "done", now)
+    return _skip_empty_undos(plan, Checkpoint("undoing", checkpoint.step - 1, log))
+
+
+def needs_candidate(checkpoint: Checkpoint) -> bool:
+    """Return whether the steps of `Alternates` are undone, so that its next candidate is due."""
+    back = checkpoint.log.back
+    return back is not None and back.alternate and checkpoint.step < back.to
+
+
+def next_attempt(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoint:
+    """`Alternates` has another candidate: its steps start again, without their earlier outputs."""
+    inner = {plan.steps[index].name for index in plan.group}
+    outputs = {name: value for name, value in checkpoint.log.outputs.items() if name not in inner}
+    log = msgspec.structs.replace(
+        checkpoint.log,
+        attempt=checkpoint.log.attempt + 1,
+        outputs=outputs,
+        back=None,
+        failure=None,
+        since=now,
+        tries=0,
+        waits=(),
+    )
+    return Checkpoint("running", plan.group.start, log)
+
+
+def no_candidate(plan: Plan, checkpoint: Checkpoint) -> Checkpoint:
+    """`Alternates` has no other candidate: the steps before it are undone too."""
+    return _skip_empty_undos(
+        plan, Checkpoint("undoing", checkpoint.step, msgspec.structs.replace(checkpoint.log, back=Rollback(0)))
+    )
+
+
+def parked(checkpoint: Checkpoint, waits: tuple[tuple[str, str], ...], now: int) -> Checkpoint:
+    """Return the current step waits for these events."""
+    activity = waiting(checkpoint.log.activity, waits[0][0] if waits else POLLING, now)
+    return Checkpoint(
+        "parked", checkpoint.step, msgspec.structs.replace(checkpoint.log, waits=waits, activity=activity)
+    )
+
+
+def observed(checkpoint: Checkpoint, **fields: Any) -> Checkpoint:
+    """Set fields of the current step's `Activity`."""
+    activity = msgspec.structs.replace(checkpoint.log.activity, **fields)
+    return Checkpoint(checkpoint.state, checkpoint.step, msgspec.structs.replace(checkpoint.log, activity=activity))
+
+
+def awaiting_retry(checkpoint: Checkpoint, failure: Failure, now: int, since: int) -> Checkpoint:
+    """Return the current step, undo or closing hook has failed once more. Its next try starts at `since`."""
+    log = _with_period(checkpoint.log, period(checkpoint.log, failure.step, "retried", now, failure))
+    return Checkpoint(
+        "parked", checkpoint.step, msgspec.structs.replace(log, waits=(), tries=log.tries + 1, since=since)
+    )
+
+
+def with_note(checkpoint: Checkpoint, key: str, value: Any) -> Checkpoint:
+    """Set a note, or remove it when the value is None."""
+    notes = {name: old for name, old in checkpoint.log.notes.items() if name != key}
+    if value is not None:
+        notes[key] = value
+    return Checkpoint(checkpoint.state, checkpoint.step, msgspec.structs.replace(checkpoint.log, notes=notes))
+
+
+def result(checkpoint: Checkpoint) -> Checkpoint:
+    """Return the checkpoint of an ended workflow without the outputs of steps that were undone."""
+    if checkpoint.state != "undone":
+        return checkpoint
+    return Checkpoint(checkpoint.state, checkpoint.step, msgspec.structs.replace(checkpoint.log, outputs={}))
+
+
+def to_failure(error: BaseException, step: str, details: str = "") -> Failure:
+    """Convert an exception to the form that the journal stores."""
+    if isinstance(error, KilonovaError):
+        code = getattr(error, "error_code", None) or error.code
+        return Failure(step, code, error.text, error.status, bool(getattr(error, "retriable", False)), details)
+    retriable = bool(getattr(error, "retriable", True))
+    return Failure(step, "internal", f"{type(error).__name__}: {error}"[:1000], retriable=retriable, details=details)
+
+
+def period(log: Log, step: str, result: str, now: int, failure: Failure | None = None) -> Period:
+    """Return the current try of a step until now."""
+    activity = None if log.activity == _IDLE else log.activity
+    spent, undo = max(0, now - log.since), log.back is not None
+    return Period(step, result, log.since, spent, log.attempt, undo, activity, brief(failure))
+
+
+def _with_period(log: Log, ended: Period, **changes: Any) -> Log:
+    return msgspec.structs.replace(log, timeline=(*log.timeline, ended)[-MAX_PERIODS:], activity=_IDLE, **changes)
+
+
+def _next_log(checkpoint: Checkpoint, name: str, result: str, now: int, **changes: Any) -> Log:
+    ended = period(checkpoint.log, name, result, now, changes.get("failure"))
+    return _with_period(checkpoint.log, ended, since=now, tries=0, waits=(), **changes)
+
+
+def _skip_empty_undos(plan: Plan, checkpoint: Checkpoint) -> Checkpoint:
+    """Skip steps whose undo is NOTHING. When no step is left to undo, the closing hook or the next candidate is due."""
+    back = checkpoint.log.back or Rollback(0)
+    step = checkpoint.step
+    while step >= back.to and plan.steps[step].undo is NOTHING:
+        step -= 1
+    log = checkpoint.log
+    if step < back.to and not back.alternate:
+        log = msgspec.structs.replace(log, end="undone")
+    return Checkpoint("undoing", step, log)
+
+
+def _retriable(alternates: Alternates[Any, Any], failure: Failure) -> bool:
+    if failure.code == CANCELLED:
+        return False
+    return failure.retriable if alternates.retriable is None else alternates.retriable(failure)

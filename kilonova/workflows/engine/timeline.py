@@ -1,0 +1,62 @@
+"""The timeline of a workflow: when each step ran, on which host, what it waited for, and how it ended.
+
+It is part of the journal's log, so it costs no statement of its own. The engine only writes it; `story` reads it.
+Times are milliseconds since 1970.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from kilonova.core.phases import Phases
+from kilonova.workflows.engine.step import Failure
+
+MAX_PERIODS: Final = 200
+POLLING: Final = "polling"
+"""In the place of an event's name: the step asks another service again and again."""
+
+_MAX_WAITS: Final = 8
+_MAX_TEXT: Final = 300
+
+
+class Activity(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Observations of one try of a step.
+
+    host: the one that got a command. waits: names of awaited events, each with the time when the wait began. phases:
+    as the host's agent has reported them.
+    """
+
+    host: str = ""
+    waits: tuple[tuple[str, int], ...] = ()
+    phases: Phases = {}
+
+
+class Period(msgspec.Struct, frozen=True, omit_defaults=True):
+    """One try of a step, or of its undo.
+
+    result: "done", "failed", "retried" (it failed and is tried again), "interrupted" (its conductor stopped), or
+    "abandoned" (an undo was given up).
+    """
+
+    step: str
+    result: str
+    start: int
+    milliseconds: int
+    attempt: int = 1
+    undo: bool = False
+    activity: Activity | None = None
+    failure: Failure | None = None
+
+
+def waiting(activity: Activity, event: str, now: int) -> Activity:
+    """Return the step waits for this event. Several waits for the same event in a row count as one."""
+    if len(activity.waits) >= _MAX_WAITS or (activity.waits and activity.waits[-1][0] == event):
+        return activity
+    return msgspec.structs.replace(activity, waits=(*activity.waits, (event, now)))
+
+
+def brief(failure: Failure | None) -> Failure | None:
+    """Return the failure without its traceback, to keep the log small."""
+    return failure and Failure(failure.step, failure.code, failure.text[:_MAX_TEXT], failure.status)

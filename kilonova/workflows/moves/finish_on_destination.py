@@ -1,0 +1,236 @@
+"""The steps of a move that start a guest at the destination, and make that host the server's.
+
+The guest starts paused, and runs only after the step `switch`. So no two guests of a server ever run, even if a
+destination stops answering and the next one is tried.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import Any, Final
+
+import msgspec
+
+from kilonova.bus.guest import Disk, GuestSpec, Image
+from kilonova.bus.guest_commands import Destroy, Power, Spawn, Ticket, guest_destroy, guest_power, guest_spawn
+from kilonova.compute.accelerators import profile_of
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers import device_volumes
+from kilonova.core import json, states
+from kilonova.core.errors import KilonovaError
+from kilonova.core.pci.placement import providers_of
+from kilonova.core.server import ServerExtra
+from kilonova.db.queries import block_devices, console_tokens, servers, shares
+from kilonova.sql.connection import Connection
+from kilonova.workflows.engine.advance import Cancelled
+from kilonova.workflows.engine.step import NOTHING, TRIES, AnyRun, Done, Failure, Outcome, Step, StepFunction, Write
+from kilonova.workflows.moves.connections import revoke_shares, server_at_destination
+from kilonova.workflows.moves.state import (
+    MoveRun,
+    MoveState,
+    MoveStep,
+    destination_host,
+    destination_of,
+    selection_of,
+    source_of,
+)
+from kilonova.workflows.moves.sync_services import align_volumes, compensated
+from kilonova.workflows.steps import accelerators, disks, guests, vif_plugging
+from kilonova.workflows.steps.guest_spec import guest_of, server_of, with_root_image
+from kilonova.workflows.steps.preempt import overridden
+
+LOG = logging.getLogger(__name__)
+
+_OF_BINDING: Final = ("vnic_type", "vif_type", "details", "profile", "resources", "active", "network")
+"""The keys of a vif that depend on the host, or that a guest takes when it starts."""
+
+
+# -- the guest at the destination ------------------------------------------------------------------------------------
+
+
+def disks_at_destination(run: MoveRun) -> tuple[Disk, ...]:
+    """Return the guest's disks with the connections of the destination."""
+    return tuple(disks.disk_of(device) for device in run.state.devices)
+
+
+def guest_at_destination(api: ApiContext, run: MoveRun) -> GuestSpec:
+    """Return the guest with the flavor and the connections that it has at the destination."""
+    extra = servers.extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
+    extra = msgspec.structs.replace(extra, pci_requests=destination_of(run).pci_requests)
+    password = api.passwords.open(run.params.sealed_password) if run.params.sealed_password else None
+    guest = guest_of(server_at_destination(api, run), extra, run.state.vifs, disks_at_destination(run), password)
+    return msgspec.structs.replace(guest, accelerators=run.state.arqs, shares=run.state.mounts)
+
+
+def device_providers(run: MoveRun, guest: GuestSpec) -> dict[str, list[str]]:
+    """Return the providers that were claimed for each of the guest's requests for PCI devices."""
+    mappings = json.loads(selection_of(run).allocation_request).get("mappings") or {}
+    return providers_of(guest.pci_requests, mappings) if guest.pci_requests else {}
+
+
+def keep_topology(_api: ApiContext, _run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
+    """Hand on the NUMA cells that the destination has dedicated to the guest."""
+    return Done(MoveState(numa_topology=result.get("numa_topology")))
+
+
+def _spawn(api: ApiContext, run: MoveRun, ticket: Ticket) -> Spawn:
+    guest = guest_at_destination(api, run)
+    if run.params.root_image:
+        guest = with_root_image(guest, Image(run.params.root_image, guest.image.properties))
+    return Spawn(ticket, guest, True, selection_of(run).limits, device_providers(run, guest), replace=True)
+
+
+def _destroy(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Destroy:
+    return Destroy(ticket, disks_at_destination(run))
+
+
+def _run_or_stop(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Power:
+    return Power(ticket, "shutdown", timeout=0) if run.params.stopped else Power(ticket, "running")
+
+
+def _device_profile(run: MoveRun) -> str | None:
+    return profile_of(source_of(run).flavor.extra_specs)
+
+
+def _bind_accelerators(api: ApiContext, run: MoveRun) -> Outcome[Any]:
+    profile = _device_profile(run)
+    if profile is None:
+        return None
+    return accelerators.bind(api, run, profile, server_of(api, run).project_id, selection_of(run))
+
+
+def _release_accelerators(api: ApiContext, run: MoveRun) -> Outcome[Any]:
+    profile = _device_profile(run)
+    return None if profile is None else accelerators.release(api, run, profile)
+
+
+def release_source_accelerators(api: ApiContext, run: MoveRun) -> None:
+    """Release the accelerators that the server has had on its source."""
+    if _device_profile(run) is not None:
+        accelerators.delete_bound(api, run.subject)
+
+
+def _awaited_vifs(run: MoveRun) -> tuple[dict[str, Any], ...]:
+    return () if run.params.stopped else run.state.vifs
+
+
+# -- the server's row ------------------------------------------------------------------------------------------------
+
+
+def switch(api: ApiContext, run: MoveRun) -> Done[MoveState]:
+    """Write the destination into the server's rows. Fails with Cancelled if a later action has taken the server."""
+
+    def write(connection: Connection) -> None:
+        if overridden(api, run, connection):  # that action counts on the host that the server has now
+            raise Cancelled
+        write_destination(connection, run)
+
+    return Done(write=write)
+
+
+def write_destination(connection: Connection, run: MoveRun) -> None:
+    """Give a locked server the host, flavor and connections of the destination."""
+    destination, server = destination_of(run), servers.read(connection, run.subject)
+    if server is None:
+        return
+    bound = {vif["id"]: {key: vif[key] for key in _OF_BINDING} for vif in run.state.vifs}
+    vifs = [vif | bound.get(vif["id"], {}) for vif in server.network_info]
+    servers.change(connection, run.subject, destination.columns | {"network_info": vifs})
+    topology = run.state.numa_topology or destination.numa_topology
+    if topology != source_of(run).numa_topology:
+        servers.set_topology(connection, run.subject, topology)
+    if destination.pci_requests != source_of(run).pci_requests:
+        servers.change_extra(connection, run.subject, {"pci_requests": destination.pci_requests})
+    _write_devices(connection, run)
+    for share in run.state.shares:
+        shares.set_access(connection, share.uuid, share.access_to)
+    console_tokens.delete_of(connection, run.subject)
+
+
+def _write_devices(connection: Connection, run: MoveRun) -> None:
+    """Volumes get their new attachments. Another flavor may have replaced the swap disk."""
+    before = {device.uuid for device in block_devices.read(connection, run.subject)}
+    for uuid in before - {device.uuid for device in run.state.devices}:
+        block_devices.delete(connection, uuid)
+    block_devices.insert(connection, run.subject, [device for device in run.state.devices if device.uuid not in before])
+    for device in device_volumes.volumes_of(list(run.state.devices)):
+        block_devices.change(
+            connection, device.uuid, attachment_id=device.attachment_id, connection_info=device.connection_info
+        )
+
+
+def disconnect_source(api: ApiContext, run: MoveRun) -> None:
+    """Take volumes and shares from the host that the server has left."""
+    align_volumes(api, run)
+    revoke_shares(api, run, run.state.source_shares, kept=run.state.shares)
+
+
+def state_after(run: MoveRun, failure: Failure | None = None) -> dict[str, Any]:
+    """Return the states of a server at its destination. failure: of a step after `switch`."""
+    if failure is not None and failure.step == RUN.name:
+        return {"vm_state": states.ERROR}
+    if run.params.stopped:
+        return {"vm_state": states.STOPPED, "power_state": states.SHUTDOWN}
+    return {"vm_state": states.ACTIVE, "power_state": states.RUNNING}
+
+
+def end_task(api: ApiContext, run: AnyRun, values: dict[str, Any], *more: Write) -> Write:
+    """SQL that ends a move with these values of the server. A later action keeps its task_state, and finds them."""
+
+    def write(connection: Connection) -> None:
+        task = {} if overridden(api, run, connection) else {"task_state": None}
+        servers.change(connection, run.subject, values | task | {"progress": 0})
+        for one in more:
+            one(connection)
+
+    return write
+
+
+# -- after a failure that nothing undoes -----------------------------------------------------------------------------
+
+
+def try_once(api: ApiContext, run: MoveRun, act: StepFunction[Any, Any]) -> None:
+    """Call the function of a step that has failed or was left out. If it fails, reconcilers do its work later."""
+    try:
+        compensated(act)(api, run)
+    except KilonovaError as error:
+        LOG.warning("%s of server %s leaves work to the reconcilers: %s", run.name, run.subject, error.text)
+
+
+# -- steps -----------------------------------------------------------------------------------------------------------
+
+ACCELERATORS: Final[MoveStep] = Step(
+    "accelerators",
+    _bind_accelerators,
+    _release_accelerators,
+    why="Devices are bound to the provider that the claim has chosen.",
+    tries=TRIES,
+    at_once=lambda _api, run: Done() if _device_profile(run) is None else None,
+)
+SPAWN: Final[MoveStep] = Step(
+    "spawn",
+    guests.host_command(guest_spawn, _spawn, destination_host, guests.try_another_host, done=keep_topology),
+    guests.host_command(guest_destroy, _destroy, destination_host, guests.leave_guest),
+    why="The guest starts paused, in the place of any guest that the server has left on this host earlier.",
+)
+PLUG: Final[MoveStep] = Step(
+    "plug",
+    vif_plugging.until_plugged(_awaited_vifs, lambda _api, _run: None),
+    NOTHING,
+    why="Waits until the network service says that the interfaces work at the destination.",
+    tries=TRIES,
+    at_once=lambda api, run: None if vif_plugging.starts_paused(api, _awaited_vifs(run)) else Done(),
+)
+SWITCH: Final[MoveStep] = Step(
+    "switch",
+    switch,
+    NOTHING,
+    why="One transaction gives the server its new host and connections, unless a later action has taken it.",
+    at_once=switch,
+)
+RUN: Final[MoveStep] = Step(
+    "run",
+    guests.host_command(guest_power, _run_or_stop, destination_host, guests.fail),
+    NOTHING,
+    why="Only now that the server is on this host may its guest run. That of a stopped server is off.",
+)

@@ -1,0 +1,186 @@
+"""The step `accelerators` of a build: creates accelerator requests (ARQs) and binds them to the claimed providers.
+
+A repeated step finds bound ARQs by their server. Unbound ARQs do not name a server, so the step notes which ones exist
+before it creates its own, and then the ids of its own. If the conductor dies between the two notes, orphaned ARQs may
+remain. The conductor that adopts the build deletes the ARQs that are new since the first note and stay unbound.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from functools import partial
+from typing import Any, Final
+
+from kilonova.clients.accelerators import BOUND, FAILED, INITIAL, Binding
+from kilonova.clients.rest import Doc, EndpointNotFound, RemoteInvalid
+from kilonova.compute.accelerators import requester
+from kilonova.compute.api_context import ApiContext
+from kilonova.core import json
+from kilonova.core.errors import Conflict, KilonovaError
+from kilonova.core.request_spec import Selection
+from kilonova.workflows.engine.step import AnyRun, Done, Outcome, Parked
+
+EVENT: Final = "accelerator-request-bound"
+POLL_S: Final = 30.0
+"""Interval for asking the accelerator service, in case an event was lost."""
+SHORT_POLL_S: Final = 1.0
+"""The same interval when an event has arrived for an ARQ that the service does not show as bound yet."""
+ABANDONED_AFTER_S: Final = 30.0
+"""An ARQ that stays unbound for so long is orphaned, because a build binds its ARQs at once."""
+
+_CREATED, _UNBOUND_BEFORE, _SUSPECTS = "arqs", "arqs_before", "arqs_stray"  # notes
+
+
+class AcceleratorsMissing(Conflict):
+    """A guest does not start without the accelerators of its flavor."""
+
+    code, message = "accelerators_missing", "The accelerator service lists no accelerators for server {server}."
+
+
+class AcceleratorsNotBound(KilonovaError):
+    """The accelerator service did not bind the devices, or not in time."""
+
+    status, code, message = 500, "accelerators_not_bound", "Build failed: accelerator requests {arqs} {why}."
+
+
+def bind(api: ApiContext, run: AnyRun, profile: str, project: str, chosen: Selection) -> Outcome[Any]:
+    """Bind the devices of a device profile to the server on the chosen host, and wait until all are bound."""
+    found = api.accelerators.list_requests(run.subject)
+    if not found:
+        made = run.notes.get(_CREATED)
+        if made is None:
+            pause = _remove_orphans(api, run, profile)
+            if pause is not None:
+                return pause
+            made = _create(api, run, profile)
+        found = _start_binding(api, run, made, project, chosen)
+    return _binding_outcome(api, run, found)
+
+
+def release(api: ApiContext, run: AnyRun, profile: str) -> Outcome[Any]:
+    """Delete the server's ARQs, including unbound and orphaned ones."""
+    api.accelerators.delete_of(run.subject)
+    for arq in run.notes.get(_CREATED) or ():
+        api.accelerators.delete_request(arq["uuid"])
+    pause = None if _CREATED in run.notes else _remove_orphans(api, run, profile)
+    if pause is None and (_CREATED in run.notes or _UNBOUND_BEFORE in run.notes):
+        run.note(_UNBOUND_BEFORE, None)
+        run.note(_CREATED, None)
+    return pause
+
+
+def describe_bound(api: ApiContext, server: str) -> list[dict[str, Any]]:
+    """Return the ARQs that are bound to a server, as hypervisors get them.
+
+    Raises AcceleratorsMissing if there are none.
+    """
+    found = api.accelerators.list_requests(server)
+    if not found:
+        raise AcceleratorsMissing(server=server)
+    return [_description(arq) for arq in sorted(found, key=lambda arq: str(arq["uuid"]))]
+
+
+def delete_bound(api: ApiContext, server: str) -> None:
+    """Delete the ARQs that are bound to a server. Does nothing in a cloud without an accelerator service."""
+    try:
+        api.accelerators.delete_of(server)
+    except EndpointNotFound:
+        return
+
+
+def _create(api: ApiContext, run: AnyRun, profile: str) -> list[Doc]:
+    run.note(_UNBOUND_BEFORE, sorted(_list_unbound(api, profile)))
+    unrecorded: list[str] = []
+    run.on_fenced(partial(_delete_each, api, unrecorded))
+    made = api.accelerators.create_requests(profile)
+    unrecorded += [arq["uuid"] for arq in made]
+    kept = [{"uuid": arq["uuid"], "group": arq["device_profile_group_id"]} for arq in made]
+    run.note(_CREATED, kept)
+    unrecorded.clear()  # from here on the conductor that adopts the build finds them in the note
+    return kept
+
+
+def _delete_each(api: ApiContext, arqs: list[str]) -> None:
+    for arq in arqs:
+        api.accelerators.delete_request(arq)
+
+
+def _list_unbound(api: ApiContext, profile: str) -> set[str]:
+    """Ids of a profile's ARQs that are bound to no server."""
+    return {
+        arq["uuid"]
+        for arq in api.accelerators.list_requests()
+        if arq["device_profile_name"] == profile and arq["state"] == INITIAL and not arq.get("instance_uuid")
+    }
+
+
+def _remove_orphans(api: ApiContext, run: AnyRun, profile: str) -> Parked | None:
+    """Delete ARQs that an earlier call created and could not note.
+
+    Returns a pause while other builds may still bind the suspected ARQs, and None when there is nothing left to do.
+    """
+    if _UNBOUND_BEFORE not in run.notes:
+        return None
+    unbound = _list_unbound(api, profile)
+    suspected = run.notes.get(_SUSPECTS)
+    if suspected is None:
+        suspected = sorted(unbound - set(run.notes[_UNBOUND_BEFORE]))
+        if not suspected:
+            return None
+        run.note(_SUSPECTS, suspected)
+        return Parked((), ABANDONED_AFTER_S)
+    if not run.expired:
+        return Parked((), ABANDONED_AFTER_S)
+    _delete_each(api, [arq for arq in suspected if arq in unbound])
+    run.note(_UNBOUND_BEFORE, None)
+    run.note(_SUSPECTS, None)
+    return None
+
+
+def _start_binding(api: ApiContext, run: AnyRun, made: Iterable[Doc], project: str, chosen: Selection) -> list[Doc]:
+    """Ask the accelerator service to bind the ARQs. Returns the server's ARQs."""
+    mappings = json.loads(chosen.allocation_request)["mappings"]
+    unplaced = [arq["uuid"] for arq in made if not mappings.get(requester(arq["group"]))]
+    if unplaced:
+        raise AcceleratorsNotBound(arqs=", ".join(unplaced), why="have no provider: the device profile was changed")
+    bindings = [
+        Binding(arq["uuid"], chosen.node, mappings[requester(arq["group"])][0], run.subject, project) for arq in made
+    ]
+    try:
+        api.accelerators.bind(bindings)
+    except RemoteInvalid:
+        found = api.accelerators.list_requests(run.subject)
+        if not found:
+            raise
+        return found  # a conductor that has lost the workflow without knowing it has bound them
+    return api.accelerators.list_requests(run.subject)
+
+
+def _binding_outcome(api: ApiContext, run: AnyRun, found: Sequence[Doc]) -> Outcome[Any]:
+    """Done when all ARQs are bound, else Parked. Raises AcceleratorsNotBound after a failure or the time-out."""
+    failed = [arq["uuid"] for arq in found if arq["state"] in FAILED or _event_status(run, arq["uuid"]) == "failed"]
+    if failed:
+        raise AcceleratorsNotBound(arqs=", ".join(failed), why="could not be bound")
+    pending = [arq["uuid"] for arq in found if arq["state"] != BOUND]
+    if found and not pending:
+        return Done({"arqs": [_description(arq) for arq in sorted(found, key=lambda arq: str(arq["uuid"]))]})
+    left = api.settings.arq_binding_timeout - run.elapsed
+    if left <= 0:
+        why = f"were not bound within {api.settings.arq_binding_timeout} seconds"
+        raise AcceleratorsNotBound(arqs=", ".join(pending), why=why)
+    awaited = [arq for arq in pending if _event_status(run, arq) is None]
+    poll = POLL_S if awaited == pending and pending else SHORT_POLL_S
+    return Parked([(EVENT, arq) for arq in awaited], min(left, poll))
+
+
+def _event_status(run: AnyRun, arq: str) -> str | None:
+    event = run.event(EVENT, arq)
+    return None if event is None else str(event.payload.get("status"))
+
+
+def _description(arq: Doc) -> dict[str, Any]:
+    """Return the fields of a bound ARQ that hypervisors need."""
+    return {
+        key: arq.get(key)
+        for key in ("uuid", "device_profile_group_id", "device_rp_uuid", "attach_handle_type", "attach_handle_info")
+    }

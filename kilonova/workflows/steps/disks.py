@@ -1,0 +1,157 @@
+"""Connects the volumes of a server to its host, and releases them. All functions can be repeated after a crash."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any
+
+from kilonova.bus.calls import Connector, ConnectorOf, host_connector
+from kilonova.bus.guest import Disk
+from kilonova.clients.volumes import VolumeUnusable
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers.device_volumes import attachments_of, delete_created, detach, volumes_of
+from kilonova.core import json
+from kilonova.core.context import Context
+from kilonova.core.errors import TryAgain, Unavailable
+from kilonova.core.server import BlockDevice, Server
+from kilonova.db.queries import block_devices
+from kilonova.sql.connection import Connection
+from kilonova.sql.engine import Database
+from kilonova.workflows.engine.step import Write
+
+LOG = logging.getLogger(__name__)
+
+
+class HostSilent(Unavailable):
+    """The host's agent cannot be asked for the volume connector. The build may be tried on another host."""
+
+    code, message = "host_silent", "The agent of the server's host does not answer."
+    retriable = True
+
+
+def keep_choice(devices: Iterable[BlockDevice], volumes: Mapping[str, dict[str, Any]]) -> Write:
+    """SQL that stores the volumes of devices, by their uuid, so that later calls use these and no others."""
+    chosen = {device.uuid: volumes[device.uuid]["id"] for device in devices if device.volume_id is None}
+
+    def write(connection: Connection) -> None:
+        for uuid, volume in chosen.items():
+            block_devices.change(connection, uuid, volume_id=volume)
+
+    return write
+
+
+def delete_replaced(api: ApiContext, database: Database, server: str, created: dict[str, str]) -> None:
+    """Delete those volumes that were created for devices of a server which have other volumes now.
+
+    created: the volumes by their device's uuid. Those that were deleted are removed from it.
+    """
+    chosen = {device.uuid: device.volume_id for device in block_devices.of(database, server)}
+    for uuid, volume in list(created.items()):
+        if chosen.get(uuid) not in (None, volume):
+            _delete_unused_volume(api, volume)
+            del created[uuid]
+
+
+def delete_unused(
+    api: ApiContext, ctx: Context, volumes: Iterable[str], attachments: Iterable[str], used: Collection[str | None]
+) -> None:
+    """Delete volumes and attachments that were created for a server, except those with an id in `used`."""
+    for attachment in attachments:
+        if attachment not in used:
+            api.volumes.delete_attachment(ctx, attachment)
+    for volume in volumes:
+        if volume not in used:
+            _delete_unused_volume(api, volume)
+
+
+def _delete_unused_volume(api: ApiContext, volume: str) -> None:
+    if not delete_created(api, volume):
+        raise TryAgain(f"Volume {volume} is still being created.")
+
+
+def attach(
+    api: ApiContext, ctx: Context, server: Server, volume: str, device: str | None, *, may_exist: bool
+) -> dict[str, Any]:
+    """Attach a volume to a server's host. Returns the attachment with its connection_info.
+
+    device: the name in the guest, like /dev/vdb. may_exist: the request or an earlier call may have created the
+    attachment. For a server without a host the volume is only reserved.
+    """
+    found = attachments_of(api, volume, server.uuid) if may_exist else []
+    if not found:
+        try:
+            return api.volumes.create_attachment(
+                ctx, volume, server.uuid, connector=_connector(api, ctx, server, device)
+            )
+        except VolumeUnusable:  # a conductor that has lost the workflow may just have made one
+            found = attachments_of(api, volume, server.uuid) if may_exist else []
+            if not found:
+                raise
+    return connect(api, ctx, server, found[0]["id"], device)
+
+
+def connect(api: ApiContext, ctx: Context, server: Server, attachment: str, device: str | None) -> dict[str, Any]:
+    """Connect an existing attachment to the server's host, if it has one. Raises AttachmentNotFound."""
+    connector = _connector(api, ctx, server, device)
+    if connector is None:
+        return api.volumes.show_attachment(ctx, attachment)
+    return api.volumes.update_attachment(ctx, attachment, connector)
+
+
+def _connector(api: ApiContext, ctx: Context, server: Server, device: str | None) -> dict[str, Any] | None:
+    """Return the volume connector of the server's host. Raises HostSilent."""
+    if server.host is None:
+        return None
+    connector = connector_of(api, ctx, server.host).properties
+    return connector | {"mountpoint": device} if device else connector
+
+
+def connector_of(api: ApiContext, ctx: Context, host: str) -> Connector:
+    """How a host reaches volumes and shares, from its agent. Raises HostSilent."""
+    agent = api.agent_of(host)
+    if agent is None or not agent.up:
+        raise HostSilent(host=host)
+    try:
+        return api.bus.call(host_connector, ConnectorOf(host), to=agent.agent, ctx=ctx)
+    except Unavailable as error:
+        raise HostSilent(host=host) from error
+
+
+def release(api: ApiContext, ctx: Context, server: str, devices: list[BlockDevice]) -> None:
+    """Detach the volumes of a deleted server, and delete those with delete_on_termination.
+
+    ctx: of the server's project. A volume that cannot be deleted, for example because it has snapshots, is logged.
+    """
+    for device in volumes_of(devices):
+        volume = detach(api, ctx, server, device)
+        if volume is not None and device.delete_on_termination:
+            try:
+                api.volumes.delete(ctx, volume)
+            except VolumeUnusable as error:
+                LOG.warning("Volume %s of server %s was to be deleted with it, but stays: %s", volume, server, error)
+
+
+def disk_of(device: BlockDevice, attachment: dict[str, Any] | None = None) -> Disk:
+    """Return the disk that a hypervisor gets for a device.
+
+    Without an attachment it has the connection stored in the row.
+    """
+    known = json.loads(device.connection_info) if device.connection_info else None
+    return Disk(
+        source=device.source_type if device.destination_type == "local" else "volume",
+        device=device.device_name,
+        volume_id=device.volume_id,
+        image_id=device.image_id,
+        size=device.volume_size,
+        boot_index=device.boot_index,
+        bus=device.disk_bus,
+        connection=known if attachment is None else attachment.get("connection_info"),
+        tag=device.tag,
+        format=device.guest_format,
+    )
+
+
+def connection_text(attachment: dict[str, Any]) -> str:
+    """Return the connection_info of an attachment, as JSON for the table."""
+    return json.dump_str(attachment.get("connection_info") or {})

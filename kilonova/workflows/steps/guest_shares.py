@@ -1,0 +1,51 @@
+"""The shares of a guest that starts or stops: the host mounts them before, and unmounts them afterwards."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from kilonova.bus.guest import Share
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers.shares import ACCESS_TYPES, ACTIVE, ERROR, INACTIVE
+from kilonova.core.server import ServerShare
+from kilonova.db.queries import shares as rows
+from kilonova.sql.connection import Connection
+from kilonova.workflows.engine.step import AnyRun
+
+_NOTE: Final = "shares"
+_USABLE: Final = (INACTIVE, ACTIVE, ERROR)
+
+
+def find(api: ApiContext, run: AnyRun) -> None:
+    """Look up the shares of the server that the host may mount, once per workflow."""
+    if _NOTE not in run.notes:
+        found = [share for share in rows.of(api.cells.database(run.database), run.subject) if share.access_to]
+        usable = [with_key(api, share) for share in found if share.status in _USABLE]
+        if usable:
+            run.note(_NOTE, msgspec.to_builtins(usable))
+
+
+def found(run: AnyRun) -> tuple[Share, ...]:
+    """Return the shares that `find` has found."""
+    return msgspec.convert(run.notes.get(_NOTE, ()), tuple[Share, ...])
+
+
+def set_status(run: AnyRun, connection: Connection, status: str) -> None:
+    """Set the status of the shares that `find` has found: ACTIVE when they are mounted, INACTIVE when they are not."""
+    rows.set_status(connection, run.subject, [share.id for share in found(run)], status, before=_USABLE)
+
+
+def describe(share: ServerShare) -> Share:
+    """Return a share as hypervisors know it, without its key."""
+    return Share(share.share_id, share.tag, share.share_proto, share.export_location)
+
+
+def with_key(api: ApiContext, share: ServerShare) -> Share:
+    """Return a share with all that its host needs to mount it."""
+    described = describe(share)
+    if share.share_proto != "CEPHFS" or share.access_to is None:
+        return described
+    rule = api.shares.access_rule(share.share_id, ACCESS_TYPES[share.share_proto], share.access_to) or {}
+    return msgspec.structs.replace(described, user=share.access_to, key=rule.get("access_key"))

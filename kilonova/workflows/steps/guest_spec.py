@@ -1,0 +1,146 @@
+"""Builds the `GuestSpec` that hypervisors get, from the server's rows and the current state of ports and volumes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import msgspec
+
+from kilonova.bus.guest import Disk, GuestSpec, Image, Vif
+from kilonova.compute.accelerators import profile_of
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers.lookup import ServerNotFound
+from kilonova.core.pci.requests import from_text
+from kilonova.core.server import Server, ServerExtra
+from kilonova.db.queries import block_devices, servers
+from kilonova.sql.connection import Connection
+from kilonova.workflows.engine.step import AnyRun
+from kilonova.workflows.steps import accelerators, disks, guest_shares, ports
+
+_NOTE = "connections"
+
+
+def server_of(api: ApiContext, run: AnyRun) -> Server:
+    """Return the server. Raises ServerNotFound."""
+    server = servers.get(api.cells.database(run.database), run.subject)
+    if server is None:
+        raise ServerNotFound(server=run.subject)
+    return server
+
+
+def guest_of(
+    server: Server,
+    extra: ServerExtra,
+    vifs: Sequence[dict[str, Any]],
+    disks: Sequence[Disk],
+    password: str | None = None,
+) -> GuestSpec:
+    """Return the guest of a server with these interfaces and disks. vifs: as `workflows.steps.ports` describes them."""
+    return GuestSpec(
+        uuid=server.uuid,
+        name=server.display_name,
+        hostname=server.hostname,
+        project_id=server.project_id,
+        user_id=server.user_id,
+        vcpus=server.vcpus,
+        memory_mb=server.memory_mb,
+        root_gb=server.root_gb,
+        ephemeral_gb=server.ephemeral_gb,
+        swap_mb=int(server.flavor.get("swap") or 0),
+        image=Image(server.image_ref, server.image_properties),
+        flavor=server.flavor,
+        vifs=msgspec.convert(tuple(vifs), tuple[Vif, ...]),
+        disks=tuple(disks),
+        metadata=server.metadata,
+        admin_password=password,
+        user_data=extra.user_data,
+        key_data=server.key_data,
+        config_drive=server.config_drive,
+        pci_requests=from_text(extra.pci_requests) if extra.pci_requests else (),
+    )
+
+
+def with_root_image(guest: GuestSpec, image: Image) -> GuestSpec:
+    """Return the guest with a root disk that is made from another image."""
+    changed = (
+        msgspec.structs.replace(disk, image_id=image.id) if disk.boot_index == 0 and disk.source == "image" else disk
+        for disk in guest.disks
+    )
+    return msgspec.structs.replace(guest, image=image, disks=tuple(changed))
+
+
+def refresh_connections(api: ApiContext, run: AnyRun) -> None:
+    """Read the current connections of the server's ports, volumes, accelerators and shares, once per workflow.
+
+    Raises AttachmentNotFound, AcceleratorsMissing and Unavailable.
+    """
+    if _NOTE in run.notes:
+        return
+    database = api.cells.database(run.database)
+    server = servers.get(database, run.subject)
+    if server is None:
+        return
+    mapped = block_devices.of(database, run.subject)
+    attachments = {
+        device.uuid: api.volumes.show_attachment(None, device.attachment_id)  # an administrator's project has no rights
+        for device in mapped
+        if device.attachment_id
+    }
+    found: dict[str, Any] = {
+        "vifs": ports.vifs_of(api, server),
+        "disks": msgspec.to_builtins([disks.disk_of(device, attachments.get(device.uuid)) for device in mapped]),
+        "volumes": {uuid: disks.connection_text(attachment) for uuid, attachment in attachments.items()},
+    }
+    if profile_of(server.flavor.get("extra_specs") or {}) is not None:
+        found["accelerators"] = accelerators.describe_bound(api, server.uuid)
+    guest_shares.find(api, run)
+    run.note(_NOTE, found)
+
+
+def connections_refreshed(run: AnyRun) -> bool:
+    """Return whether this workflow has called `refresh_connections`."""
+    return _NOTE in run.notes
+
+
+def current_vifs(run: AnyRun) -> list[dict[str, Any]]:
+    """Return the interfaces that `refresh_connections` has read."""
+    found: list[dict[str, Any]] = run.notes[_NOTE]["vifs"]
+    return found
+
+
+def current_guest(api: ApiContext, run: AnyRun, password: str | None = None) -> GuestSpec:
+    """Return the guest with the connections that `refresh_connections` has read."""
+    database = api.cells.database(run.database)
+    server = server_of(api, run)
+    extra = servers.extras(database, [run.subject]).get(run.subject, ServerExtra())
+    found = run.notes[_NOTE]
+    guest = guest_of(server, extra, found["vifs"], msgspec.convert(found["disks"], tuple[Disk, ...]), password)
+    return msgspec.structs.replace(
+        guest, accelerators=tuple(found.get("accelerators", ())), shares=guest_shares.found(run)
+    )
+
+
+def guest_on_record(api: ApiContext, run: AnyRun) -> GuestSpec:
+    """Return the guest with the connections of its last start.
+
+    It can start again while other services do not answer.
+    """
+    server = server_of(api, run)
+    extra = servers.extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
+    guest_shares.find(api, run)
+    guest = guest_of(server, extra, server.network_info, disks_on_record(api, run))
+    return msgspec.structs.replace(guest, shares=guest_shares.found(run))
+
+
+def disks_on_record(api: ApiContext, run: AnyRun) -> tuple[Disk, ...]:
+    """Return the disks of the guest with the connections of its last start, which its removal needs."""
+    mapped = block_devices.of(api.cells.database(run.database), run.subject)
+    return tuple(disks.disk_of(device) for device in mapped)
+
+
+def store_connections(run: AnyRun, connection: Connection) -> None:
+    """Store the networks and the volume connections with which the guest was started."""
+    ports.store_networks(connection, run.subject, run.notes.get(_NOTE, {}).get("vifs", ()))
+    for device, text in run.notes.get(_NOTE, {}).get("volumes", {}).items():
+        block_devices.change(connection, device, connection_info=text)

@@ -1,0 +1,124 @@
+"""Commands to agents that may be down: a step gives up after a minute without the agent, not at the command's time-out.
+
+The guest may remain on the host. `conductor.reconcilers.guests` removes it when the agent returns.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from datetime import UTC
+from typing import Any
+
+import msgspec
+
+from kilonova.bus.call import Call
+from kilonova.compute.api_context import ApiContext
+from kilonova.core import clock
+from kilonova.core.errors import KilonovaError
+from kilonova.workflows.engine.commands import Build, command
+from kilonova.workflows.engine.step import COMMAND, AnyRun, CommandFailed, Done, Outcome, Parked, StepFunction
+from kilonova.workflows.steps.disks import HostSilent
+
+LOG = logging.getLogger(__name__)
+
+AGENT_DOWN_S = 60.0
+"""How long an agent must be down before a step gives up. Its first heartbeat after a restart may be late."""
+CHECK_EACH_S = 30.0
+"""How often a waiting step checks the agent."""
+ASK_AGAIN_S = 2.0
+
+Host = Callable[[AnyRun], str | None]
+
+
+def while_agent_up(
+    act: StepFunction[Any, Any], host: Host, on_agent_down: Callable[[AnyRun, str], Outcome[Any]]
+) -> StepFunction[Any, Any]:
+    """Return a step function that calls `act`, a command to the agent of `host(run)`.
+
+    When that agent stays down, the outcome of `on_agent_down(run, host)` ends the step.
+    """
+
+    def do(api: Any, run: AnyRun) -> Outcome[Any]:
+        where = host(run)
+        if where is None or run.event(COMMAND, run.ticket(where).id) is not None:
+            return act(api, run)
+        agent = api.agent_of(where)
+        if agent is not None and agent.up:
+            if f"down:{where}" in run.notes:  # so that it has the whole time again, the next time
+                run.note(f"down:{where}", None)
+            return _check_often(act(api, run))
+        if agent is None or _seconds_down(run, where) >= AGENT_DOWN_S:
+            return on_agent_down(run, where)
+        return _check_often(act(api, run))
+
+    return do
+
+
+def host_command(
+    row: Call[Any, Any], build: Build, host: Host, on_agent_down: Callable[[AnyRun, str], Outcome[Any]], **more: Any
+) -> StepFunction[Any, Any]:
+    """`while_agent_up` for one command. more: further arguments of `commands.command`."""
+    return while_agent_up(command(row, build=build, host=host, **more), host, on_agent_down)
+
+
+def until_agent_answers(act: StepFunction[Any, Any], host: Host) -> StepFunction[Any, Any]:
+    """A step function that repeats `act`, which needs an answer of the agent of `host(run)`, until the agent gives it.
+
+    Raises HostSilent after AGENT_DOWN_S seconds. Another host may be tried then.
+    """
+
+    def do(api: Any, run: AnyRun) -> Outcome[Any]:
+        try:
+            return act(api, run)
+        except HostSilent:
+            where = host(run)
+            if where is None or _seconds_down(run, where) >= AGENT_DOWN_S:
+                raise
+            return Parked((), ASK_AGAIN_S)
+
+    return do
+
+
+def send_once(api: ApiContext, run: AnyRun, row: Call[Any, Any], build: Build, host: str | None) -> None:
+    """Send a command that removes a guest, and do not wait for its report. If it is lost, a reconciler removes it."""
+    agent = api.agent_of(host) if host else None
+    if host and agent is not None and agent.alive:
+        request = build(api, run, msgspec.structs.replace(run.ticket(host), step="closing"))
+        try:
+            api.bus.cast(row, request, to=agent.agent, ctx=run.ctx)
+        except KilonovaError as error:
+            LOG.warning("The guest of server %s stays on host %s for now: %s", run.subject, host, error.text)
+
+
+def try_another_host(run: AnyRun, host: str) -> Outcome[Any]:
+    """Return an `on_agent_down` that fails the step, so that the build is tried on the next host."""
+    LOG.warning("The agent of host %s is down: server %s is tried on another host", host, run.subject)
+    raise CommandFailed("agent_down", "The agent of the chosen host is down.", retriable=True)
+
+
+def fail(_run: AnyRun, _host: str) -> Outcome[Any]:
+    """Return an `on_agent_down` that fails the step, for work that no other host can do."""
+    raise CommandFailed("agent_down", "The compute service on the server's host is down.", retriable=False)
+
+
+def leave_guest(run: AnyRun, host: str) -> Outcome[Any]:
+    """Return an `on_agent_down` that ends the step and leaves the guest on its host until the agent returns."""
+    LOG.warning("The guest of server %s stays on host %s until the agent there returns", run.subject, host)
+    return Done()
+
+
+def _seconds_down(run: AnyRun, host: str) -> float:
+    """Seconds since this workflow first found the agent down."""
+    key, now = f"down:{host}", clock.utcnow().replace(tzinfo=UTC).timestamp()
+    since = run.notes.get(key)
+    if since is None:
+        run.note(key, since := now)
+    return float(now - since)
+
+
+def _check_often(outcome: Outcome[Any]) -> Outcome[Any]:
+    """Shorten a long wait, so that the agent is checked meanwhile."""
+    if isinstance(outcome, Parked):
+        return Parked(outcome.waits, min(outcome.seconds, CHECK_EACH_S), outcome.write)
+    return outcome

@@ -1,0 +1,189 @@
+"""Creates, binds, unbinds and deletes the ports of a server. All functions can be repeated after a crash.
+
+A port that was created for a server has the server's uuid in its binding profile, which only services can write
+(`compute.servers.ports.MADE_FOR`). A repeated step finds it by that and by its network. Other ports that only name the
+server as their device are ignored.
+
+The server's row describes each port as a vif (`compute.servers.port_binding`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from typing import Any
+
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers import port_binding, port_names
+from kilonova.compute.servers.port_binding import Vif
+from kilonova.compute.servers.ports import MADE_FOR, made_for
+from kilonova.core import json
+from kilonova.core.context import Context
+from kilonova.core.port_resources import with_allocation
+from kilonova.core.server import Server
+from kilonova.db.queries import servers
+from kilonova.sql.connection import Connection
+from kilonova.workflows.engine.step import AnyRun, StepFailed
+
+
+class BindingFailed(StepFailed):
+    """The network service cannot connect the port on the server's host."""
+
+    code, message = "binding_failed", "Binding failed for port {port}, please check neutron logs for more information."
+
+
+def check_bound(vifs: Iterable[Vif]) -> None:
+    """Raises BindingFailed, after which another host may be tried."""
+    for vif in vifs:
+        if vif["vif_type"] == port_binding.BINDING_FAILED:
+            raise BindingFailed(port=vif["id"], retriable=True)
+
+
+def ensure(
+    api: ApiContext,
+    server: Server,
+    interfaces: Sequence[dict[str, Any]],
+    groups: Sequence[str],
+    *,
+    may_exist: bool,
+    made: list[str] | None = None,
+    ctx: Context | None = None,
+) -> list[Vif]:
+    """Create the missing ports of a server and bind all to its host. Returns their vifs, one for each interface.
+
+    may_exist: an earlier call may have created some ports. made: gets the ids of the ports that this call creates.
+    ctx: of the user, who publishes the ports' names. Raises BindingFailed.
+    """
+    if not interfaces:
+        return []
+    unused = _ports_of_build(api, server, interfaces) if may_exist else []
+    ports: list[dict[str, Any] | None] = []
+    for entry in interfaces:
+        match = None if entry["port"] else _pop_port(unused, entry["network"]["id"])
+        port = match["id"] if match else entry["port"]
+        ports.append(port_binding.bind(api, server, port, entry) if port else None)
+    missing = [index for index, port in enumerate(ports) if port is None]
+    new = port_binding.create_ports(
+        api, server, [port_binding.new_port(server, interfaces[index], groups) for index in missing]
+    )
+    if made is not None:
+        made += [port["id"] for port in new]
+    for index, port in zip(missing, new, strict=True):
+        ports[index] = port
+    bound = [(port, entry) for port, entry in zip(ports, interfaces, strict=True) if port is not None]
+    vifs = [port_binding.vif_of(port, entry) for port, entry in bound]
+    check_bound(vifs)
+    for port, entry in bound:
+        port_names.publish(api, ctx, server, port, entry)
+    return vifs
+
+
+def _ports_of_build(api: ApiContext, server: Server, interfaces: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Return the ports that an earlier attempt of the server's build has created."""
+    ports = api.network.list_ports(device_id=server.uuid)
+    return [
+        port for port in ports if made_for(port, server.uuid) or _is_of_old_build(port, server.project_id, interfaces)
+    ]
+
+
+def _is_of_old_build(port: dict[str, Any], project: str, interfaces: Sequence[dict[str, Any]]) -> bool:
+    """Return whether release 0.1.0, which did not mark its ports, created the port for a build that has not finished.
+
+    Only services and administrators can bind a port to a host, and nobody can attach one to a server in a build.
+    """
+    return (
+        MADE_FOR not in (port.get("binding:profile") or {})
+        and bool(port.get("binding:host_id"))
+        and port.get("project_id") == project
+        and all(entry["port"] != port["id"] for entry in interfaces)
+        and any(not entry["port"] and entry["network"]["id"] == port["network_id"] for entry in interfaces)
+    )
+
+
+def _pop_port(ports: list[dict[str, Any]], network: str) -> dict[str, Any] | None:
+    for index, port in enumerate(ports):
+        if port["network_id"] == network:
+            return ports.pop(index)
+    return None
+
+
+def vifs_of(api: ApiContext, server: Server) -> list[Vif]:
+    """Return the vifs with which a guest starts, with the current bindings of their ports and MTUs of their networks.
+
+    Those that are being detached are left out. A binding that has failed is tried again. Raises BindingFailed.
+    """
+    if not server.network_info:
+        return []
+    ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid)}
+    vifs = []
+    for vif in server.network_info:
+        if not port_binding.is_detaching(vif):
+            port = ports.get(vif["id"])
+            if port is not None and port.get("binding:vif_type") == port_binding.BINDING_FAILED:
+                port = port_binding.move(api, server, port, vif["profile"].get("allocation"))
+            vifs.append(port_binding.updated(vif, port))
+    check_bound(vifs)
+    return port_binding.with_current_networks(api, vifs)
+
+
+def store_networks(connection: Connection, server: str, started: Sequence[Vif]) -> None:
+    """Store the names and MTUs of the networks with which a guest was started: a live migration must keep them."""
+    networks = {vif["id"]: vif["network"] for vif in started}
+    row = servers.read(connection, server) if networks else None
+    if row is not None and any(networks.get(vif["id"], vif["network"]) != vif["network"] for vif in row.network_info):
+        port_binding.change_vifs(
+            connection,
+            server,
+            lambda vifs: [vif | {"network": networks.get(vif["id"], vif["network"])} for vif in vifs],
+        )
+
+
+def release(
+    api: ApiContext,
+    server: str,
+    project: str,
+    given: Collection[str],
+    made: Collection[str] = (),
+    *,
+    building: Sequence[dict[str, Any]] = (),
+) -> None:
+    """Delete the ports that were created for a server, and unbind the others that are bound for it.
+
+    given: ids of ports that a user has provided. made: ids of ports that were created for the server according to its
+    row, also when the owner has since changed the port's profile or device. building: the requested interfaces, if the
+    server's build has not finished.
+    """
+    ports = {port["id"]: port for port in api.network.list_ports(device_id=server)}
+    elsewhere = [port for port in made if port not in ports]
+    if elsewhere:
+        ports |= {port["id"]: port for port in api.network.list_ports(id=elsewhere)}
+    for port in ports.values():
+        if port["id"] in given:
+            port_binding.unbind(api, port)
+        elif port["id"] in made or made_for(port, server) or _is_of_old_build(port, project, building):
+            api.network.delete_port(port["id"])
+        elif port.get("binding:host_id") and port.get("project_id") == project:
+            port_binding.unbind(api, port)
+
+
+def bind_again(api: ApiContext, run: AnyRun, given: Collection[str]) -> None:
+    """Bind the user's ports of a build again, after an undo that came too late.
+
+    A conductor that was paused may unbind them when another one has built the server on its next host already.
+    """
+    server = servers.get(api.cells.database(run.database), run.subject)
+    chosen = next((one for one in run.params.selections if server is not None and one.host == server.host), None)
+    if server is None or chosen is None:
+        return
+    shown = {vif["id"] for vif in server.network_info}.intersection(given)
+    mappings = json.loads(chosen.allocation_request).get("mappings") or {}
+    for entry in run.params.interfaces:
+        if entry["port"] in shown:
+            port_binding.bind(api, server, entry["port"], with_allocation(entry, mappings))
+
+
+def delete_unused(api: ApiContext, made: Iterable[str], vifs: Iterable[Vif]) -> None:
+    """Delete ports that were created for a server, except those in its vifs."""
+    used = {vif["id"] for vif in vifs}
+    for port in made:
+        if port not in used:
+            api.network.delete_port(port)

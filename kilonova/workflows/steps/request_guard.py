@@ -1,0 +1,24 @@
+"""Guards the first step of a workflow whose API request has called another service (`compute.journaled_call`)."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from kilonova.workflows.engine.step import AnyRun, Outcome, StepFailed, StepFunction
+
+
+class RequestLost(StepFailed):
+    """The API request ended before the other service had answered, so it is unknown whether the call took effect."""
+
+    code, message = "request_lost", "The request ended before another service had answered; what was begun is undone."
+
+
+def if_answered(act: StepFunction[Any, Any]) -> StepFunction[Any, Any]:
+    """Return the step function `act`. It raises RequestLost, to undo the workflow, when the request got no answer."""
+
+    def do(api: Any, run: AnyRun) -> Outcome[Any]:
+        if not run.order.answered:
+            raise RequestLost
+        return act(api, run)
+
+    return do

@@ -1,0 +1,106 @@
+"""Access rules, by which the shared file system service lets hosts mount shares.
+
+NFS knows hosts by their address, so all servers of a host use one rule; with CEPHFS each server has its own. Before a
+server uses a rule, its row says so (`access_to`). Who takes a rule back looks at these rows last, so that a server
+whose share was attached meanwhile gets its access again.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import Final
+
+from kilonova.clients.rest import EndpointNotFound, RemoteInvalid
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers.shares import ACCESS_TYPES, DETACHING
+from kilonova.core.context import Context
+from kilonova.core.errors import Conflict, KilonovaError
+from kilonova.core.server import ServerShare
+from kilonova.db.queries import shares as rows
+from kilonova.sql.engine import Database
+from kilonova.workflows.engine.step import AnyRun, Parked
+from kilonova.workflows.steps import disks
+
+LOG = logging.getLogger(__name__)
+
+_ASK_AGAIN_S = (0.1, 1.0)  # at first, and later
+_LEAVING: Final = ("queued_to_deny", "denying")
+
+
+class AccessRefused(Conflict):
+    """The service could not change who may mount the share."""
+
+    code, message = "share_access_refused", "The access rule of share {share} for {to} is in state {state}."
+
+
+def address_of(api: ApiContext, ctx: Context, host: str) -> str:
+    """Return the address from which a host mounts shares. Raises HostSilent."""
+    connector = disks.connector_of(api, ctx, host)
+    return connector.share_address or str(connector.properties["ip"])
+
+
+def wait(api: ApiContext, run: AnyRun, share: ServerShare, state: str) -> Parked:
+    """Return the pause until a step asks again whether an access rule has changed.
+
+    Raises AccessRefused after the time-out.
+    """
+    if run.elapsed > api.settings.share_apply_policy_timeout:
+        raise AccessRefused(share=share.share_id, to="its host", state=state)
+    first, later = _ASK_AGAIN_S
+    return Parked((), min(first + run.elapsed, later))
+
+
+def grant(api: ApiContext, share: ServerShare) -> bool:
+    """Give the host access to a share. Returns whether it has it; the service takes a while. Raises AccessRefused."""
+    assert share.access_to is not None
+    kind = ACCESS_TYPES[share.share_proto]
+    rule = api.shares.access_rule(share.share_id, kind, share.access_to)
+    if rule is None:
+        try:
+            rule = api.shares.allow(share.share_id, kind, share.access_to)
+        except RemoteInvalid:
+            rule = api.shares.access_rule(share.share_id, kind, share.access_to)
+            if rule is None:  # else another server of the host was faster
+                raise
+    if rule["state"] == "error":
+        raise AccessRefused(share=share.share_id, to=share.access_to, state=rule["state"])
+    return bool(rule["state"] == "active")
+
+
+def revoke(api: ApiContext, database: Database, share: ServerShare) -> bool:
+    """Take the access to a share back, unless other servers use it. Returns whether that is done.
+
+    Raises AccessRefused. database: that of the cell.
+    """
+    if share.access_to is None:
+        return True
+    kind = ACCESS_TYPES[share.share_proto]
+    try:
+        rule = api.shares.access_rule(share.share_id, kind, share.access_to)
+        if _used_by_others(database, share):
+            return grant(api, share)
+        if rule is None or (rule["state"] not in _LEAVING and not api.shares.deny(share.share_id, rule)):
+            return True
+    except EndpointNotFound:  # the service is gone, and its shares with it
+        return True
+    return False
+
+
+def release(api: ApiContext, database: Database, server: str) -> None:
+    """Begin to take back the access to all shares of a server that is being deleted.
+
+    Their rows stay until a conductor finds that it is taken back (`conductor.reconcilers.shares`), so that a server can
+    be deleted without the service.
+    """
+    for share in rows.of(database, server):
+        try:
+            revoke(api, database, share)
+        except KilonovaError as error:
+            LOG.warning("Server %s is deleted, and has access to share %s: %s", server, share.share_id, error.text)
+
+
+def _used_by_others(database: Database, share: ServerShare) -> bool:
+    return any(
+        other.uuid != share.uuid and other.access_to == share.access_to and other.status != DETACHING
+        for other in rows.of_share(database, share.share_id)
+    )

@@ -1,0 +1,74 @@
+"""Guests that start paused, because they must not boot before the network service says that their interfaces work."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable
+from typing import Any, Final
+
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers.port_binding import Vif, is_ready
+from kilonova.core.errors import KilonovaError
+from kilonova.workflows.engine.step import AnyRun, Done, Outcome, Parked, StepFunction
+
+LOG = logging.getLogger(__name__)
+
+POLL_S: Final = 30.0  # interval for asking the network service, in case an event was lost
+
+
+class VifsNotPlugged(KilonovaError):
+    """The network service did not report in time that the interfaces are plugged, or reported a failure."""
+
+    status, code = 500, "vifs_not_plugged"
+    message = "Virtual Interface creation failed: no network-vif-plugged for {ports} within {seconds} seconds."
+
+
+def unplugged(vifs: Iterable[Vif]) -> list[str]:
+    """Return the ports that were not active when they were looked at. The list does not change while events arrive."""
+    return [vif["id"] for vif in vifs if not vif["active"]]
+
+
+def starts_paused(api: ApiContext, vifs: Iterable[Vif]) -> bool:
+    """Return whether a guest with these interfaces starts paused."""
+    return bool(api.settings.vif_plugging_timeout and unplugged(vifs))
+
+
+def until_plugged(
+    vifs: Callable[[AnyRun], Iterable[Vif]], resume: StepFunction[Any, Any]
+) -> Callable[[ApiContext, AnyRun], Outcome[Any]]:
+    """Return a step function that waits for the event network-vif-plugged of every port, and then calls `resume`.
+
+    Events may be lost. So the network service is also asked at intervals, and after an adoption. A guest that has not
+    started paused needs nothing. Raises VifsNotPlugged.
+    """
+
+    def do(api: ApiContext, run: AnyRun) -> Outcome[Any]:
+        if not starts_paused(api, vifs(run)):
+            return Done()
+        awaited = unplugged(vifs(run))
+        failed = [port for port in awaited if _event_failed(run, port)]
+        known = run.notes.get("plugged", ())
+        missing = [port for port in awaited if port not in known and run.event("network-vif-plugged", port) is None]
+        left = api.settings.vif_plugging_timeout - run.elapsed
+        if missing and (run.expired or run.epoch > 1):
+            active = [port["id"] for port in api.network.list_ports(device_id=run.subject) if is_ready(port)]
+            if run.epoch == 1 and (silent := [port for port in missing if port in active]):
+                LOG.warning("Port %s is active without network-vif-plugged. Check [nova] in neutron.conf.", silent[0])
+            missing = [port for port in missing if port not in active]
+            if active != known:
+                run.note("plugged", active)
+        if missing and left > 0 and not failed:
+            return Parked([("network-vif-plugged", port) for port in missing], min(left, POLL_S))
+        if missing or failed:
+            error = VifsNotPlugged(ports=", ".join(failed or missing), seconds=api.settings.vif_plugging_timeout)
+            if api.settings.vif_plugging_is_fatal:
+                raise error
+            LOG.warning("%s Server %s starts all the same.", error, run.subject)
+        return resume(api, run)
+
+    return do
+
+
+def _event_failed(run: AnyRun, port: str) -> bool:
+    event = run.event("network-vif-plugged", port)
+    return event is not None and event.payload.get("status") == "failed"
