@@ -30,7 +30,7 @@ from kilonova.http.versions import ALWAYS, Since, Versions, show
 from kilonova.lab.faults.kinds import KINDS, Parameter
 from kilonova.placement.app import OPS
 from kilonova.placement.policy import rules as placement_rules
-from kilonova.virt.libvirt import properties
+from kilonova.virt.libvirt.domain_xml import properties
 from kilonova.wiring.metrics import TABLES
 from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.state_machine import flatten

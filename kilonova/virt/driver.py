@@ -2,7 +2,7 @@
 
 Callers reach a protocol only through `need`, so that an operation whose protocol is missing answers Unsupported (501).
 Drivers know guests and hosts; they must not know workflows, databases, the API, or each other.
-`docs/extend/drivers.md` explains how to write one, `virt/conformance.py` tests it.
+`docs/extend/drivers.md` explains how to write one, `virt/conformance/rules.py` tests it.
 """
 
 from __future__ import annotations

@@ -26,18 +26,18 @@ ENTRY_POINTS: Final = public_api.DRIVERS
 
 
 def _simulated(conf: Any, directory: Path, sources: Sources) -> Driver:
-    from kilonova.virt.simulated import SimulatedDriver
-    from kilonova.virt.simulated_settings import SimulatedSettings
+    from kilonova.virt.simulated.driver import SimulatedDriver
+    from kilonova.virt.simulated.settings import SimulatedSettings
 
     return SimulatedDriver(str(directory / "guests.db"), settings=SimulatedSettings.from_conf(conf), sources=sources)
 
 
 def _libvirt(conf: Any, _directory: Path, sources: Sources) -> Driver:
     """Return the driver for the system's libvirt on this host."""
-    from kilonova.virt.libvirt import binding
-    from kilonova.virt.libvirt.connection import Connection
     from kilonova.virt.libvirt.driver import LibvirtDriver
-    from kilonova.virt.libvirt.hypervisor import Hypervisor
+    from kilonova.virt.libvirt.host import binding
+    from kilonova.virt.libvirt.host.connection import Connection
+    from kilonova.virt.libvirt.host.hypervisor import Hypervisor
     from kilonova.virt.libvirt.settings import LibvirtSettings
 
     if (reason := binding.missing()) is not None:

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 from kilonova.embedded.network.wires import names
-from kilonova.virt.libvirt.binding import libvirt
-from kilonova.virt.libvirt.connection import Connection
+from kilonova.virt.libvirt.host.binding import libvirt
+from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.yard import libvirtd
 from tests.guests.cloud import GuestCloud
 from tests.scenario.stage import NETWORK

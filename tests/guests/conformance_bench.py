@@ -8,10 +8,10 @@ from dataclasses import replace
 from kilonova.core import ids
 from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.core.numa.wire import guest_text
-from kilonova.virt.conformance import Bench, Rule
+from kilonova.virt.conformance.rules import Bench, Rule
 from kilonova.virt.driver import Passwords, Quiescing
-from kilonova.virt.libvirt import domains
 from kilonova.virt.libvirt.driver import LibvirtDriver
+from kilonova.virt.libvirt.guest import domains
 from tests.guests import boot_sector
 from tests.guests.benches import Hosts
 from tests.guests.cloud import KILONOVA, PATIENCE, eventually, output

@@ -15,10 +15,12 @@ from kilonova.bus.guest import GuestSpec
 from kilonova.bus.live_migration import Progress
 from kilonova.core import ids, states
 from kilonova.core.errors import TryAgain
-from kilonova.virt.libvirt import domains, interfaces, migration_job
-from kilonova.virt.libvirt.connection import Connection
 from kilonova.virt.libvirt.driver import LibvirtDriver
-from kilonova.virt.libvirt.hypervisor import Hypervisor
+from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.host.connection import Connection
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.migration import live_job
+from kilonova.virt.libvirt.network import interfaces
 from kilonova.virt.live_migration import Intervention
 from tests.guests import boot_sector
 from tests.guests.cloud import PATIENCE, eventually, output
@@ -58,7 +60,7 @@ class Pair:
     def restart_agent(self) -> None:
         """Forget all that was in memory."""
         self.driver.close()
-        migration_job._calls.clear()
+        live_job._calls.clear()
         self.driver = LibvirtDriver(map(replace, self._hosts))
 
     def boot(self, spec: GuestSpec) -> GuestSpec:

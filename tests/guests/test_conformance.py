@@ -10,8 +10,8 @@ from contextlib import closing, suppress
 import pytest
 
 from kilonova.core.errors import KilonovaError
-from kilonova.virt import conformance
-from kilonova.virt.conformance import Rule
+from kilonova.virt.conformance import rules
+from kilonova.virt.conformance.rules import Rule
 from kilonova.virt.driver import Shares
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.yard.client import Yard
@@ -21,7 +21,7 @@ from tests.guests.conformance_bench import NEED_LINUX, bench_for
 
 RULES = [
     pytest.param(rule, id=rule.name, marks=pytest.mark.full if rule.protocol in NEED_LINUX else ())
-    for rule in conformance.RULES
+    for rule in rules.RULES
     if rule.protocol != Shares  # only root mounts
 ]
 

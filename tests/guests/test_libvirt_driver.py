@@ -16,8 +16,10 @@ from msgspec.structs import replace
 from kilonova.bus.calls import CHANGED_UNSEEN
 from kilonova.core import states
 from kilonova.virt.driver import GuestFailed, GuestUnharmed, HypervisorSilent
-from kilonova.virt.libvirt import consoles, domains, interfaces, processes
 from kilonova.virt.libvirt.driver import LibvirtDriver
+from kilonova.virt.libvirt.guest import consoles, domains
+from kilonova.virt.libvirt.host import processes
+from kilonova.virt.libvirt.network import interfaces
 from kilonova.yard.client import Yard
 from kilonova.yard.libvirtd import Libvirtd
 from tests.guests import boot_sector

@@ -14,8 +14,8 @@ from kilonova.core import states
 from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.core.numa.wire import guest_text
 from kilonova.virt.driver import GuestFailed
-from kilonova.virt.libvirt import domains
-from kilonova.virt.libvirt.binding import libvirt
+from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.host.binding import libvirt
 from kilonova.virt.live_migration import CannotMigrate, MigrationAborted
 from kilonova.yard.client import Yard
 from kilonova.yard.libvirtd import Libvirtd

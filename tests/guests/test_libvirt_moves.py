@@ -18,7 +18,7 @@ from kilonova.clients.images import ImageNotFound
 from kilonova.core import ids, states
 from kilonova.disk_images import qemu_img
 from kilonova.virt.driver import GuestFailed
-from kilonova.virt.libvirt import tpm
+from kilonova.virt.libvirt.migration import tpm
 from kilonova.yard.client import Yard
 from kilonova.yard.libvirtd import Libvirtd
 from tests.guests import boot_sector
@@ -52,7 +52,7 @@ def test_a_live_snapshot_has_the_whole_disk_also_after_a_kill(hosts: Hosts, monk
         pair.driver.start("one", spec)
         before = pair.domain("one", spec).XMLDesc(), set(pair.file("one", spec, ".").iterdir())
         with monkeypatch.context() as patch:
-            patch.setattr("kilonova.virt.libvirt.domains.wait_until", die)
+            patch.setattr("kilonova.virt.libvirt.guest.domains.wait_until", die)
             with pytest.raises(Killed):
                 pair.driver.snapshot("one", spec.uuid, image)
         pair.driver.snapshot("one", spec.uuid, image)

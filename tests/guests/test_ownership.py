@@ -19,9 +19,12 @@ from kilonova.core import ids, states
 from kilonova.disk_images import files, qemu_img
 from kilonova.disk_images.files import MIB
 from kilonova.virt.driver import GuestAborted, GuestFailed, GuestNotFound
-from kilonova.virt.libvirt import cache_records, domains, image_cache, interfaces, layout, leftovers, lifecycle
-from kilonova.virt.libvirt.binding import libvirt
-from kilonova.virt.libvirt.nova_domains import NovaDomainsFound
+from kilonova.virt.libvirt.guest import domains, lifecycle
+from kilonova.virt.libvirt.host import orphans
+from kilonova.virt.libvirt.host.binding import libvirt
+from kilonova.virt.libvirt.host.nova_domains import NovaDomainsFound
+from kilonova.virt.libvirt.network import interfaces
+from kilonova.virt.libvirt.storage import guest_files, image_cache, image_cache_records
 from tests.guests.benches import Hosts
 
 HOST = "one"
@@ -64,7 +67,7 @@ def with_settings(host, **values):
 
 
 def old_file(host, name):
-    path = host.instances_path / layout.IMAGE_CACHE / name
+    path = host.instances_path / guest_files.IMAGE_CACHE / name
     path.parent.mkdir(exist_ok=True)
     files.grow(path, MIB)
     os.utime(path, (0, 0))
@@ -108,10 +111,10 @@ def test_a_domain_and_a_directory_without_a_record_stay_although_they_have_the_s
 def test_the_cache_deletes_no_file_of_nova_and_those_of_earlier_releases_are_ours(host):
     novas = [old_file(host, name) for name in ("ephemeral_1_0706d66", "swap_64", "a" * 40, "b" * 40 + ".part")]
     earlier = [old_file(host, name) for name in (ids.new_uuid(), ids.new_uuid() + ".part")]
-    shutil.rmtree(host.instances_path / layout.CACHE_RECORDS)
-    cache_records.add_earlier_files(host)
+    shutil.rmtree(host.instances_path / guest_files.CACHE_RECORDS)
+    image_cache_records.add_earlier_files(host)
     later = old_file(host, ids.new_uuid())
-    cache_records.add_earlier_files(host)
+    image_cache_records.add_earlier_files(host)
     image_cache.keep_clean(with_settings(host, image_cache_interval=-1), threading.Event())
     image_cache.remove_unused(host)
     assert [path for path in (*novas, *earlier, later) if path.exists()] == [*novas, later]
@@ -141,7 +144,7 @@ def test_report_only_mode_deletes_no_image_file_or_tap(hosts, host, caplog):
     interfaces.plug(host, spec, spec.vifs[0])
     for report_only in (True, False):
         cleaner = with_settings(host, report_only=report_only, image_cache_interval=-1)
-        leftovers.sweep(cleaner)
+        orphans.sweep(cleaner)
         image_cache.keep_clean(cleaner, threading.Event())
         image_cache.remove_unused(cleaner)
         assert [*(path.exists() for path in (cached, *partial)), bool(interfaces.plugged(host))] == [report_only] * 4
@@ -152,7 +155,7 @@ def test_a_tap_in_use_stays_although_libvirt_does_not_list_its_domain(hosts, dri
     driver.start(HOST, hosts.guest(vifs=(hosts.port(),)), paused=True)
     with monkeypatch.context() as patch:
         patch.setattr(domains, "find", lambda *_: None)
-        leftovers.sweep(host)
+        orphans.sweep(host)
     assert len(interfaces.plugged(host)) == 1
 
 

@@ -20,9 +20,10 @@ from kilonova.disk_images import files, programs, qemu_img
 from kilonova.disk_images.checks import ImageRefused
 from kilonova.disk_images.files import GIB, MIB
 from kilonova.virt.driver import GuestAborted, GuestUnharmed, ImageData
-from kilonova.virt.libvirt import consoles, disks, domains, image_cache, lifecycle
-from kilonova.virt.libvirt.attached_volume import changing
 from kilonova.virt.libvirt.driver import LibvirtDriver
+from kilonova.virt.libvirt.guest import consoles, domains, lifecycle
+from kilonova.virt.libvirt.storage import disks, image_cache
+from kilonova.virt.libvirt.storage.attached_volume import changing
 from kilonova.yard.client import Yard
 from kilonova.yard.libvirtd import Libvirtd
 from tests.guests.benches import Hosts

@@ -13,7 +13,7 @@ from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import ClientConnection, connect
 
 from kilonova.http.transport import WsgiTransport
-from kilonova.virt.simulated_screen import HEIGHT, WIDTH
+from kilonova.virt.simulated.screen import HEIGHT, WIDTH
 from kilonova.wiring import all_in_one
 from tests.http.compute.cloud import Client, login
 from tests.http.compute.test_consoles import open_console, token_of

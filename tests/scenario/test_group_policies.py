@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from kilonova.core.errors import KilonovaError
-from kilonova.virt.simulated_faults import FaultPlan
+from kilonova.virt.simulated.faults import FaultPlan
 from tests.databases import Places
 from tests.http.compute.cloud import Client
 from tests.scenario.stage import Stage, becomes, delete, image, stage

@@ -13,8 +13,8 @@ from kilonova.agent.sources import AgentSources
 from kilonova.bus.guest import GuestSpec
 from kilonova.cmd.main import main
 from kilonova.core import json
-from kilonova.virt.simulated import SimulatedDriver
-from kilonova.virt.simulated_store import GuestStore
+from kilonova.virt.simulated.driver import SimulatedDriver
+from kilonova.virt.simulated.store import GuestStore
 from tests.http.compute.cloud import Client
 from tests.scenario.stage import Stage, act, becomes, boot, create, delete, stage
 from tests.support.waiting import until

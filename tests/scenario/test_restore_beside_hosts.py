@@ -6,7 +6,7 @@ import threading
 import pytest
 
 from kilonova.sql.sqlite_backup import copy_together
-from kilonova.virt.simulated import SimulatedDriver
+from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.workflows.engine import advance
 from tests.scenario.stage import NOTHING, act, becomes, boot, create, delete, server_gone, stage
 from tests.support.waiting import TIMEOUT, until

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.virt.simulated import SimulatedDriver
+from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.databases import Places
 from tests.scenario.moving import done, equipped, host_of, last_events, refusal
 from tests.scenario.stage import IMAGE, NOTHING, Stage, boot, delete, stage, volume, volume_becomes

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from kilonova.bus.guest import Disk, GuestSpec
 from kilonova.bus.live_migration import DriverData, Plan, Progress
 from kilonova.virt.driver import Device, GuestFailed, GuestState, Keep, PowerTarget
-from kilonova.virt.simulated_settings import MigrationLink
+from kilonova.virt.simulated.settings import MigrationLink
 from tests.workflows.outside import TroubledDriver
 
 EFFECT: Final = "effect"

@@ -12,8 +12,8 @@ import sqlalchemy as sa
 from kilonova.db.cell_schema import console_auth_tokens
 from kilonova.http.transport import WsgiTransport
 from kilonova.sql.engine import Database
-from kilonova.virt.simulated_font import GLYPHS
-from kilonova.virt.simulated_screen import CELL_HEIGHT, CELL_WIDTH, COLUMNS, HEIGHT, LINES, WIDTH
+from kilonova.virt.simulated.font import GLYPHS
+from kilonova.virt.simulated.screen import CELL_HEIGHT, CELL_WIDTH, COLUMNS, HEIGHT, LINES, WIDTH
 from kilonova.wiring import all_in_one
 from tests.http.compute.cloud import Client, login
 from tests.http.compute.test_consoles import open_console

@@ -10,7 +10,7 @@ import pytest
 
 from kilonova.agent.state import AgentState
 from kilonova.sql.own_file import FileNewer
-from kilonova.virt.simulated_store import GuestStore
+from kilonova.virt.simulated.store import GuestStore
 from tests.upgrade.test_old_state import unpack
 from tools.released import environment_of, release_names
 
@@ -49,7 +49,7 @@ def test_a_release_still_uses_files_that_state_their_format(release, code_of, tm
     for name, open_file in FILES.items():
         open_file(tmp_path / name).close()
     program = (
-        "from kilonova.agent.state import AgentState; from kilonova.virt.simulated_store import GuestStore;"
+        "from kilonova.agent.state import AgentState; from kilonova.virt.simulated.store import GuestStore;"
         "AgentState('.').keep_fact('by', 'release'); assert GuestStore('guests.db').on('host') == []"
     )
     environment = os.environ | environment_of(code_of(release))

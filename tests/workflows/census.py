@@ -21,7 +21,7 @@ from kilonova.embedded.images.tables import IMAGES
 from kilonova.embedded.network.tables import INACTIVE_BINDINGS, PORTS
 from kilonova.embedded.volumes.tables import ATTACHMENTS, SNAPSHOTS, VOLUMES
 from kilonova.placement.store import schema as placement
-from kilonova.virt.simulated_snapshots import is_frozen
+from kilonova.virt.simulated.snapshots import is_frozen
 from tests.workflows.cloud import Cloud
 from tests.workflows.harness import live_rows
 

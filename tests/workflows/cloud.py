@@ -59,7 +59,7 @@ from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.sql.engine import Database
 from kilonova.sql.migrate import prepare
 from kilonova.virt.driver import GuestState
-from kilonova.virt.simulated import SimulatedDriver
+from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.step import Workflow
 from kilonova.workflows.recorder import ServerRecorder

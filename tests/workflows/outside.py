@@ -23,7 +23,7 @@ from kilonova.core.pool import Executor
 from kilonova.db.queries import block_devices
 from kilonova.http.transport import WsgiTransport
 from kilonova.virt.driver import Device, GuestAborted, GuestFailed, GuestState, Keep, PowerTarget
-from kilonova.virt.simulated import SimulatedDriver
+from kilonova.virt.simulated.driver import SimulatedDriver
 
 if TYPE_CHECKING:
     from tests.workflows.cloud import Cloud

@@ -19,7 +19,7 @@ from kilonova.compute.settings import ComputeSettings
 from kilonova.core import ids
 from kilonova.core.context import preserved
 from kilonova.db.queries import requests, servers
-from kilonova.virt.simulated import SimulatedDriver
+from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.workflows.steps.accelerators import ABANDONED_AFTER_S
 from tests.workflows.census import allocations, assert_stable, living
 from tests.workflows.cloud import QUOTAS, Cloud

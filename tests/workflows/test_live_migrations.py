@@ -15,8 +15,8 @@ from kilonova.db import cell_schema
 from kilonova.db.queries import migrations, servers
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.embedded.network.ports import _SIMULATED
-from kilonova.virt.simulated_faults import FaultPlan, parse
-from kilonova.virt.simulated_settings import MigrationLink
+from kilonova.virt.simulated.faults import FaultPlan, parse
+from kilonova.virt.simulated.settings import MigrationLink
 from tests.workflows.census import assert_stable, living, ports
 from tests.workflows.cloud import Cloud
 from tests.workflows.live_stories import HOST, migrate_live, on_host, steer

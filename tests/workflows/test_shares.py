@@ -7,7 +7,7 @@ import pytest
 from kilonova.core import states
 from kilonova.core.server import Server
 from kilonova.db.queries import shares
-from kilonova.virt.simulated_faults import FaultPlan, parse
+from kilonova.virt.simulated.faults import FaultPlan, parse
 from tests.workflows.census import living
 from tests.workflows.cloud import Cloud
 from tests.workflows.manila import share

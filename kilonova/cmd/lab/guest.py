@@ -12,7 +12,7 @@ from typing import Final
 from kilonova.cmd.support import state_dir
 from kilonova.core import states
 from kilonova.core.errors import NotFound
-from kilonova.virt.simulated_store import GuestStore, Incident
+from kilonova.virt.simulated.store import GuestStore, Incident
 
 INCIDENTS: Final = {
     "shutdown": (states.SHUTDOWN, "shut down by the guest"),

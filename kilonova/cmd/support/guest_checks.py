@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from kilonova.core.errors import Unavailable
-from kilonova.virt.libvirt import binding
+from kilonova.virt.libvirt.host import binding
 from kilonova.yard.client import NEW_NAMESPACES
 from kilonova.yard.layout import search_path
 from kilonova.yard.libvirtd import AS_USER, EMULATOR

@@ -11,32 +11,21 @@ from kilonova.bus.guest import GuestSpec
 from kilonova.core import threads
 from kilonova.virt.driver import Changed, HostUnknown, HypervisorSilent
 from kilonova.virt.host import Held, HostIdentity, HostState, Usage
-from kilonova.virt.libvirt import (
-    cache_records,
-    consoles,
-    devices,
-    diagnostics,
-    errors,
-    guest_agent,
-    host_facts,
+from kilonova.virt.libvirt import errors
+from kilonova.virt.libvirt.guest import consoles, devices, diagnostics, guest_agent, lifecycle, power, rescue
+from kilonova.virt.libvirt.host import inventory, nova_domains, orphans, resources
+from kilonova.virt.libvirt.host.events import Watcher
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.migration import cold, live, live_job
+from kilonova.virt.libvirt.storage import (
     image_cache,
-    inventory,
-    leftovers,
-    lifecycle,
-    live_migration,
-    migration_job,
-    moving,
-    nova_domains,
-    power,
-    rescue,
+    image_cache_records,
     shares,
     snapshots,
     volume_changes,
     volume_snapshots,
     volumes,
 )
-from kilonova.virt.libvirt.events import Watcher
-from kilonova.virt.libvirt.hypervisor import Hypervisor
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -90,8 +79,8 @@ class LibvirtDriver:
         for host in self._hosts.values():
             for directory in filter(None, (host.instances_path, host.socket_dir)):
                 directory.mkdir(parents=True, exist_ok=True)
-            _asks(cache_records.add_earlier_files)(self, host.name)
-            _asks(leftovers.sweep)(self, host.name)
+            _asks(image_cache_records.add_earlier_files)(self, host.name)
+            _asks(orphans.sweep)(self, host.name)
             threads.start(f"image-cache-{host.name}", partial(image_cache.keep_clean, host, self._closed))
 
     def hypervisor(self, host: str) -> Hypervisor:
@@ -101,7 +90,7 @@ class LibvirtDriver:
         return self._hosts[host]
 
     def capabilities(self) -> frozenset[str]:
-        return self._latest(self.hosts()[0], host_facts.capabilities)
+        return self._latest(self.hosts()[0], resources.capabilities)
 
     def close(self) -> None:
         self._closed.set()
@@ -120,10 +109,10 @@ class LibvirtDriver:
         return tuple(self._hosts)
 
     def identity(self, host: str) -> HostIdentity:
-        return self._answers.get((host, host_facts.identity)) or self._latest(host, host_facts.identity)
+        return self._answers.get((host, resources.identity)) or self._latest(host, resources.identity)
 
     def state(self, host: str) -> HostState:
-        return self._latest(host, host_facts.state)
+        return self._latest(host, resources.state)
 
     def usage(self, hosts: Iterable[str]) -> Mapping[str, Usage]:
         return {host: self._latest(host, inventory.usage) for host in hosts}
@@ -168,19 +157,19 @@ class LibvirtDriver:
 
     snapshot = _asks(snapshots.snapshot)
 
-    pack = _changes(moving.pack)
-    unpack = _changes(moving.unpack)
-    activate = _changes(moving.activate)
-    discard = _changes(moving.discard)
+    pack = _changes(cold.pack)
+    unpack = _changes(cold.unpack)
+    activate = _changes(cold.activate)
+    discard = _changes(cold.discard)
 
-    describe = _asks(live_migration.describe)
-    offer = _changes(live_migration.offer)
-    check = _asks(live_migration.check)
-    migrate = _changes(migration_job.migrate)
-    outgoing = _asks(migration_job.outgoing)
-    steer = _changes(migration_job.steer)
-    land = _changes(live_migration.land)
-    withdraw = _changes(live_migration.withdraw)
+    describe = _asks(live.describe)
+    offer = _changes(live.offer)
+    check = _asks(live.check)
+    migrate = _changes(live_job.migrate)
+    outgoing = _asks(live_job.outgoing)
+    steer = _changes(live_job.steer)
+    land = _changes(live.land)
+    withdraw = _changes(live.withdraw)
 
     set_password = _asks(guest_agent.set_password)
     quiesce = _asks(guest_agent.quiesce)

@@ -59,7 +59,7 @@ from kilonova.scheduler.resource_request import resource_amounts
 from kilonova.sql import connectivity, derived
 from kilonova.sql.migrate import prepare
 from kilonova.virt.driver import Driver
-from kilonova.virt.simulated import SimulatedDriver
+from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.wiring.consoleproxy import console_proxy
 from kilonova.wiring.drivers import open_driver
 from kilonova.wiring.embedded import Embedded, EmbeddedSettings

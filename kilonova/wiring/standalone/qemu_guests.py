@@ -19,10 +19,10 @@ from kilonova.embedded.network.wires.metadata_proxy import MetadataProxy
 from kilonova.embedded.network.wires.service import Wires
 from kilonova.metadata.finding import sign
 from kilonova.virt.driver import HypervisorSilent, Sources
-from kilonova.virt.libvirt import whole_host
-from kilonova.virt.libvirt.connection import Connection
 from kilonova.virt.libvirt.driver import LibvirtDriver
-from kilonova.virt.libvirt.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host import all_guests
+from kilonova.virt.libvirt.host.connection import Connection
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from kilonova.wiring.embedded import Embedded
 from kilonova.wiring.parts import Part, WsgiApp
@@ -57,21 +57,21 @@ class RealHosts:
 
     def is_migrating(self) -> bool:
         """Return whether a live migration is in progress."""
-        return any(map(whole_host.is_migrating, self._hosts))
+        return any(map(all_guests.is_migrating, self._hosts))
 
     def memory_in_use(self) -> int:
         """Return the bytes that `save_guests` writes at most."""
-        return sum(map(whole_host.memory_in_use, self._hosts))
+        return sum(map(all_guests.memory_in_use, self._hosts))
 
     def save_guests(self) -> None:
         """Put the whole state of the guests into files, after the agent has stopped."""
         for host in self._hosts:
-            whole_host.save(host, _to_resume(host))
+            all_guests.save(host, _to_resume(host))
 
     def resume_guests(self) -> None:
         """Undo `save_guests`, also that of another process or of a snapshot, before the agent starts."""
         for host in self._hosts:
-            whole_host.resume(host, _to_resume(host))
+            all_guests.resume(host, _to_resume(host))
 
     def _host(self, number: int, count: int, options: LibvirtSettings, sources: Sources) -> Hypervisor:
         home = _home(self.yard.directory.parent, number)
@@ -123,7 +123,7 @@ def shut_down(yard: Yard, hosts: int, timeout: float) -> None:
     """Ask the guests of a stopped cloud to shut down, and wait for them."""
     with suppress(OSError):  # the caller switches off what is left
         yard.repair()
-    whole_host.shut_down([Connection(libvirtd.of(yard, number + 1).uri) for number in range(hosts)], timeout)
+    all_guests.shut_down([Connection(libvirtd.of(yard, number + 1).uri) for number in range(hosts)], timeout)
 
 
 def _home(state_dir: Path, number: int) -> Path:

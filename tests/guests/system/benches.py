@@ -10,8 +10,8 @@ from typing import Any
 from msgspec.structs import replace
 
 from kilonova.bus.guest import Vif
-from kilonova.virt.libvirt.connection import Connection
-from kilonova.virt.libvirt.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.connection import Connection
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from tests.guests import boot_sector
 from tests.guests.benches import Hosts, Images

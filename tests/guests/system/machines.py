@@ -17,8 +17,8 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.virt.libvirt import binding
-from kilonova.virt.libvirt.hypervisor import run_here
+from kilonova.virt.libvirt.host import binding
+from kilonova.virt.libvirt.host.hypervisor import run_here
 
 QEMU_USER = "libvirt-qemu"
 _PROGRAMS = ("libvirtd", "virtlogd", "ovs-vswitchd", "qemu-system-x86_64", "swtpm_setup")

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from kilonova.virt.libvirt.hypervisor import run_here
+from kilonova.virt.libvirt.host.hypervisor import run_here
 from tests.deploy.balancer import Balancer
 from tests.deploy.deployment import Deployment, deployment
 from tests.deploy.people import People

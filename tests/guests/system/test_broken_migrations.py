@@ -10,7 +10,7 @@ import pytest
 
 from kilonova.core import states
 from kilonova.virt.driver import GuestFailed
-from kilonova.virt.libvirt.migration_state import post_copy_interrupted
+from kilonova.virt.libvirt.migration.live_state import post_copy_interrupted
 from tests.guests import boot_sector
 from tests.guests.cloud import eventually
 from tests.guests.pairs import SLOW_LINK, LiveMove, paired

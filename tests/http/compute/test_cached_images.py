@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from kilonova.virt.simulated_store import GuestStore
+from kilonova.virt.simulated.store import GuestStore
 from tests.scenario.stage import stage
 from tests.support.waiting import until
 

@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from kilonova.bus.consoles import ConsoleAddress
 from kilonova.db.cell_schema import console_auth_tokens, instances
 from kilonova.sql.engine import Database
-from kilonova.virt.simulated import SimulatedDriver
+from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.http.compute.cloud import BASE, Client, boot, remove
 from tests.scenario.stage import stage
 from tests.support.waiting import until

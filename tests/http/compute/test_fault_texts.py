@@ -13,7 +13,7 @@ from kilonova.compute.servers.fault_text import for_owner
 from kilonova.db.queries import servers
 from kilonova.sql.engine import Database
 from kilonova.virt.driver import HostUnknown, ShareFailed
-from kilonova.virt.simulated import SimulatedDriver
+from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.http.compute.cloud import Client, boot, remove
 
 

@@ -24,9 +24,9 @@ from kilonova.core.pci.pools import from_text
 from kilonova.core.pci.requests import PciRequest
 from kilonova.virt.driver import GuestAborted
 from kilonova.virt.host import Usage
-from kilonova.virt.simulated import SimulatedDriver
-from kilonova.virt.simulated_hardware import Hardware, HardwareInvalid
-from kilonova.virt.simulated_settings import SimulatedSettings, Sizes
+from kilonova.virt.simulated.driver import SimulatedDriver
+from kilonova.virt.simulated.hardware import Hardware, HardwareInvalid
+from kilonova.virt.simulated.settings import SimulatedSettings, Sizes
 
 HOST = "sim-0001"
 HARDWARE = Hardware(2, 2, 1, ((2048, 512),), (("gpu", 2), ("nic", 1)))

@@ -21,9 +21,9 @@ from kilonova.bus.guest import Disk, Image, Vif
 from kilonova.bus.guest_commands import Destroy, DeviceChange, Power, Reboot
 from kilonova.bus.local import LocalBus
 from kilonova.core import states
-from kilonova.virt.simulated import SimulatedDriver
-from kilonova.virt.simulated_faults import parse
-from kilonova.virt.simulated_settings import SimulatedSettings
+from kilonova.virt.simulated.driver import SimulatedDriver
+from kilonova.virt.simulated.faults import parse
+from kilonova.virt.simulated.settings import SimulatedSettings
 from tests.support.waiting import until
 from tests.unit.agent.fakes import spawn, ticket
 

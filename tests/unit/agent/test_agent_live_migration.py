@@ -18,8 +18,8 @@ from kilonova.bus.guest_commands import Ticket
 from kilonova.bus.live_migration import Migrate, ProgressReport
 from kilonova.core import clock, ids, states
 from kilonova.virt.live_migration import CannotMigrate, MigrationAborted
-from kilonova.virt.simulated import SimulatedDriver
-from kilonova.virt.simulated_settings import MigrationLink, SimulatedSettings
+from kilonova.virt.simulated.driver import SimulatedDriver
+from kilonova.virt.simulated.settings import MigrationLink, SimulatedSettings
 from tests.workflows.harness import JumpingClock
 
 HERE, THERE = "a0001", "b0001"

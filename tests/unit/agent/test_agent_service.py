@@ -22,7 +22,7 @@ from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import compute_nodes, hosts, services
 from kilonova.sql.engine import Database
 from kilonova.virt.driver import GuestUnharmed
-from kilonova.virt.simulated import SimulatedDriver
+from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.support.waiting import TIMEOUT, until
 from tests.unit.agent.fakes import Placement, spawn, ticket
 from tests.unit.conftest import CELL

@@ -11,7 +11,7 @@ from kilonova.agent.state import AgentState
 from kilonova.agent.tracker import FIRST, Tracker
 from kilonova.core import ids
 from kilonova.core.pci.placement import provider_uuid
-from kilonova.virt.simulated import SimulatedDriver
+from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.support.waiting import until
 from tests.unit.agent.fakes import Placement
 

@@ -19,7 +19,7 @@ from kilonova.http.transport import WsgiTransport
 from kilonova.placement.app import make_app
 from kilonova.placement.store.prepare import prepare
 from kilonova.sql.engine import Database
-from kilonova.virt.simulated import SimulatedDriver
+from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.support.waiting import until
 
 

@@ -15,7 +15,7 @@ from kilonova.bus.guest import GuestSpec
 from kilonova.conf.load import load
 from kilonova.virt.driver import GuestFailed
 from kilonova.virt.host import HostState
-from kilonova.virt.simulated import SimulatedDriver
+from kilonova.virt.simulated.driver import SimulatedDriver
 
 STATE = HostState(vcpus=1, memory_mb=1024, local_gb=10, overhead_mb=128, guest_overhead_mb=128)
 SETTINGS = AgentSettings.from_conf(load([]))  # which reserve 512 MiB

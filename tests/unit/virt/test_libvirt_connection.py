@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from kilonova.virt.driver import HypervisorSilent
-from kilonova.virt.libvirt import connection
+from kilonova.virt.libvirt.host import connection
 from tests.support.waiting import until
 
 

@@ -5,12 +5,12 @@ import os
 
 import pytest
 
-from kilonova.virt.libvirt import layout
+from kilonova.virt.libvirt.storage import guest_files
 
 
 @pytest.fixture
 def directory(tmp_path):
-    made = layout.GuestDirectory(tmp_path / "server")
+    made = guest_files.GuestDirectory(tmp_path / "server")
     made.claim("one")
     for name in ("disk", "disk.swap.part", "console.log"):
         (made.path / name).touch()
@@ -41,7 +41,7 @@ def test_a_file_that_appears_during_the_deletion_is_deleted_too(directory, monke
 def test_a_file_that_disappears_does_not_end_the_deletion(directory, monkeypatch):
     partial = directory.path / "disk.swap.part"
     renamed = before_calls(monkeypatch, "unlink", lambda: partial.rename(partial.with_suffix("")))
-    layout.delete(directory.path)
+    guest_files.delete(directory.path)
     assert renamed
     assert not directory.path.exists()
 

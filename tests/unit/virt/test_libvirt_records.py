@@ -9,9 +9,11 @@ import pytest
 
 from kilonova.bus.guest import Disk, GuestSpec, Share, Vif
 from kilonova.virt.driver import GuestAborted, Keep
-from kilonova.virt.libvirt import errors, record, sr_iov
-from kilonova.virt.libvirt.layout import GuestDirectory
-from kilonova.virt.libvirt.record import Record
+from kilonova.virt.libvirt import errors
+from kilonova.virt.libvirt.guest import record
+from kilonova.virt.libvirt.guest.record import Record
+from kilonova.virt.libvirt.network import sr_iov
+from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 
 
 def test_a_record_has_no_secrets_and_survives_any_name() -> None:

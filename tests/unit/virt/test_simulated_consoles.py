@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from kilonova.core import states
-from kilonova.virt.simulated import SimulatedDriver
-from kilonova.virt.simulated_screen import CELL_HEIGHT, COLUMNS, LINES, WIDTH, PixelFormat, Screen
-from kilonova.virt.simulated_shell import COMMANDS, Shell
-from kilonova.virt.simulated_store import Guest
+from kilonova.virt.simulated.driver import SimulatedDriver
+from kilonova.virt.simulated.screen import CELL_HEIGHT, COLUMNS, LINES, WIDTH, PixelFormat, Screen
+from kilonova.virt.simulated.shell import COMMANDS, Shell
+from kilonova.virt.simulated.store import Guest
 from tests.unit.virt.test_simulated_driver import guest
 
 

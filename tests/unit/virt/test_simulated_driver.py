@@ -10,9 +10,9 @@ import pytest
 
 from kilonova.bus.guest import Disk, FixedIp, GuestSpec, Image, Share, Vif
 from kilonova.core import clock, ids, states
-from kilonova.virt import conformance
 from kilonova.virt import driver as protocols
-from kilonova.virt.conformance import Bench, Rule
+from kilonova.virt.conformance import rules
+from kilonova.virt.conformance.rules import Bench, Rule
 from kilonova.virt.driver import (
     Console,
     GuestAborted,
@@ -25,10 +25,10 @@ from kilonova.virt.driver import (
     ShareFailed,
     need,
 )
-from kilonova.virt.simulated import SimulatedDriver
-from kilonova.virt.simulated_faults import FaultInvalid, parse
-from kilonova.virt.simulated_settings import Delays, SimulatedSettings, Sizes, host_names
-from kilonova.virt.simulated_store import GuestStore, Incident
+from kilonova.virt.simulated.driver import SimulatedDriver
+from kilonova.virt.simulated.faults import FaultInvalid, parse
+from kilonova.virt.simulated.settings import Delays, SimulatedSettings, Sizes, host_names
+from kilonova.virt.simulated.store import GuestStore, Incident
 
 HOST = "sim-0001"
 VIF = Vif("port-1", "fa:16:3e:00:00:01", fixed_ips=(FixedIp("10.0.0.7"),))
@@ -100,7 +100,7 @@ def bench(driver: SimulatedDriver, tmp_path: Path) -> Bench:
 
 
 @pytest.mark.parametrize(
-    "rule", [one for one in conformance.RULES if one.protocol != protocols.Health], ids=lambda rule: rule.name
+    "rule", [one for one in rules.RULES if one.protocol != protocols.Health], ids=lambda rule: rule.name
 )
 def test_the_simulated_driver_keeps_the_rules_of_drivers(rule: Rule, bench: Bench) -> None:
     rule.check(bench)
@@ -123,7 +123,7 @@ def test_a_driver_that_does_nothing_breaks_the_rules(
     state = GuestState("", "", states.NOSTATE)
     monkeypatch.setattr(SimulatedDriver, method, lambda *_, **__: state)
     with pytest.raises(AssertionError):
-        next(one for one in conformance.RULES if one.name == rule).check(bench)
+        next(one for one in rules.RULES if one.name == rule).check(bench)
 
 
 def test_a_protocol_that_a_driver_leaves_out_is_unsupported() -> None:
@@ -329,8 +329,8 @@ def test_each_protocol_is_implemented_and_has_a_rule_and_a_line_in_the_documents
 ) -> None:
     if name != "Health":  # simulated hypervisors are part of their agent, so they cannot hang while it runs
         assert isinstance(driver, getattr(protocols, name)), f"SimulatedDriver lacks a method of {name}"
-    assert name in vars(conformance), f"add a rule for {name} to conformance.py"
-    documents = Path(conformance.__file__).parents[2] / "docs/extend/drivers.md"
+    assert name in vars(rules), f"add a rule for {name} to conformance.py"
+    documents = Path(rules.__file__).parents[2] / "docs/extend/drivers.md"
     assert f"`{name}`" in documents.read_text(), f"add {name} to the table of protocols in docs/extend/drivers.md"
 
 

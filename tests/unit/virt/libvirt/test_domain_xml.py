@@ -18,12 +18,12 @@ from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.core.numa.wire import guest_text
 from kilonova.virt.driver import GuestAborted
 from kilonova.virt.host import CellFacts
-from kilonova.virt.libvirt import properties
-from kilonova.virt.libvirt.domain_xml import domain_xml
-from kilonova.virt.libvirt.drives import Drive
-from kilonova.virt.libvirt.hypervisor import Hypervisor
-from kilonova.virt.libvirt.record import Record
+from kilonova.virt.libvirt.domain_xml import properties
+from kilonova.virt.libvirt.domain_xml.domain import domain_xml
+from kilonova.virt.libvirt.guest.record import Record
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.settings import LibvirtSettings
+from kilonova.virt.libvirt.storage.drives import Drive
 
 SETTINGS = LibvirtSettings(swtpm_enabled=True, cpu_shared_set="0-1,4-5")
 HOST = Hypervisor(name="one", connection=Mock(), settings=SETTINGS, sources=Mock(), instances_path=Path("/instances"))

@@ -7,8 +7,8 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from kilonova.bus.live_migration import Plan
-from kilonova.virt.libvirt.migration_job import allowed_downtime
-from kilonova.virt.libvirt.migration_xml import for_destination
+from kilonova.virt.libvirt.migration.destination_xml import for_destination
+from kilonova.virt.libvirt.migration.live_job import allowed_downtime
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from kilonova.virt.live_migration import CannotMigrate
 

@@ -6,7 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from kilonova.virt.libvirt import domains, nova_domains
+from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.host import nova_domains
 
 XML = "<domain><metadata><nova:instance xmlns:nova='http://openstack.org/xmlns/libvirt/nova/1.1'/></metadata></domain>"
 

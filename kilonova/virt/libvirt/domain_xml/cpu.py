@@ -1,0 +1,105 @@
+"""The CPUs and memory of a domain. NUMA cells, pinned CPUs and huge pages are those that the agent has claimed."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from operator import eq, le
+from typing import Final
+from xml.etree import ElementTree as ET
+
+from kilonova.bus.guest import GuestSpec
+from kilonova.core.numa import cpus
+from kilonova.core.numa.topology import GuestCell, GuestTopology
+from kilonova.core.numa.wire import read_guest
+from kilonova.virt.driver import GuestAborted
+from kilonova.virt.host import CellFacts
+from kilonova.virt.libvirt.domain_xml import properties
+from kilonova.virt.libvirt.domain_xml.elements import add, put
+from kilonova.virt.libvirt.settings import LibvirtSettings
+
+_SMALL_PAGE_KB: Final = 4
+# Current distributions need x86-64-v2. Richer models emulate slowly, and on Intel's Linux isolates its page tables.
+_EMULATED_MODEL: Final = "qemu64"
+_EMULATED_FLAGS: Final = ("ssse3", "sse4.1", "sse4.2", "popcnt", "-svm")
+
+
+def cpu_model(settings: LibvirtSettings) -> ET.Element:
+    """Return the <cpu> that all guests of a host have in common."""
+    mode, models, flags = settings.cpu_mode or "host-model", settings.cpu_models, settings.cpu_model_extra_flags
+    if settings.emulated and settings.cpu_mode is None:
+        mode, models, flags = "custom", (_EMULATED_MODEL,), (*_EMULATED_FLAGS, *flags)
+    if mode == "none":
+        return ET.Element("cpu")
+    cpu = ET.Element("cpu", mode=mode)
+    if models:
+        add(cpu, "model", models[0], fallback="forbid")
+    policies = {flag.lstrip("+-").lower(): "disable" if flag.startswith("-") else "require" for flag in flags}
+    for name, policy in policies.items():
+        add(cpu, "feature", policy=policy, name=name)
+    return cpu
+
+
+def add_cpus(domain: ET.Element, settings: LibvirtSettings, spec: GuestSpec, cells: Sequence[CellFacts]) -> None:
+    """Add the guest's CPUs and memory. cells: those of the host."""
+    claimed = read_guest(spec.numa_topology) if spec.numa_topology else None
+    every = sum(cell.cpus for cell in cells)
+    shared = cpus.parse(settings.cpu_shared_set, every=every) if settings.cpu_shared_set else 0
+    add(domain, "memory", spec.memory_mb, unit="MiB")
+    add(domain, "vcpu", spec.vcpus, cpuset=cpus.text(shared) if shared and not claimed else None)
+    domain.append(cpu_model(settings))
+    for row, count in zip(properties.TOPOLOGY, _topology(spec, claimed), strict=True):
+        put(domain, row.becomes, count)
+    if claimed:
+        for cell in claimed.cells:
+            _add_cell(domain, cell)
+        _add_pinning(domain, claimed, {cell.id: cell.cpus & (shared or every) for cell in cells}, shared)
+        _add_realtime(domain, settings, spec)
+
+
+def _topology(spec: GuestSpec, claimed: GuestTopology | None) -> tuple[int, ...]:
+    """Sockets, cores and threads within the limits: with most of the preferred numbers, then with most sockets."""
+    preferred = [row.of(spec) for row in properties.TOPOLOGY]
+    limits = [row.of(spec) or spec.vcpus for row in properties.TOPOLOGY_LIMITS]
+    if claimed and not any(preferred):
+        threads = min((core.bit_count() for cell in claimed.cells for core in cell.siblings), default=1)
+        preferred = [len(claimed.cells), None, threads]
+    divisors = [count for count in range(1, spec.vcpus + 1) if spec.vcpus % count == 0]
+    shapes = [(a, b, spec.vcpus // (a * b)) for a in divisors for b in divisors if a * b in divisors]
+    allowed = [shape for shape in shapes if all(map(le, shape, limits))]
+    if not allowed:
+        raise GuestAborted(reason=f"{spec.vcpus} CPUs do not fit the limits of sockets, cores and threads, {limits}.")
+    return max(allowed, key=lambda shape: (sum(map(eq, shape, preferred)), shape))
+
+
+def _add_cell(domain: ET.Element, cell: GuestCell) -> None:
+    members = cpus.text(cell.cpuset | cell.pcpuset)
+    element = add(domain, "cpu/numa/cell", id=cell.id, cpus=members, memory=cell.memory_mb, unit="MiB")
+    add(domain, "numatune/memnode", cellid=cell.id, mode="strict", nodeset=cell.host_cell)
+    if (cell.page_size or 0) > _SMALL_PAGE_KB:
+        element.set("memAccess", "shared")
+        add(domain, "memoryBacking/hugepages/page", size=cell.page_size, unit="KiB", nodeset=cell.id)
+
+
+def _add_pinning(domain: ET.Element, claimed: GuestTopology, floating: Mapping[int, int], shared: int) -> None:
+    """floating: for each cell of the host, the CPUs on which unpinned guest CPUs run."""
+    used = isolated = 0
+    for cell in claimed.cells:
+        places = dict.fromkeys(cpus.members(cell.cpuset), floating[cell.host_cell or 0])
+        places |= {vcpu: cpus.of([host_cpu]) for vcpu, host_cpu in cell.pinning}
+        isolated |= cell.emulator
+        for vcpu, mask in sorted(places.items()):
+            add(domain, "cputune/vcpupin", vcpu=vcpu, cpuset=cpus.text(mask))
+            used |= mask
+    emulator = shared if claimed.emulator_threads == "share" else isolated
+    add(domain, "cputune/emulatorpin", cpuset=cpus.text(emulator or used))
+
+
+def _add_realtime(domain: ET.Element, settings: LibvirtSettings, spec: GuestSpec) -> None:
+    if not properties.REALTIME.of(spec):
+        return
+    every, mask = cpus.first(spec.vcpus), properties.REALTIME_MASK.of(spec)
+    chosen = cpus.text(cpus.parse(mask, every=every) if mask else every)
+    priority = settings.realtime_scheduler_priority
+    add(domain, properties.REALTIME.becomes, vcpus=chosen, scheduler="fifo", priority=priority)
+    add(domain, "memoryBacking/nosharepages")
+    add(domain, "memoryBacking/locked")

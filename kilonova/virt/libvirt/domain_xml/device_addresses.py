@@ -1,0 +1,39 @@
+"""Where libvirt has put the tagged devices of a guest, for the guest's metadata."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+from xml.etree import ElementTree as ET
+
+from kilonova.bus.guest import DeviceAddress, Disk, GuestSpec
+from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.network import interfaces
+from kilonova.virt.libvirt.storage import disks
+
+_OTHER_BUSES: Final = ("scsi", "ide", "usb")  # those that the format of the metadata knows
+
+
+def of(spec: GuestSpec, domain: ET.Element) -> tuple[DeviceAddress, ...]:
+    """Return the addresses of the ports and of the tagged disks in the XML of a defined domain."""
+    ports = [(vif.id, interfaces.element_of(domain, vif)) for vif in spec.vifs]
+    tagged = [(disk.device, _element_of(domain, spec, disk)) for disk in spec.disks if disk.tag and disk.device]
+    return tuple(found for name, element in ports + tagged if element is not None for found in _address(name, element))
+
+
+def _element_of(domain: ET.Element, spec: GuestSpec, disk: Disk) -> ET.Element | None:
+    if disk.volume_id:
+        return domain.find(f"devices/disk[serial='{disk.volume_id}']")
+    targets = {Path(file).name: target for file, target in domains.disk_files(domain).items()}
+    return domain.find(f"devices/disk/target[@dev='{targets.get(disks.file_name(spec, disk))}']/..")
+
+
+def _address(name: str, element: ET.Element) -> Iterator[DeviceAddress]:
+    if (pci := element.find("address[@type='pci']")) is not None:
+        parts = {part: int(pci.attrib[part], 16) for part in ("domain", "bus", "slot", "function")}
+        yield DeviceAddress(name, "pci", "{domain:04x}:{bus:02x}:{slot:02x}.{function:x}".format_map(parts))
+    else:
+        yield from (
+            DeviceAddress(name, bus) for bus in _OTHER_BUSES if element.find(f"target[@bus='{bus}']") is not None
+        )

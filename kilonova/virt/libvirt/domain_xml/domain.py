@@ -1,0 +1,88 @@
+"""The XML of a guest's domain, and of the devices that are attached to it later.
+
+These functions read no files and do not call libvirt. They raise GuestAborted for a guest that no host can build.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+from typing import Final
+from xml.etree import ElementTree as ET
+
+from kilonova.bus.guest import GuestSpec, Vif
+from kilonova.virt.host import CellFacts
+from kilonova.virt.libvirt.domain_xml import cpu, machine, peripherals, properties, storage
+from kilonova.virt.libvirt.domain_xml.elements import add, as_text, put
+from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.guest.record import Record, element
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.network import sr_iov
+from kilonova.virt.libvirt.storage.drives import Drive
+
+_MOST_TAP_QUEUES: Final = 256
+
+
+def domain_xml(
+    host: Hypervisor,
+    record: Record,
+    drives: Sequence[Drive],
+    *,
+    serial_port: int | None = None,
+    cells: Sequence[CellFacts] = (),
+    mounts: Mapping[str, Path] = {},
+) -> str:
+    """Return the whole domain. serial_port: the TCP port of its serial console. cells: the NUMA nodes of the host.
+
+    mounts: where the host has mounted the guest's shares, by their tags.
+    """
+    spec = record.spec
+    domain = ET.Element("domain", type=host.settings.virt_type)
+    add(domain, "name", domains.name(spec.uuid))
+    add(domain, "uuid", spec.uuid)
+    add(domain, "title", "".join(filter(str.isprintable, spec.name)) or spec.uuid)
+    add(domain, "metadata").append(element(record))
+    devices = add(domain, "devices")
+    cpu.add_cpus(domain, host.settings, spec, cells)
+    machine.add_machine(domain, host, spec, drives)
+    storage.add_disks(devices, host, spec, drives)
+    devices.extend([_interface(host, spec, vif) for vif in spec.vifs])
+    storage.add_shares(domain, mounts)
+    properties.apply(properties.OF_DOMAIN, spec, domain)
+    peripherals.add_peripherals(domain, host, spec, serial_port)
+    return as_text(domain)
+
+
+def disk_xml(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collection[str]) -> str:
+    """Return one more disk. taken: the targets of the domain's disks, such as vda."""
+    return as_text(storage.disk(host, spec, drive, taken))
+
+
+def interface_xml(host: Hypervisor, spec: GuestSpec, vif: Vif) -> str:
+    """Return one more interface, on the tap that `interfaces.plug` makes."""
+    return as_text(_interface(host, spec, vif))
+
+
+def queues(host: Hypervisor, spec: GuestSpec) -> int:
+    """Return the number of queues of each of the guest's interfaces."""
+    if properties.MULTIQUEUE.of(spec) and properties.VIF_MODEL.of(spec) == "virtio":
+        return min(spec.vcpus, host.settings.max_queues or spec.vcpus, _MOST_TAP_QUEUES)
+    return 1
+
+
+def _interface(host: Hypervisor, spec: GuestSpec, vif: Vif) -> ET.Element:
+    if vif.vif_type in sr_iov.VIF_TYPES:
+        return sr_iov.device(vif)
+    model, count = properties.VIF_MODEL.of(spec), queues(host, spec)
+    interface = ET.Element("interface", type="ethernet")
+    put(interface, "mac/@address", vif.mac or None)
+    add(interface, "target", dev=host.tap(vif.id), managed="no")
+    add(interface, "model", type=model)
+    add(interface, "rom", enabled="no")  # guests do not boot from the network, and loading iPXE takes time
+    if model == "virtio":
+        put(interface, "mtu/@size", vif.network.mtu)
+        put(interface, "driver/@queues", count if count > 1 else None)
+        put(interface, "driver/@rx_queue_size", host.settings.rx_queue_size)
+        put(interface, "driver/@packed", properties.PACKED_RING.of(spec))
+    properties.apply(properties.OF_INTERFACE, spec, interface)
+    return interface

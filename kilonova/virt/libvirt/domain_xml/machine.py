@@ -1,0 +1,104 @@
+"""The mainboard of a domain: chipset, firmware, clock, and what it tells the guest about itself."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+from xml.etree import ElementTree as ET
+
+from kilonova.bus.guest import GuestSpec
+from kilonova.virt.driver import GuestAborted
+from kilonova.virt.libvirt.domain_xml import properties
+from kilonova.virt.libvirt.domain_xml.elements import add, put
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.settings import lookup
+from kilonova.virt.libvirt.storage.drives import Drive
+
+ARCHITECTURE: Final = "x86_64"
+DIRECT_BOOT: Final = {"kernel": "os/kernel", "ramdisk": "os/initrd"}
+"""The roles of drives that QEMU loads into memory, with their places in a domain."""
+
+_PCIE_PORTS: Final = 16
+_PRODUCT: Final = "OpenStack Compute"  # cloud-init looks for the metadata service only on products that it knows
+
+
+def machine_type(host: Hypervisor, spec: GuestSpec) -> str:
+    """Return the image's machine type, else the host's.
+
+    Raises GuestAborted if the image's lacks what the guest needs.
+    """
+    asked = properties.MACHINE.of(spec)
+    machine: str = asked or lookup(host.settings.hw_machine_type, ARCHITECTURE) or "pc"
+    if "q35" in machine or not (properties.SECURE_BOOT.of(spec) == "required" or properties.IOMMU.of(spec)):
+        return machine
+    if asked:
+        raise GuestAborted(reason=f"Secure boot and IOMMUs need a q35 machine, but hw_machine_type is {asked}.")
+    return "q35"
+
+
+def is_q35(host: Hypervisor, spec: GuestSpec) -> bool:
+    """Return whether the guest has PCIe, and no IDE."""
+    return "q35" in machine_type(host, spec)
+
+
+def add_machine(domain: ET.Element, host: Hypervisor, spec: GuestSpec, drives: Sequence[Drive]) -> None:
+    """Add all that this module describes."""
+    add(domain, "os/type", "hvm", arch=ARCHITECTURE, machine=machine_type(host, spec))
+    add(domain, "features/acpi")
+    add(domain, "features/apic")
+    if host.settings.emulated:
+        add(domain, "features/tcg/tb-cache", host.settings.tb_cache_size, unit="MiB")
+    if is_q35(host, spec):
+        add(domain, "devices/controller", type="pci", model="pcie-root")
+        for _ in range(host.settings.num_pcie_ports or _PCIE_PORTS):
+            add(domain, "devices/controller", type="pci", model="pcie-root-port")
+    _add_firmware(domain, host, spec)
+    _add_kernel(domain, spec, drives)
+    _add_smbios(domain, spec)
+    _add_clock(domain, host, spec)
+
+
+def _add_firmware(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
+    wish = properties.SECURE_BOOT.of(spec)
+    if properties.FIRMWARE.of(spec) == "bios" and wish != "required":
+        add(domain, "os/bios", useserial="yes")  # so the console log tells when nothing boots
+        return
+    secure = wish in ("required", "optional") and is_q35(host, spec)
+    put(domain, properties.FIRMWARE.becomes, "efi")
+    for feature in ("enrolled-keys", "secure-boot"):
+        add(domain, properties.SECURE_BOOT.becomes, enabled="yes" if secure else "no", name=feature)
+    if secure:
+        add(domain, "features/smm", state="on")
+    if properties.STATELESS.of(spec):
+        put(domain, properties.STATELESS.becomes, "yes")
+    else:
+        add(domain, "os/nvram", host.directory(spec.uuid).nvram)
+
+
+def _add_kernel(domain: ET.Element, spec: GuestSpec, drives: Sequence[Drive]) -> None:
+    for drive in drives:
+        if drive.role in DIRECT_BOOT:
+            put(domain, DIRECT_BOOT[drive.role], drive.source)
+            properties.apply([properties.COMMAND_LINE], spec, domain)
+
+
+def _add_smbios(domain: ET.Element, spec: GuestSpec) -> None:
+    add(domain, "os/smbios", mode="sysinfo")
+    entries = {"manufacturer": "Kilonova", "product": _PRODUCT, "serial": spec.uuid, "uuid": spec.uuid}
+    for name, value in entries.items():
+        add(domain, "sysinfo[@type='smbios']/system/entry", value, name=name)
+
+
+def _add_clock(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
+    windows = properties.OS_TYPE.of(spec) == "windows"
+    clock = add(domain, "clock", offset="localtime" if windows else "utc")
+    if host.settings.emulated:
+        return
+    add(clock, "timer", name="pit", tickpolicy="delay")
+    add(clock, "timer", name="rtc", tickpolicy="catchup")
+    if windows:
+        add(clock, "timer", name="hypervclock", present="yes")
+        hyperv = add(domain, properties.OS_TYPE.becomes)
+        for enlightenment in ("relaxed", "vapic", "vpindex", "synic", "stimer"):
+            add(hyperv, enlightenment, state="on")
+        add(hyperv, "spinlocks", state="on", retries=8191)

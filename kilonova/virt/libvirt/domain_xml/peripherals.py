@@ -1,0 +1,111 @@
+"""The devices of a domain besides disks and interfaces: consoles, input, TPM, and PCI devices of the host."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+from xml.etree import ElementTree as ET
+
+from kilonova.bus.consoles import ConsoleKind
+from kilonova.bus.guest import GuestSpec
+from kilonova.virt.driver import GuestAborted, GuestFailed
+from kilonova.virt.libvirt.domain_xml import properties
+from kilonova.virt.libvirt.domain_xml.elements import add, put
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+
+_PCI_PARTS: Final = ("domain", "bus", "slot", "function")
+
+
+def add_peripherals(domain: ET.Element, host: Hypervisor, spec: GuestSpec, serial_port: int | None) -> None:
+    """Add all that this module describes, to a domain that has its other devices."""
+    _add_serial_port(domain, host, spec, serial_port)
+    _add_graphics(domain, host, spec)
+    _add_video(domain, spec)
+    _add_input(domain, host, spec)
+    _add_usb_controller(domain, spec)
+    _add_virtio_services(domain, host, spec)
+    _add_tpm(domain, host, spec)
+    _add_iommu(domain, spec)
+    _add_pci_devices(domain, spec)
+
+
+def _add_serial_port(domain: ET.Element, host: Hypervisor, spec: GuestSpec, port: int | None) -> None:
+    serial = add(domain, "devices/serial", type="unix" if host.socket_dir else "tcp" if port else "pty")
+    if host.socket_dir:
+        add(serial, "source", mode="bind", path=host.console_socket(spec.uuid, "serial"))
+    elif port:
+        add(serial, "source", mode="bind", host=host.settings.serial_address, service=port)
+    add(serial, "log", file=host.directory(spec.uuid).console_log, append="on")
+
+
+def _add_graphics(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
+    settings = host.settings
+    kinds: dict[ConsoleKind, tuple[bool, str]] = {
+        "vnc": (settings.vnc_enabled, settings.vnc_listen),
+        "spice": (settings.spice_enabled, settings.spice_listen),
+    }
+    for kind, (enabled, address) in kinds.items():
+        if enabled and host.socket_dir:
+            socket = host.console_socket(spec.uuid, kind)
+            add(add(domain, "devices/graphics", type=kind), "listen", type="socket", socket=socket)
+        elif enabled:
+            add(add(domain, "devices/graphics", type=kind, autoport="yes"), "listen", type="address", address=address)
+
+
+def _add_video(domain: ET.Element, spec: GuestSpec) -> None:
+    properties.apply([properties.VIDEO_MODEL], spec, domain)
+    asked, limit = properties.VIDEO_RAM.of(spec), properties.VIDEO_RAM_LIMIT.of(spec)
+    if asked and limit:
+        if asked > limit:
+            raise GuestAborted(reason=f"The image asks for {asked} MiB of video memory; the flavor allows {limit}.")
+        put(domain, properties.VIDEO_RAM.becomes, asked * 1024)
+
+
+def _add_input(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
+    if bus := properties.INPUT_BUS.of(spec):
+        add(domain, "devices/input", type="keyboard", bus=bus)
+    usual = None if host.settings.emulated or properties.USB_MODEL.of(spec) == "none" else "usb"
+    if bus := bus or properties.POINTER.of(spec) or usual:
+        add(domain, "devices/input", type="tablet", bus=bus)
+
+
+def _add_usb_controller(domain: ET.Element, spec: GuestSpec) -> None:
+    needed = any("usb" in (element.get("bus"), element.get("model")) for element in domain.iterfind("devices//*"))
+    put(domain, properties.USB_MODEL.becomes, properties.USB_MODEL.of(spec) or ("qemu-xhci" if needed else "none"))
+
+
+def _add_virtio_services(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
+    balloon = add(domain, "devices/memballoon", model="virtio")
+    add(balloon, "stats", period=max(host.settings.mem_stats_period_seconds, 0))
+    if properties.RNG.of(spec):
+        rng = add(domain, properties.RNG.becomes, model="virtio")
+        add(rng, "backend", host.settings.rng_dev_path, model="random")
+        if limit := properties.RNG_BYTES.of(spec):
+            add(rng, "rate", bytes=limit, period=properties.RNG_PERIOD.of(spec) or None)
+    if properties.GUEST_AGENT.of(spec):
+        channel = add(domain, properties.GUEST_AGENT.becomes, type="unix")
+        if host.socket_dir:  # the path that libvirt would choose may be too long for a socket
+            add(channel, "source", mode="bind", path=host.socket_dir / f"{spec.uuid}.agent")
+        add(channel, "target", type="virtio", name="org.qemu.guest_agent.0")
+
+
+def _add_tpm(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
+    if version := properties.TPM_VERSION.of(spec):
+        if not host.settings.swtpm_enabled:
+            raise GuestFailed(reason="The host offers no emulated TPMs.")
+        tpm = add(domain, "devices/tpm", model=properties.TPM_MODEL.of(spec))
+        add(tpm, "backend", type="emulator", version=version, persistent_state="yes")
+
+
+def _add_iommu(domain: ET.Element, spec: GuestSpec) -> None:
+    properties.apply([properties.IOMMU], spec, domain)
+    if properties.IOMMU.of(spec) == "intel":
+        add(domain, "devices/iommu/driver", intremap="on", caching_mode="on")
+        add(domain, "features/ioapic", driver="qemu")
+
+
+def _add_pci_devices(domain: ET.Element, spec: GuestSpec) -> None:
+    handles = (one["attach_handle_info"] for one in spec.accelerators if one.get("attach_handle_type") == "PCI")
+    for address in (*spec.pci_devices, *map("{domain}:{bus}:{device}.{function}".format_map, handles)):
+        parts = {name: f"0x{part}" for name, part in zip(_PCI_PARTS, re.split("[:.]", address), strict=True)}
+        add(add(domain, "devices/hostdev", mode="subsystem", type="pci", managed="yes"), "source/address", **parts)

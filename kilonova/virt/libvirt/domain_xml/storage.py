@@ -1,0 +1,123 @@
+"""The storage of a domain: disks with their buses, names and boot order, and shares."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+from string import ascii_lowercase
+from typing import Final
+from xml.etree import ElementTree as ET
+
+from kilonova.bus.guest import GuestSpec
+from kilonova.virt.driver import GuestAborted
+from kilonova.virt.libvirt.domain_xml import properties
+from kilonova.virt.libvirt.domain_xml.elements import add, put
+from kilonova.virt.libvirt.domain_xml.machine import DIRECT_BOOT, is_q35
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.settings import lookup
+from kilonova.virt.libvirt.storage.drives import Drive
+
+_PREFIXES: Final = {"virtio": "vd", "scsi": "sd", "sata": "sd", "usb": "sd", "ide": "hd", "fdc": "fd"}
+_PLACES: Final = {"ide": 4, "fdc": 2}
+_LETTERS: Final = tuple(first + last for first in ("", *ascii_lowercase) for last in ascii_lowercase)
+_DEVICE_PREFIX: Final = re.compile(r"^(/dev/)?(x?v|s|h)d")
+_VIRTIO_SCSI: Final = "virtio-scsi"
+
+
+def add_disks(devices: ET.Element, host: Hypervisor, spec: GuestSpec, drives: Sequence[Drive]) -> None:
+    """Add the drives that are disks, and their controller."""
+    drives = sorted((drive for drive in drives if drive.role not in DIRECT_BOOT), key=_naming_order)
+    booting = _boot_order(drives)
+    for drive in drives:
+        element = disk(host, spec, drive, {target.attrib["dev"] for target in devices.iterfind("disk/target")})
+        if drive in booting:
+            add(element, "boot", order=booting.index(drive) + 1)
+        devices.append(element)
+    needed = devices.find("disk/target[@bus='scsi']") is not None or properties.DISK_BUS.of(spec) == "scsi"
+    model = properties.SCSI_MODEL.of(spec)
+    if model or needed:
+        add(devices, "controller", type="scsi", index=0, model=model or _VIRTIO_SCSI)
+
+
+def add_shares(domain: ET.Element, mounts: Mapping[str, Path]) -> None:
+    """Export directories of the host under their tags. virtiofsd must be able to map the guest's memory."""
+    for tag, directory in mounts.items():
+        share = add(domain, "devices/filesystem", type="mount", accessmode="passthrough")
+        add(share, "driver", type="virtiofs")
+        add(share, "source", dir=directory)
+        add(share, "target", dir=tag)
+    if mounts:
+        put(domain, "memoryBacking/source/@type", "memfd")
+        put(domain, "memoryBacking/access/@mode", "shared")
+
+
+def disk(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collection[str]) -> ET.Element:
+    """Return a <disk> whose target is none of those that are taken.
+
+    Raises GuestAborted if its bus has no place for it.
+    """
+    settings, bus = host.settings, _bus(host, spec, drive)
+    place = _free_place(drive, bus, taken)
+    element = ET.Element("disk", type=drive.type, device=drive.device)
+    cache = "none" if drive.shareable else lookup(settings.disk_cachemodes, drive.type)  # hosts share no cache
+    cache = cache or ("writeback" if settings.emulated and drive.type == "file" else "none")
+    add(element, "driver", name="qemu", type=drive.format, cache=cache, discard=settings.hw_disk_discard)
+    _add_source(element, drive)
+    add(element, "target", dev=_PREFIXES[bus] + _LETTERS[place], bus=bus)
+    if bus == "scsi" and properties.SCSI_MODEL.of(spec) in (None, _VIRTIO_SCSI):
+        add(element, "address", type="drive", controller=0, unit=place)  # else each seventh disk gets a new controller
+    if drive.device == "cdrom" or (drive.read_only and (drive.role != "config" or bus not in ("ide", "sata"))):
+        add(element, "readonly")  # IDE and SATA have no read-only disks
+    if drive.shareable:
+        add(element, "shareable")
+    put(element, "serial", drive.disk.volume_id)
+    if drive.disk.volume_id is None:
+        properties.apply(properties.OF_DISK, spec, element)
+    return element
+
+
+def _add_source(element: ET.Element, drive: Drive) -> None:
+    attribute = {"file": "file", "block": "dev", "network": "name"}[drive.type]
+    source = add(element, "source", protocol=drive.protocol, **{attribute: drive.source})
+    for name, port in drive.hosts:
+        add(source, "host", name=name, port=port or None)
+    if drive.auth:
+        user, kind, secret = drive.auth
+        add(add(source, "auth", username=user), "secret", type=kind, uuid=secret)
+
+
+def _bus(host: Hypervisor, spec: GuestSpec, drive: Drive) -> str:
+    q35 = is_q35(host, spec)
+    usual = {"cdrom": properties.CDROM_BUS.of(spec) or ("scsi" if q35 else "ide"), "floppy": "fdc"}
+    bus: str = drive.disk.bus or usual.get(drive.device) or properties.DISK_BUS.of(spec)
+    if bus not in _PREFIXES or (bus == "ide" and q35):
+        raise GuestAborted(reason=f"The guest's machine type has no disk bus {bus!r}.")
+    return bus
+
+
+def _named_place(drive: Drive) -> int | None:
+    """Return the place that the device name asks for: 1 for /dev/vdb."""
+    letters = _DEVICE_PREFIX.sub("", drive.disk.device or "")
+    return _LETTERS.index(letters) if letters in _LETTERS else None
+
+
+def _free_place(drive: Drive, bus: str, taken: Collection[str]) -> int:
+    free = [at for at, letters in enumerate(_LETTERS[: _PLACES.get(bus)]) if _PREFIXES[bus] + letters not in taken]
+    if not free:
+        raise GuestAborted(reason=f"The guest's {bus} bus has no place for another disk.")
+    named = _named_place(drive)
+    return named if named is not None and named in free else free[0]
+
+
+def _naming_order(drive: Drive) -> tuple[bool, bool, bool, int]:
+    """Return a rescue disk comes first, unless it names its bus: then the guest's own disks keep their names."""
+    leads, named = drive.role == "rescue" and not drive.disk.bus, _named_place(drive)
+    return not leads, drive.role != "root", named is None, named or 0
+
+
+def _boot_order(drives: Sequence[Drive]) -> list[Drive]:
+    own = (
+        one for one in drives if one.role == "root" or (one.disk.boot_index is not None and one.disk.boot_index >= 0)
+    )
+    return [one for one in drives if one.role == "rescue"] or sorted(own, key=lambda one: one.disk.boot_index or 0)

@@ -1,0 +1,1 @@
+"""Operations on one libvirt guest: lifecycle, power, devices and consoles."""

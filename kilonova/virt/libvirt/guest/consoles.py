@@ -1,0 +1,114 @@
+"""The console log of a guest, and the addresses of its serial, VNC and SPICE consoles."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import re
+import socket
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+from xml.etree import ElementTree as ET
+
+from kilonova.bus.consoles import ConsoleAddress, ConsoleKind
+from kilonova.virt.driver import ConsoleUnavailable, GuestFailed, GuestOff
+from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+
+SHOWN_BYTES: Final = 100 * 1024
+LONGEST_LOG: Final = 4 * 1024 * 1024
+"""Bytes. Where virtlogd writes the log, it rotates it at half of this."""
+
+_TERMINAL_CONTROL: Final = re.compile(r"\x1b\[[0-?]*[ -/]*[@-~]|\x1b[ -/]*[0-~]|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+_turns = itertools.count()
+
+
+def console_output(host: Hypervisor, server: str) -> str:
+    """Return the end of the log, without the sequences by which a guest could control the reader's terminal."""
+    domains.get(host, server)
+    log = host.directory(server).console_log
+    newest = _tail(log, SHOWN_BYTES)
+    text = (_tail(_rotated(log), SHOWN_BYTES - len(newest)) + newest).decode(errors="replace")
+    return _TERMINAL_CONTROL.sub("", text)
+
+
+def rotate_log(host: Hypervisor, server: str) -> None:
+    """Cut a log that has grown too long down to its end. QEMU appends, so it goes on at the new end of the file."""
+    log = host.directory(server).console_log
+    with suppress(OSError):  # the guest is gone, or the disk is full
+        if log.stat().st_size > LONGEST_LOG:
+            end = _tail(log, SHOWN_BYTES)
+            os.truncate(log, 0)
+            _rotated(log).write_bytes(end)
+    if host.log_path:  # a guest that misuses its devices makes QEMU complain without end
+        with suppress(OSError):
+            if (of_qemu := host.log_path / f"{domains.name(server)}.log").stat().st_size > LONGEST_LOG:
+                os.truncate(of_qemu, 0)
+
+
+def prepare(host: Hypervisor, server: str) -> None:
+    """Create the log before a start. One that libvirt creates is readable only by root."""
+    if not (log := host.directory(server).console_log).exists():
+        log.touch(0o600)
+
+
+def delete_sockets(host: Hypervisor, server: str) -> None:
+    """Delete the sockets that QEMU has left behind."""
+    for path in list(host.socket_dir.glob(f"{server}.*")) if host.socket_dir else ():
+        path.unlink(missing_ok=True)
+
+
+def console_address(host: Hypervisor, server: str, kind: ConsoleKind) -> ConsoleAddress:
+    """See `RemoteConsoles.console_address`."""
+    domain, settings = domains.get(host, server), host.settings
+    path = "devices/serial/source[@mode='bind']" if kind == "serial" else f"devices/graphics[@type='{kind}']"
+    console = domains.xml(domain).find(path)
+    if console is None:
+        raise ConsoleUnavailable(type=kind)
+    if not domain.isActive():
+        raise GuestOff(server=server)
+    if host.socket_dir is not None:
+        return ConsoleAddress(str(host.console_socket(server, kind)))
+    if kind == "serial":
+        return ConsoleAddress(settings.serial_address, _port(console, "service"))
+    address = settings.vnc_address if kind == "vnc" else settings.spice_address
+    return ConsoleAddress(address, _port(console, "port"), _port(console, "tlsPort") or None)
+
+
+def free_serial_port(host: Hypervisor) -> int | None:
+    """Return a TCP port for a serial console, if the host's consoles need one. GuestFailed.
+
+    The ports are tried in turn, so that two guests that are being defined at once get different ones.
+    """
+    if host.socket_dir is not None or not host.settings.serial_enabled:
+        return None
+    first, last = map(int, host.settings.serial_port_range.split(":"))
+    serials = (domains.xml(domain).find("devices/serial/source") for domain, _ in domains.all_of(host))
+    ports, taken = range(first, last + 1), {_port(serial, "service") for serial in serials if serial is not None}
+    for _ in ports:
+        if (port := ports[next(_turns) % len(ports)]) not in taken and _can_listen(host.settings.serial_address, port):
+            return port
+    raise GuestFailed(reason="no port of [serial_console] port_range is free")
+
+
+def _can_listen(address: str, port: int) -> bool:
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    with suppress(OSError), socket.create_server((address, port), family=family):
+        return True
+    return False
+
+
+def _port(element: ET.Element, attribute: str) -> int:
+    return max(0, int(element.get(attribute, 0)))
+
+
+def _rotated(log: Path) -> Path:
+    return log.with_name(f"{log.name}.0")
+
+
+def _tail(path: Path, size: int) -> bytes:
+    with suppress(FileNotFoundError), path.open("rb") as file:
+        file.seek(max(0, file.seek(0, os.SEEK_END) - size))
+        return file.read(size)
+    return b""

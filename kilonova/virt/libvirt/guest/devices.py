@@ -1,0 +1,126 @@
+"""Attaches volumes and ports to guests, and detaches them.
+
+A device enters the guest's record before anything is connected, and leaves it last. The running domain and its
+definition are checked one by one, because a killed process may have changed only one of them.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+from xml.etree import ElementTree as ET
+
+from msgspec.structs import replace
+
+from kilonova.bus.guest import Disk
+from kilonova.core import clock, states
+from kilonova.virt.driver import Device, GuestAborted, GuestFailed, GuestUnharmed
+from kilonova.virt.libvirt import errors
+from kilonova.virt.libvirt.domain_xml import domain as domain_xml
+from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.host.binding import Domain, libvirt
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.network import interfaces
+from kilonova.virt.libvirt.storage import volumes
+
+_ASK_EACH: Final = 2.0  # seconds, besides the five that libvirt waits: a guest that is booting misses the request
+
+
+def attach(host: Hypervisor, server: str, device: Device) -> None:
+    """See `Devices.attach`."""
+    domain = domains.get(host, server)
+    _refuse_in(domain, states.POWER_SUSPENDED)
+    try:
+        with errors.translated(server, GuestUnharmed):
+            _note(domain, device, present=True)
+            _add(domain, device, _connect(host, domain, device))
+    except (GuestUnharmed, GuestFailed, GuestAborted):
+        if _find(domain, device) is None:
+            _forget(host, domain, device)
+        raise
+
+
+def detach(host: Hypervisor, server: str, device: Device, timeout: int) -> None:
+    """See `Devices.detach`."""
+    domain, deadline = domains.get(host, server), clock.monotonic() + timeout
+    if _find(domain, device) is not None:
+        _refuse_in(domain, states.POWER_SUSPENDED, states.POWER_PAUSED)  # it would let go at some later time
+    with errors.translated(server, GuestUnharmed):
+        while (element := _in_use(domain, device)) is not None:
+            _ask_to_release(domain, device, element)
+            released = domains.wait_until(lambda: _in_use(domain, device) is None, _ASK_EACH)
+            if not released and clock.monotonic() >= deadline:
+                raise GuestUnharmed(reason=f"the guest has not released the device within {timeout} seconds")
+    _forget(host, domain, device)
+
+
+def _refuse_in(domain: Domain, *power_states: int) -> None:
+    if (now := domains.power_state(domain)) in power_states:
+        raise GuestUnharmed(reason=f"its devices cannot change while it is {states.POWER_NAMES[now].lower()}")
+
+
+def _connect(host: Hypervisor, domain: Domain, device: Device) -> str:
+    """Connect a device to the host. Returns its XML."""
+    spec = domains.record_of(domain).spec
+    if isinstance(device, Disk):
+        versions = domains.xml(domain), domains.xml(domain, inactive=True)
+        taken = {target.attrib["dev"] for xml in versions for target in xml.iterfind("devices/disk/target")}
+        return domain_xml.disk_xml(host, spec, volumes.connect(host, spec.uuid, device), taken)
+    interfaces.plug(host, spec, device)
+    return domain_xml.interface_xml(host, spec, device)
+
+
+def _add(domain: Domain, device: Device, xml: str) -> None:
+    running, defined = _in_use(domain, device), _find(domain, device, inactive=True)
+    flags = libvirt.VIR_DOMAIN_AFFECT_LIVE if domain.isActive() and running is None else 0
+    flags |= libvirt.VIR_DOMAIN_AFFECT_CONFIG if defined is None else 0
+    if flags:
+        domain.attachDeviceFlags(running or defined or xml, flags)
+
+
+def _ask_to_release(domain: Domain, device: Device, xml: str) -> None:
+    try:
+        domain.detachDeviceFlags(xml, libvirt.VIR_DOMAIN_AFFECT_LIVE)
+    except libvirt.libvirtError as error:
+        asked_already = "already in the process of unplug" in str(error)  # libvirt has no code for QEMU's answer
+        if not asked_already and not domains.wait_until(lambda: _in_use(domain, device) is None, _ASK_EACH):
+            raise
+
+
+def _forget(host: Hypervisor, domain: Domain, device: Device) -> None:
+    """Take a device that the guest does not use out of the definition, off the host, and out of the record."""
+    if (defined := _find(domain, device, inactive=True)) is not None:
+        domain.detachDeviceFlags(defined, libvirt.VIR_DOMAIN_AFFECT_CONFIG)
+    spec = domains.record_of(domain).spec
+    if isinstance(device, Disk):
+        known = (disk for disk in (device, *spec.disks) if disk.volume_id == device.volume_id and disk.connection)
+        if (disk := next(known, None)) is not None:
+            volumes.disconnect(host, spec.uuid, disk)
+    else:
+        interfaces.unplug_guest(host, spec.uuid, spec.vifs, keep=[vif for vif in spec.vifs if vif.id != device.id])
+    _note(domain, device, present=False)
+
+
+def _note(domain: Domain, device: Device, *, present: bool) -> None:
+    record = domains.record_of(domain)
+    if isinstance(device, Disk):
+        disks = tuple(disk for disk in record.spec.disks if not disk.volume_id or disk.volume_id != device.volume_id)
+        spec = replace(record.spec, disks=(*disks, device) if present else disks)
+    else:
+        vifs = tuple(vif for vif in record.spec.vifs if vif.id != device.id)
+        spec = replace(record.spec, vifs=(*vifs, device) if present else vifs)
+    domains.keep_record(domain, replace(record, spec=spec))
+
+
+def _in_use(domain: Domain, device: Device) -> str | None:
+    return _find(domain, device) if domain.isActive() else None
+
+
+def _find(domain: Domain, device: Device, *, inactive: bool = False) -> str | None:
+    """Return the XML of a device in a domain or in its definition."""
+    xml = domains.xml(domain, inactive=inactive)
+    if isinstance(device, Disk):
+        found = xml.find(f"devices/disk[serial='{device.volume_id}']")
+    else:  # the caller may know only the id of a port that was deleted
+        vif = next((vif for vif in domains.record_of(domain).spec.vifs if vif.id == device.id), device)
+        found = interfaces.element_of(xml, vif)
+    return None if found is None else ET.tostring(found, encoding="unicode")

@@ -1,0 +1,69 @@
+"""The counters of a running guest, from libvirt's statistics of its domain."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+from xml.etree import ElementTree as ET
+
+from kilonova.bus.diagnostics import Cpu, Diagnostics, DiskUse, Memory, Nic
+from kilonova.virt.driver import GuestNotFound
+from kilonova.virt.libvirt.domain_xml import device_addresses
+from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.host import processes
+from kilonova.virt.libvirt.host.binding import libvirt
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+
+Stats = Mapping[str, Any]
+
+_NIC: Final = {
+    "rx_octets": "rx.bytes", "rx_packets": "rx.pkts", "rx_errors": "rx.errs", "rx_drop": "rx.drop",
+    "tx_octets": "tx.bytes", "tx_packets": "tx.pkts", "tx_errors": "tx.errs", "tx_drop": "tx.drop",
+}  # fmt: skip
+_DISK: Final = {
+    "read_bytes": "rd.bytes", "read_requests": "rd.reqs", "write_bytes": "wr.bytes", "write_requests": "wr.reqs",
+    "errors_count": "errors",
+}  # fmt: skip
+
+
+def diagnostics(host: Hypervisor, server: str) -> Diagnostics:
+    """See `Insight.diagnostics`."""
+    domain = domains.get(host, server)
+    spec, xml = domains.record_of(domain).spec, domains.xml(domain)
+    groups = libvirt.VIR_DOMAIN_STATS_VCPU | libvirt.VIR_DOMAIN_STATS_BALLOON
+    groups |= libvirt.VIR_DOMAIN_STATS_INTERFACE | libvirt.VIR_DOMAIN_STATS_BLOCK
+    found = domain.connect().domainListGetStats([domain], groups, libvirt.VIR_CONNECT_GET_ALL_DOMAINS_STATS_NOWAIT)
+    if not found:
+        raise GuestNotFound(server=server)
+    stats = found[0][1]
+    return Diagnostics(
+        domains.power_state(domain),
+        driver="libvirt",
+        hypervisor=xml.get("type"),
+        hypervisor_os="linux",
+        uptime=processes.uptime(server),
+        config_drive=spec.config_drive,
+        cpus=tuple(Cpu(number, stats.get(f"vcpu.{number}.time")) for number in range(spec.vcpus)),
+        nics=tuple(Nic(vif.mac, **_counters(stats, "net", host.tap(vif.id), _NIC)) for vif in spec.vifs),
+        disks=tuple(_disk(stats, disk) for disk in xml.iterfind("devices/disk")),
+        memory=Memory(spec.memory_mb, _used_mb(stats, spec.memory_mb)),
+        addresses=device_addresses.of(spec, xml),
+    )
+
+
+def _disk(stats: Stats, disk: ET.Element) -> DiskUse:
+    target = next(disk.iterfind("target")).attrib["dev"]
+    return DiskUse(volume_id=disk.findtext("serial"), **_counters(stats, "block", target, _DISK))
+
+
+def _counters(stats: Stats, group: str, device: str, fields: Mapping[str, str]) -> dict[str, Any]:
+    for number in range(stats.get(f"{group}.count", 0)):
+        if stats.get(f"{group}.{number}.name") == device:
+            return {field: stats.get(f"{group}.{number}.{key}") for field, key in fields.items()}
+    return {}
+
+
+def _used_mb(stats: Stats, maximum: int) -> int | None:
+    """As the guest's balloon driver tells it; without one, what QEMU has taken."""
+    kib = maximum * 1024 - stats["balloon.unused"] if "balloon.unused" in stats else stats.get("balloon.rss")
+    return None if kib is None else max(0, min(maximum, int(kib) // 1024))

@@ -1,0 +1,151 @@
+"""Finds the domains of guests in libvirt, reads their state and record, and ends them.
+
+Domains without a record belong to somebody else: the driver neither lists nor changes them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+from xml.etree import ElementTree as ET
+
+from kilonova.core import clock, states
+from kilonova.virt.driver import GuestNotFound, GuestState
+from kilonova.virt.libvirt.errors import ignoring
+from kilonova.virt.libvirt.guest import record
+from kilonova.virt.libvirt.guest.record import Record
+from kilonova.virt.libvirt.host.binding import Domain, libvirt
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+
+_POLL_SECONDS: Final = 0.1
+
+
+def name(server: str) -> str:
+    """Return the name of a guest's domain. The domain's uuid is the server's."""
+    return f"kn-{server}"
+
+
+def find(host: Hypervisor, server: str) -> Domain | None:
+    """Return the domain of a guest, if the host has it."""
+    domain = _look_up(host, server)
+    return domain if domain is not None and _has_record(domain) else None
+
+
+def is_foreign(host: Hypervisor, server: str) -> bool:
+    """Return whether the host has a domain with the server's uuid that Kilonova did not create."""
+    domain, xml_text = _look_up(host, server), None
+    with ignoring(libvirt.VIR_ERR_NO_DOMAIN):
+        xml_text = None if domain is None else domain.XMLDesc()
+    return xml_text is not None and record.from_xml(xml_text) is None
+
+
+def _has_record(domain: Domain) -> bool:
+    found = None
+    with ignoring(libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_DOMAIN_METADATA):
+        found = domain.metadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, record.NAMESPACE)
+    return found is not None
+
+
+def _look_up(host: Hypervisor, server: str) -> Domain | None:
+    try:
+        return host.connection.get().lookupByUUIDString(server)
+    except libvirt.libvirtError as error:
+        if error.get_error_code() != libvirt.VIR_ERR_NO_DOMAIN:
+            raise
+        return None
+
+
+def get(host: Hypervisor, server: str) -> Domain:
+    """Return the domain of a guest. Raises GuestNotFound."""
+    domain = find(host, server)
+    if domain is None:
+        raise GuestNotFound(server=server)
+    return domain
+
+
+def all_of(host: Hypervisor) -> list[tuple[Domain, Record]]:
+    """Return the domains of all guests of a host, with their records."""
+    found = []
+    for domain in host.connection.get().listAllDomains():
+        with ignoring(libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_DOMAIN_METADATA):
+            found.append((domain, record_of(domain)))
+    return found
+
+
+def record_of(domain: Domain) -> Record:
+    """What the driver has noted in a domain."""
+    return record.from_element(ET.fromstring(domain.metadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, record.NAMESPACE)))
+
+
+def keep_record(domain: Domain, changed: Record) -> None:
+    """Replace the record in the running domain and in its definition."""
+    text = ET.tostring(record.element(changed, qualified=False), encoding="unicode")
+    domain.setMetadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, text, record.PREFIX, record.NAMESPACE, scope(domain))
+
+
+def scope(domain: Domain) -> int:
+    """Return the flags that apply a change to the running domain and to its definition, as far as these exist."""
+    live = libvirt.VIR_DOMAIN_AFFECT_LIVE if domain.isActive() else 0
+    return int(live | (libvirt.VIR_DOMAIN_AFFECT_CONFIG if domain.isPersistent() else 0))
+
+
+def xml(domain: Domain, *, inactive: bool = False) -> ET.Element:
+    """Return the domain as it is now, or its definition for the next start."""
+    return ET.fromstring(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE if inactive else 0))
+
+
+def disk_files(domain: ET.Element) -> dict[Path, str]:
+    """Return the targets, such as vda, of the disks in a domain's XML that are files."""
+    return {
+        Path(source.attrib["file"]): target.attrib["dev"]
+        for disk in domain.iterfind("devices/disk")
+        for source in disk.iterfind("source[@file]")
+        for target in disk.iterfind("target")
+    }
+
+
+def power_state(domain: Domain) -> int:
+    """Return a number of `core.states`. A domain that is shutting down still runs."""
+    now, _reason = domain.state()
+    if now == libvirt.VIR_DOMAIN_SHUTOFF:
+        return states.POWER_SUSPENDED if domain.hasManagedSaveImage() else states.SHUTDOWN
+    return {
+        libvirt.VIR_DOMAIN_PAUSED: states.POWER_PAUSED,
+        libvirt.VIR_DOMAIN_CRASHED: states.CRASHED,
+        libvirt.VIR_DOMAIN_PMSUSPENDED: states.POWER_SUSPENDED,
+    }.get(now, states.RUNNING)
+
+
+def state(domain: Domain) -> GuestState:
+    """Return the guest of a domain as it is now."""
+    return GuestState(domain.UUIDString(), record_of(domain).spec.name, power_state(domain))
+
+
+def stop(domain: Domain) -> None:
+    """Switch a domain off without asking its guest, and drop the memory that a suspension has saved."""
+    with ignoring(libvirt.VIR_ERR_OPERATION_INVALID, libvirt.VIR_ERR_NO_DOMAIN):  # it is off, or gone
+        domain.destroy()
+    with ignoring(libvirt.VIR_ERR_NO_DOMAIN):
+        if domain.hasManagedSaveImage():
+            domain.managedSaveRemove()
+
+
+def undefine(domain: Domain) -> None:
+    """Have libvirt forget a domain. Its UEFI variables and the state of its TPM stay."""
+    with ignoring(libvirt.VIR_ERR_NO_DOMAIN):
+        domain.undefineFlags(
+            libvirt.VIR_DOMAIN_UNDEFINE_MANAGED_SAVE
+            | libvirt.VIR_DOMAIN_UNDEFINE_SNAPSHOTS_METADATA
+            | libvirt.VIR_DOMAIN_UNDEFINE_KEEP_NVRAM
+        )
+
+
+def wait_until(reached: Callable[[], object], seconds: float) -> bool:
+    """Return whether a condition comes true within some seconds."""
+    deadline = clock.monotonic() + seconds
+    while not reached():
+        if clock.monotonic() >= deadline:
+            return False
+        clock.sleep(_POLL_SECONDS)
+    return True

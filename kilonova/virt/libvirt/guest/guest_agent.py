@@ -1,0 +1,89 @@
+"""Orders to the QEMU guest agent: set a password, freeze and thaw the file systems.
+
+The agent runs in the guest, which may be hostile. So each order has a time limit.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from kilonova.core import states
+from kilonova.virt.driver import GuestUnharmed
+from kilonova.virt.libvirt import errors
+from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.host.binding import Domain, libvirt
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+
+LOG = logging.getLogger(__name__)
+
+_CHANNEL: Final = "devices/channel/target[@name='org.qemu.guest_agent.0']"
+_ANSWER_SECONDS: Final = 20
+
+
+def set_password(host: Hypervisor, server: str, password: str) -> None:
+    """See `Passwords.set_password`. The image property os_admin_user names the user."""
+    domain = domains.get(host, server)
+    image = domains.record_of(domain).spec.image.properties
+    user = image.get("os_admin_user") or ("Administrator" if image.get("os_type") == "windows" else "root")
+    with _agent(domain):
+        domain.setUserPassword(user, password)
+
+
+def quiesce(host: Hypervisor, server: str, on: bool) -> None:
+    """See `Quiescing.quiesce`."""
+    (_freeze if on else _thaw)(domains.get(host, server))
+
+
+@contextmanager
+def frozen(domain: Domain) -> Iterator[None]:
+    """Keep the file systems frozen, if the guest can. GuestUnharmed if it cannot and its image requires it."""
+    try:
+        try:
+            _freeze(domain)
+        except GuestUnharmed as error:
+            required = domains.record_of(domain).spec.image.properties.get("os_require_quiesce")
+            if str(required).lower() in ("yes", "true", "1") and domains.power_state(domain) == states.RUNNING:
+                raise
+            LOG.debug("Guest %s is not frozen: %s", domain.UUIDString(), error.text)
+        yield
+    finally:  # also after a failure, since the guest may have been merely slow
+        try:
+            _thaw(domain)
+        except GuestUnharmed as error:
+            LOG.warning("Guest %s may still be frozen: %s", domain.UUIDString(), error.text)
+
+
+def _freeze(domain: Domain) -> None:
+    with _agent(domain):
+        try:
+            domain.fsFreeze()
+        except libvirt.libvirtError as error:
+            if "frozen state" not in str(error):  # the agent's answer when it has done so already
+                raise
+
+
+def _thaw(domain: Domain) -> None:
+    if _obstacle(domain) is None:
+        with _agent(domain):
+            domain.fsThaw()
+
+
+@contextmanager
+def _agent(domain: Domain) -> Iterator[None]:
+    if (obstacle := _obstacle(domain)) is not None:
+        raise GuestUnharmed(reason=obstacle)
+    with errors.translated(domain.UUIDString(), GuestUnharmed):
+        domain.agentSetResponseTimeout(_ANSWER_SECONDS)
+        yield
+
+
+def _obstacle(domain: Domain) -> str | None:
+    """Why the agent cannot be asked."""
+    if domains.power_state(domain) != states.RUNNING:
+        return "the guest is not running"
+    if (channel := domains.xml(domain).find(_CHANNEL)) is None:
+        return "its image does not have the property hw_qemu_guest_agent=yes"
+    return None if channel.get("state") == "connected" else "the QEMU guest agent does not run in the guest"

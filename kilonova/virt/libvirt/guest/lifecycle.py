@@ -1,0 +1,191 @@
+"""Makes, starts and removes guests.
+
+Any step may be the last before the process is killed. So a domain is defined before its taps are made and undefined
+after they and its volume connections are gone: its record tells the next try what there is to clean up.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import Final
+from weakref import WeakValueDictionary
+
+from msgspec.structs import replace
+
+from kilonova.bus.guest import Disk, GuestSpec
+from kilonova.core import states
+from kilonova.core.errors import TryAgain
+from kilonova.virt.driver import GuestFailed, GuestState, Keep
+from kilonova.virt.libvirt import errors
+from kilonova.virt.libvirt.domain_xml import device_addresses, domain
+from kilonova.virt.libvirt.guest import consoles, domains
+from kilonova.virt.libvirt.guest.record import Record
+from kilonova.virt.libvirt.host import resources
+from kilonova.virt.libvirt.host.binding import Domain, libvirt
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.migration import dirty_tracking, tpm
+from kilonova.virt.libvirt.network import interfaces
+from kilonova.virt.libvirt.storage import disks, guest_files, shares, volumes
+from kilonova.virt.libvirt.storage.drives import Drive
+
+LOG = logging.getLogger(__name__)
+
+OFF: Final = (states.SHUTDOWN, states.CRASHED)
+
+_STARTING_SECONDS: Final = 60.0
+_locks: WeakValueDictionary[tuple[Hypervisor, str], threading.RLock] = WeakValueDictionary()
+_locks_lock = threading.Lock()
+
+
+def start(host: Hypervisor, guest: GuestSpec, *, paused: bool = False) -> GuestState:
+    """See `Lifecycle.start`."""
+    known = domains.find(host, guest.uuid)
+    if known is not None:
+        starting = [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_STARTING_UP]  # for an agent that was killed
+        settled = domains.wait_until(lambda: known.state() != starting, _STARTING_SECONDS)
+        if settled and (now := domains.state(known)).power_state not in OFF:
+            return now
+        domains.stop(known)
+    if not host.directory(guest.uuid).path.exists() and host.other_versions(guest.uuid):
+        raise GuestFailed(reason="its disks were set aside by a resize that has not ended")
+    _refuse_foreign(host, guest.uuid)
+    if guest.existing or known is not None:
+        disks.require_root(guest, host.directory(guest.uuid))
+    with _undone_on_failure(host, guest, new=known is None):
+        host.directory(guest.uuid).borrow(host.name)
+        started = launch(host, define(host, guest), paused=paused)
+    if not paused:  # an evacuation starts its guest paused, and may still be undone until `power` is called
+        host.directory(guest.uuid).keep(host.name)
+    return started
+
+
+def remove(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep: Keep = "nothing") -> None:
+    """See `Lifecycle.remove`."""
+    if domains.is_foreign(host, server):
+        LOG.warning("The domain %s on %s stays: Kilonova did not create it", server, host.name)
+        return
+    directory = host.directory(server)
+    dismantle(host, server, disks, keep_tpm=keep in ("root", "all"))
+    shares.unmount_all(host, server)
+    if keep == "nothing":
+        directory.give_back(host.name)
+        for version in host.other_versions(server):
+            version.delete()
+    if directory.belongs_to(host.name):
+        directory.delete(keep)
+
+
+def define(host: Hypervisor, spec: GuestSpec) -> Domain:
+    """Make what is missing of a guest's disks, connect its volumes, and define its domain, which stays off."""
+    drives = drives_of(host, spec)
+    domain = define_with(host, Record.of(spec), drives)
+    if spec.config_drive:
+        found = device_addresses.of(spec, domains.xml(domain, inactive=True))
+        disks.write_config_drive(host, replace(spec, addresses=found), drives)
+    return domain
+
+
+def drives_of(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
+    """Get the disks of a guest ready, but for its config drive. Downloading an image can take minutes."""
+    directory = host.directory(spec.uuid)
+    directory.claim(host.name)
+    return [*disks.prepare(host, spec, directory), *_connect_volumes(host, spec)]
+
+
+def define_with(host: Hypervisor, record: Record, drives: Sequence[Drive]) -> Domain:
+    """Define a domain, or replace its definition. The taps of ports that it no longer has are deleted."""
+    server = record.spec.uuid
+    _refuse_foreign(host, server)
+    with _lock(host, server):
+        if (known := domains.find(host, server)) is not None:
+            interfaces.unplug_guest(host, server, domains.record_of(known).spec.vifs, keep=record.spec.vifs)
+        return host.connection.get().defineXML(describe(host, record, drives))
+
+
+def describe(host: Hypervisor, record: Record, drives: Sequence[Drive]) -> str:
+    """Return the XML of a guest's domain on this host."""
+    mounts = {share.tag: shares.mount_point(host, share) for share in record.spec.shares}
+    port, cells = consoles.free_serial_port(host), resources.cells(host)
+    xml = domain.domain_xml(host, record, drives, serial_port=port, cells=cells, mounts=mounts)
+    return dirty_tracking.made_reliable(host, xml, record.spec.memory_mb)
+
+
+def connect(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
+    """Plug the ports of a guest that is about to arrive, and connect its volumes, which are returned."""
+    for vif in spec.vifs:
+        interfaces.plug(host, spec, vif)
+    return _connect_volumes(host, spec)
+
+
+def launch(host: Hypervisor, domain: Domain, *, paused: bool = False) -> GuestState:
+    """Plug the ports of a domain that is off or suspended, and start it. If it dies at once, `events` tells of that."""
+    with _lock(host, domain.UUIDString()):
+        spec = domains.record_of(domain).spec
+        if not domain.isActive():
+            for vif in spec.vifs:
+                interfaces.plug(host, spec, vif)
+            tpm.restore(host, spec.uuid)
+            consoles.prepare(host, spec.uuid)
+            domain.createWithFlags(libvirt.VIR_DOMAIN_START_PAUSED if paused else 0)
+    return GuestState(spec.uuid, spec.name, states.POWER_PAUSED if paused else states.RUNNING)
+
+
+def dismantle(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep_tpm: bool = True) -> None:
+    """Remove the domain of a guest with its taps, sockets and volume connections. Its directory stays."""
+    if (running := domains.find(host, server)) is not None:
+        domains.stop(running)  # before the lock, since it ends a start that hangs
+    with _lock(host, server):
+        domain, spec = domains.find(host, server), None
+        if domain is not None:
+            spec = domains.record_of(domain).spec
+            domains.stop(domain)
+        interfaces.unplug_guest(host, server, spec.vifs if spec else ())
+        connected = {disk.volume_id: disk for disk in (*(spec.disks if spec else ()), *disks) if disk.connection}
+        for disk in connected.values():
+            volumes.disconnect(host, server, disk)
+        consoles.delete_sockets(host, server)
+        if keep_tpm:
+            tpm.stow(host, server)
+        elif host.log_path is not None:  # this guest will not start again
+            for log in host.log_path.glob(f"{domains.name(server)}*"):
+                guest_files.delete(log)
+        guest_files.delete(host.tpm_path / server)
+        if domain is not None:
+            domains.undefine(domain)
+
+
+def _refuse_foreign(host: Hypervisor, server: str) -> None:
+    if domains.is_foreign(host, server):
+        raise GuestFailed(reason="the host has a domain with this server's id that Kilonova did not create")
+
+
+def _connect_volumes(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
+    return [volumes.connect(host, spec.uuid, disk) for disk in spec.disks if disk.source == "volume"]
+
+
+@contextmanager
+def _undone_on_failure(host: Hypervisor, spec: GuestSpec, *, new: bool) -> Iterator[None]:
+    """Remove what a failed start has made of a new domain, unless the start is going to be repeated."""
+    directory = host.directory(spec.uuid)
+    owner, files = directory.owner, directory.files()
+    try:
+        yield
+    except Exception as error:
+        if new and not isinstance(error, TryAgain) and not errors.connection_lost(error):
+            dismantle(host, spec.uuid, spec.disks, keep_tpm=bool(files))
+            for path in directory.files() - files - {directory.tpm}:
+                guest_files.delete(path)
+            if not directory.files():
+                directory.delete()
+            elif owner is not None:
+                directory.claim(owner)
+        raise
+
+
+def _lock(host: Hypervisor, server: str) -> threading.RLock:
+    """Keep a removal out of the short steps of a start. It is never held while disks are made."""
+    with _locks_lock:
+        return _locks.setdefault((host, server), threading.RLock())

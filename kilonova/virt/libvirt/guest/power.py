@@ -1,0 +1,118 @@
+"""Brings guests to a power state. A suspended guest is a domain that is off, and whose memory libvirt has saved."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from kilonova.core import clock, states
+from kilonova.virt.driver import GuestNotRunning, GuestState, GuestUnharmed, PowerTarget
+from kilonova.virt.libvirt import errors
+from kilonova.virt.libvirt.guest import domains, lifecycle
+from kilonova.virt.libvirt.host.binding import Domain, libvirt
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.storage import volumes
+
+_PRESS_EACH: Final = 2.0  # seconds: a guest that is still booting does not notice its power button
+_LONGEST_SHUTDOWN: Final = 500  # seconds that an image may ask for; workflows wait 600
+
+
+def power(host: Hypervisor, server: str, state: PowerTarget, timeout: int) -> GuestState:
+    """See `Lifecycle.power`."""
+    domain = domains.get(host, server)
+    guest = domains.state(domain)
+    if state in ("paused", "suspended") and guest.power_state in lifecycle.OFF:
+        raise GuestNotRunning(server=server, state=state)
+    host.directory(server).keep(host.name)
+    return replace(guest, power_state=_TARGETS[state](host, domain, timeout))
+
+
+def shut_down(host: Hypervisor, domain: Domain, timeout: int) -> int:
+    """Press the power button until the guest is off, and switch it off when its time is over. Returns the power state.
+
+    The image property os_shutdown_timeout replaces the timeout. GuestUnharmed if a hard reboot or a removal overtakes.
+    """
+    server, run = domain.UUIDString(), domain.ID()
+
+    def ended() -> bool:
+        now = domains.find(host, server)
+        if now is None or now.ID() not in (run, -1) or _destroyed(now):
+            raise GuestUnharmed(reason="another command has switched it off meanwhile")
+        return domains.power_state(now) != states.RUNNING
+
+    if timeout and domains.power_state(domain) == states.RUNNING:
+        deadline = clock.monotonic() + _seconds_to_shut_down(domain, timeout)
+        while not ended() and (left := deadline - clock.monotonic()) > 0:
+            with suppress(libvirt.libvirtError):  # `ended` finds out why
+                domain.shutdownFlags(libvirt.VIR_DOMAIN_SHUTDOWN_ACPI_POWER_BTN)
+            domains.wait_until(ended, min(left, _PRESS_EACH))
+    domains.stop(domain)
+    return states.SHUTDOWN
+
+
+def crash_dump(host: Hypervisor, server: str) -> None:
+    """See `CrashDumps.crash_dump`."""
+    with errors.translated(server, GuestUnharmed):
+        domains.get(host, server).injectNMI()
+
+
+def _destroyed(domain: Domain) -> bool:
+    return bool(domain.state() == [libvirt.VIR_DOMAIN_SHUTOFF, libvirt.VIR_DOMAIN_SHUTOFF_DESTROYED])
+
+
+def _seconds_to_shut_down(domain: Domain, default: int) -> int:
+    asked = str(domains.record_of(domain).spec.image.properties.get("os_shutdown_timeout", ""))
+    return min(int(asked), _LONGEST_SHUTDOWN) if asked.isdecimal() else default
+
+
+def _run(host: Hypervisor, domain: Domain, _timeout: int) -> int:
+    if domains.power_state(domain) == states.CRASHED:
+        domains.stop(domain)
+    if not domain.isActive():
+        _reconnect_volumes(host, domain)
+        lifecycle.launch(host, domain)
+    now, _reason = domain.state()
+    if now == libvirt.VIR_DOMAIN_PAUSED:
+        domain.resume()
+    elif now == libvirt.VIR_DOMAIN_PMSUSPENDED:
+        domain.pMWakeup()
+    return states.RUNNING
+
+
+def _reconnect_volumes(host: Hypervisor, domain: Domain) -> None:
+    """After a reboot of the host, the devices of a suspended guest's volumes are gone."""
+    spec, defined = domains.record_of(domain).spec, domains.xml(domain)
+    for disk in spec.disks:
+        for source in defined.iterfind(f"devices/disk[serial='{disk.volume_id}']/source"):
+            if (path := source.get("dev") or source.get("file")) and not Path(path).exists():
+                volumes.connect(host, spec.uuid, disk)
+
+
+def _pause(_host: Hypervisor, domain: Domain, _timeout: int) -> int:
+    with errors.translated(domain.UUIDString(), GuestUnharmed):
+        domain.suspend()
+    return states.POWER_PAUSED
+
+
+def _suspend(_host: Hypervisor, domain: Domain, _timeout: int) -> int:
+    if domain.isActive():
+        with errors.translated(domain.UUIDString(), GuestUnharmed):  # after a failure, libvirt lets the guest go on
+            domain.managedSave()
+    return states.POWER_SUSPENDED
+
+
+def _reboot(host: Hypervisor, domain: Domain, timeout: int) -> int:
+    shut_down(host, domain, timeout)
+    return _run(host, domain, timeout)
+
+
+_TARGETS: Final[Mapping[PowerTarget, Callable[[Hypervisor, Domain, int], int]]] = {
+    "running": _run,
+    "paused": _pause,
+    "suspended": _suspend,
+    "shutdown": shut_down,
+    "reboot-soft": _reboot,
+}

@@ -1,0 +1,56 @@
+"""Starts a guest from a rescue image, and from its own disks again. Both domains are made from the spec."""
+
+from __future__ import annotations
+
+import dataclasses
+from typing import Final
+
+from msgspec.structs import replace
+
+from kilonova.bus.guest import GuestSpec, Image
+from kilonova.virt.driver import GuestState, GuestUnharmed
+from kilonova.virt.libvirt import errors
+from kilonova.virt.libvirt.guest import domains, lifecycle, power
+from kilonova.virt.libvirt.guest.record import Record
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.storage import disks, guest_files
+from kilonova.virt.libvirt.storage.drives import Drive
+
+_SHUTDOWN_SECONDS: Final = 60
+
+
+def rescue(host: Hypervisor, guest: GuestSpec, with_image: Image, device: str | None, bus: str | None) -> GuestState:
+    """See `Rescue.rescue`. The guest runs on until the rescue disk is ready."""
+    domain, directory = domains.find(host, guest.uuid), host.directory(guest.uuid)
+    disks.require_root(guest, directory)
+    if domain is None or domains.record_of(domain).rescue_image != with_image.id:
+        with errors.translated(guest.uuid, GuestUnharmed):
+            directory.claim(host.name)
+            directory.delete_files(guest_files.RESCUE_FILES)
+            drives = [
+                _attached_as(one, device, bus) for one in disks.prepare_rescue(host, guest, with_image, directory)
+            ]
+        if domain is not None:
+            power.shut_down(host, domain, _SHUTDOWN_SECONDS)
+        replaced = {"kernel", "ramdisk", *(drive.role for drive in drives)}
+        drives += [drive for drive in lifecycle.drives_of(host, guest) if drive.role not in replaced]
+        domain = lifecycle.define_with(host, Record.of(guest, with_image.id), drives)
+    return lifecycle.launch(host, domain)
+
+
+def unrescue(host: Hypervisor, guest: GuestSpec) -> GuestState:
+    """See `Rescue.unrescue`. The rescue disk is deleted last, so that a repeated call knows that it has to go on."""
+    domain, directory = domains.get(host, guest.uuid), host.directory(guest.uuid)
+    if domains.record_of(domain).rescue_image is not None:
+        power.shut_down(host, domain, _SHUTDOWN_SECONDS)  # so that the repairs are written to the disk
+    elif not any(directory.path.glob(guest_files.RESCUE_FILES)):
+        return domains.state(domain)
+    started = lifecycle.start(host, guest)
+    directory.delete_files(guest_files.RESCUE_FILES)
+    return started
+
+
+def _attached_as(drive: Drive, device: str | None, bus: str | None) -> Drive:
+    if drive.role != "rescue" or not (device or bus):
+        return drive
+    return dataclasses.replace(drive, device=device or drive.device, disk=replace(drive.disk, bus=bus))

@@ -1,0 +1,1 @@
+"""A libvirt host: the connection to its daemon, its events, hardware and resources."""

@@ -1,0 +1,86 @@
+"""Acts on all guests of a host while no agent serves it: shuts them down, or saves their memory and resumes them."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from kilonova.core import clock
+from kilonova.virt.driver import HypervisorSilent
+from kilonova.virt.libvirt.errors import translated
+from kilonova.virt.libvirt.guest import domains, lifecycle
+from kilonova.virt.libvirt.host.binding import Domain, libvirt
+from kilonova.virt.libvirt.host.connection import Connection
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+
+LOG = logging.getLogger(__name__)
+
+_BUTTON_INTERVAL: Final = 1.0  # seconds; a guest that still boots misses the power button
+_SAVE_TIMEOUT: Final = 300  # seconds
+
+
+def shut_down(connections: Sequence[Connection], timeout: float) -> None:
+    """Press the power button of all guests until they are off, or `timeout` seconds have passed."""
+    deadline = clock.monotonic() + timeout
+    while sum(map(_press_buttons, connections)) and clock.monotonic() < deadline:
+        clock.sleep(_BUTTON_INTERVAL)
+
+
+def _press_buttons(connection: Connection) -> bool:
+    """Return whether guests may still run."""
+    try:
+        active = connection.get().listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE)
+    except (HypervisorSilent, libvirt.libvirtError):
+        return True
+    for domain in active:
+        with suppress(libvirt.libvirtError):  # it has just stopped
+            if domain.state()[0] == libvirt.VIR_DOMAIN_PAUSED:
+                domain.resume()
+            domain.shutdownFlags(libvirt.VIR_DOMAIN_SHUTDOWN_ACPI_POWER_BTN)
+    return bool(active)
+
+
+def is_migrating(host: Hypervisor) -> bool:
+    """Return whether a guest is leaving the host. Its memory cannot be saved then."""
+    for domain, _ in domains.all_of(host):
+        with suppress(libvirt.libvirtError):  # it is off, or it arrives and its source has the job
+            if domain.jobStats().get("operation") == libvirt.VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT:
+                return True
+    return False
+
+
+def memory_in_use(host: Hypervisor) -> int:
+    """Return the bytes that `save` writes at most."""
+    return sum(record.spec.memory_mb << 20 for domain, record in domains.all_of(host) if domain.isActive())
+
+
+def save(host: Hypervisor, note: Path) -> None:
+    """Write the memory of running and paused guests to files, and stop them. note: gets their ids, for `resume`."""
+    active = [domain for domain, _ in domains.all_of(host) if domain.isActive()]
+    note.write_text("\n".join(domain.UUIDString() for domain in active))
+    for domain in active:
+        with translated(domain.UUIDString()):
+            domain.managedSave()
+
+
+def resume(host: Hypervisor, note: Path) -> None:
+    """Let the guests that `save` has stopped go on. One that cannot stays suspended, and its server will say so."""
+    for server in note.read_text().split() if note.exists() else ():
+        try:
+            domain = domains.get(host, server)
+            domains.wait_until(partial(_is_idle, domain), _SAVE_TIMEOUT)
+            if not domain.isActive():
+                lifecycle.connect(host, domains.record_of(domain).spec)
+                domain.create()
+        except Exception:
+            LOG.exception("The guest of server %s could not be resumed", server)
+    note.unlink(missing_ok=True)
+
+
+def _is_idle(domain: Domain) -> bool:
+    """libvirt finishes a save although its client was killed."""
+    return bool(domain.state() != [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_SAVE])

@@ -1,0 +1,162 @@
+"""Watches the guests of one host, and whether its libvirt answers.
+
+An event of libvirt is only a reason to look: what is told is the state that the domain has then. So a late event says
+nothing old, and after a lost connection a look at all domains makes up for the events that were missed.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections import Counter
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, Final, TypeVar
+
+from kilonova.bus.calls import CHANGED_UNSEEN
+from kilonova.core import clock, states, threads
+from kilonova.virt.driver import Changed, GuestState, HypervisorSilent
+from kilonova.virt.libvirt import errors
+from kilonova.virt.libvirt.guest import consoles, domains
+from kilonova.virt.libvirt.host.binding import Domain, libvirt
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.migration import live_state
+
+T = TypeVar("T")
+
+_LOOK_EACH: Final = 1.0  # seconds
+_RESTART_SECONDS: Final = 5.0  # of silence that a restart of libvirt may cause
+_REASONS: Final = (
+    ("SHUTOFF", "SHUTDOWN", "shut down by the guest"),
+    ("SHUTOFF", "CRASHED", "its QEMU process has died"),
+    ("SHUTOFF", "DESTROYED", "switched off on the host"),
+    ("SHUTOFF", "MIGRATED", None),
+    ("CRASHED", "PANICKED", "its kernel has panicked"),
+    ("PAUSED", "IOERROR", "paused by an I/O error; the disk of its host may be full"),
+    ("PAUSED", "WATCHDOG", "paused by its watchdog"),
+    ("PAUSED", "MIGRATION", None),
+    ("PAUSED", "POSTCOPY", None),
+    ("PAUSED", "SAVE", None),
+    ("PAUSED", "STARTING_UP", None),
+    ("PAUSED", "SHUTTING_DOWN", None),
+)
+"""libvirt's state and reason, and the words for people. None: a passing state, which is not told."""
+
+
+class Watcher:
+    """One thread for a host. It also keeps the console logs short."""
+
+    def __init__(self, host: Hypervisor) -> None:
+        self._host = host
+        self._lock = threading.Lock()
+        self._known: dict[str, int] = {}  # the power states that the agent has heard of
+        self._unseen: set[str] = set()  # guests that are older than this watcher, until its first look at them
+        self._suspects: set[str] = set()
+        self._busy = Counter[str]()
+        self._wake, self._closed = threading.Event(), False
+        self._subscription: tuple[Any, int] | None = None
+        self._silent_since: float | None = None
+
+    @property
+    def silent(self) -> bool:
+        """Whether libvirt has not answered for longer than its restart takes."""
+        since = self._silent_since
+        return since is not None and clock.monotonic() - since > _RESTART_SECONDS
+
+    def start(self, changed: Changed) -> None:
+        """Tell of changes from now on, and of the guests that do not run now."""
+        threads.start(f"libvirt-watch-{self._host.name}", lambda: self._loop(changed))
+
+    def close(self) -> None:
+        """Stop watching."""
+        self._closed = True
+        self._wake.set()
+
+    def during(self, server: str, command: Callable[[], T]) -> T:
+        """Run a command for a guest. Afterwards, only a state other than the one that it returns is told."""
+        with self._lock:
+            self._busy[server] += 1
+        result = None
+        try:
+            result = command()
+            return result
+        finally:
+            with self._lock:
+                self._busy -= Counter([server])
+                if isinstance(result, GuestState):
+                    self._known[server] = result.power_state
+            self._suspect(server)
+
+    def _suspect(self, server: str) -> None:
+        with self._lock:
+            self._suspects.add(server)
+        self._wake.set()
+
+    def _loop(self, changed: Changed) -> None:
+        while not self._closed:
+            self._wake.clear()
+            try:
+                with errors.translated(self._host.name):
+                    self._subscribe()
+                    for server in list(self._suspects):
+                        self._look(server, changed)
+                self._silent_since = None
+            except HypervisorSilent:
+                self._silent_since = self._silent_since or clock.monotonic()
+            for server in list(self._known):
+                consoles.rotate_log(self._host, server)
+            self._wake.wait(_LOOK_EACH)
+        self._unsubscribe()
+
+    def _subscribe(self) -> None:
+        connection = self._host.connection.get()
+        if self._subscription is not None and self._subscription[0] is connection:
+            return
+        self._unsubscribe()
+        callback = connection.domainEventRegisterAny(
+            None, libvirt.VIR_DOMAIN_EVENT_ID_LIFECYCLE, lambda _, domain, *__: self._suspect(domain.UUIDString()), None
+        )
+        servers = {record.spec.uuid for _, record in domains.all_of(self._host)}
+        with self._lock:
+            self._unseen |= servers - self._known.keys()
+            self._suspects |= servers | self._known.keys()
+        self._subscription = connection, callback
+
+    def _unsubscribe(self) -> None:
+        if self._subscription is not None:
+            connection, callback = self._subscription
+            with suppress(libvirt.libvirtError):
+                connection.domainEventDeregisterAny(callback)
+            self._subscription = None
+
+    def _look(self, server: str, changed: Changed) -> None:
+        with self._lock:
+            self._suspects.discard(server)
+        guest, reason = self._read(server)
+        with self._lock:
+            if self._busy[server] or server in self._suspects:  # what was read may be old; another look follows
+                return
+            unseen = server in self._unseen
+            self._unseen.discard(server)
+            if guest is None:
+                self._known.pop(server, None)
+                return
+            before = self._known.setdefault(server, states.RUNNING if unseen else guest.power_state)
+            if reason is None or before == guest.power_state:
+                return
+            self._known[server] = guest.power_state
+        changed(self._host.name, guest, CHANGED_UNSEEN if unseen else reason)
+
+    def _read(self, server: str) -> tuple[GuestState | None, str | None]:
+        with errors.ignoring(libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_DOMAIN_METADATA):
+            if (domain := domains.find(self._host, server)) is not None:
+                migrating = live_state.is_under_way(self._host, server)  # it pauses and stops domains on its way
+                return domains.state(domain), None if migrating else _reason(domain)
+        return None, None
+
+
+def _reason(domain: Domain) -> str | None:
+    now = domain.state()
+    for state, reason, words in _REASONS:
+        if now == [getattr(libvirt, f"VIR_DOMAIN_{state}"), getattr(libvirt, f"VIR_DOMAIN_{state}_{reason}")]:
+            return words
+    return "changed on the host"

@@ -1,0 +1,80 @@
+"""One host of the libvirt driver. Every function of the driver takes it as its first argument."""
+
+from __future__ import annotations
+
+import logging
+import subprocess
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from kilonova.bus.consoles import ConsoleKind
+from kilonova.virt.driver import Sources
+from kilonova.virt.libvirt.host.connection import Connection
+from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
+
+if TYPE_CHECKING:
+    from kilonova.virt.libvirt.settings import LibvirtSettings
+
+LOG = logging.getLogger(__name__)
+
+_COMMAND_SECONDS: Final = 120
+
+
+def run_here(argv: Sequence[str]) -> str:
+    """Run a program in the agent's own namespaces and return its output. Raises OSError and SubprocessError."""
+    return subprocess.run(argv, capture_output=True, text=True, check=True, timeout=_COMMAND_SECONDS).stdout
+
+
+@dataclass(frozen=True, slots=True, eq=False, kw_only=True)
+class Hypervisor:
+    """A libvirt daemon, and the places of its guests' files and devices."""
+
+    name: str
+    connection: Connection
+    settings: LibvirtSettings
+    sources: Sources
+    instances_path: Path
+    socket_dir: Path | None = None
+    """A short private path for the unix sockets of consoles. None: consoles listen on TCP ports."""
+    log_path: Path | None = None
+    """Where libvirt keeps the logs of domains, if they are to be deleted with their guests. None: logrotate does it."""
+    tpm_path: Path = Path("/var/lib/libvirt/swtpm")
+    """Where this libvirt keeps the state of emulated TPMs."""
+    peer_uri: str = ""
+    """The URI by which the libvirt of another host reaches this one."""
+    address: str = "127.0.0.1"
+    """The address to which other hosts send a guest's memory and disks."""
+    run: Callable[[Sequence[str]], str] = run_here
+    """Runs `ip` or `ovs-vsctl` in the network namespace of libvirt."""
+    tap_prefix: str = "tap"
+    tap_owner: int | None = None
+    """The user who may open the taps, for a libvirt without privileges."""
+    memory_mb: int | None = None
+    """Its share of a machine that has several hosts, as is disk_gb. None: the whole machine."""
+    disk_gb: int | None = None
+
+    def may_clean(self, leftover: str) -> bool:
+        """Return whether a clean-up may delete something. In report-only mode, it is logged instead."""
+        if self.settings.report_only:
+            LOG.warning("%s on %s would be deleted without [reconcilers] report_only", leftover, self.name)
+        return not self.settings.report_only
+
+    def tap(self, port: str) -> str:
+        """Return the name of a port's tap. The network service finds it by the beginning of the port's id."""
+        return self.tap_prefix + port[:11]
+
+    def directory(self, server: str) -> GuestDirectory:
+        """Return the files of a guest's current version."""
+        return GuestDirectory(self.instances_path / server)
+
+    def other_versions(self, server: str = "*") -> list[GuestDirectory]:
+        """Return the versions of a guest, or of all guests, that resizes have set aside on this host."""
+        found = (GuestDirectory(path) for path in sorted(self.instances_path.glob(f"{server}.*")) if path.is_dir())
+        return [directory for directory in found if directory.owner == self.name]
+
+    def console_socket(self, server: str, kind: ConsoleKind) -> Path:
+        """Return the unix socket of a console, on a host that has a `socket_dir`."""
+        assert self.socket_dir is not None
+        return self.socket_dir / f"{server}.{kind}"

@@ -1,0 +1,38 @@
+"""Keeps an agent off a host that has guests of Nova, whose ports, volumes and files it would take for leftovers."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from kilonova.core.errors import Conflict
+from kilonova.virt.libvirt import errors
+from kilonova.virt.libvirt.guest import domains, record
+from kilonova.virt.libvirt.host.binding import libvirt
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+
+_NOVA: Final = "{http://openstack.org/xmlns/libvirt/nova/"  # the version of the metadata follows
+_MOST_NAMED: Final = 5
+
+
+class NovaDomainsFound(Conflict):
+    """libvirt has domains with Nova's metadata and without Kilonova's record."""
+
+    code = "nova_domains_found"
+    message = (
+        "The agent does not start on host {host}, because libvirt has domains of Nova there: {names}. "
+        "Kilonova cannot take them over. Move them to another host with Nova, or delete them."
+    )
+
+
+def check_absent(host: Hypervisor) -> None:
+    """Raise NovaDomainsFound if the host has a domain of Nova, running or not."""
+    found = []
+    for domain in host.connection.get().listAllDomains():
+        with errors.ignoring(libvirt.VIR_ERR_NO_DOMAIN):
+            tags = [element.tag for element in domains.xml(domain).iterfind("metadata/*")]
+            of_nova = any(tag.startswith(_NOVA) and tag.endswith("}instance") for tag in tags)
+            if of_nova and f"{{{record.NAMESPACE}}}guest" not in tags:
+                found.append(domain.name())
+    if found:
+        more = f" and {len(found) - _MOST_NAMED} more" if len(found) > _MOST_NAMED else ""
+        raise NovaDomainsFound(host=host.name, names=", ".join(sorted(found)[:_MOST_NAMED]) + more)

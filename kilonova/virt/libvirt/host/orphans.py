@@ -1,0 +1,39 @@
+"""What a killed agent has left on a host, and no repeated command would find."""
+
+from __future__ import annotations
+
+import logging
+
+from kilonova.core import ids
+from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.network import interfaces
+from kilonova.virt.libvirt.storage import guest_files
+
+LOG = logging.getLogger(__name__)
+
+
+def sweep(host: Hypervisor) -> None:
+    """Delete half-written files, and unused taps without a domain. No command may be under way."""
+    for directory in (*map(host.directory, with_files(host)), *host.other_versions()):
+        for path in list(directory.path.glob(f"*{guest_files.PARTIAL}")) if directory.owner == host.name else ():
+            if host.may_clean(f"The half-written file {path}"):
+                guest_files.delete(path)
+    taps, in_use = interfaces.plugged(host), interfaces.with_carrier(host)
+    for server in {server for server, _ in taps.values()}:
+        if domains.find(host, server) is not None:
+            continue
+        if any(owner == server and tap in in_use for tap, (owner, _) in taps.items()):
+            LOG.warning("Guest %s on %s uses its taps, but libvirt does not list its domain", server, host.name)
+        elif host.may_clean(f"Each tap of guest {server}, which has no domain,"):
+            LOG.warning("The taps of guest %s on %s are deleted: it has no domain", server, host.name)
+            interfaces.unplug_guest(host, server, ())
+
+
+def with_files(host: Hypervisor) -> set[str]:
+    """Return the servers of which the host owns a directory.
+
+    Only the control plane knows whether they still need it.
+    """
+    owned = (path for path in host.instances_path.glob("*/") if guest_files.GuestDirectory(path).owner == host.name)
+    return {server for path in owned if ids.is_uuid_like(server := path.name.partition(".")[0])}

@@ -1,0 +1,31 @@
+"""The QEMU processes of guests, as /proc shows them, for what libvirt does not know."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from kilonova.virt.libvirt.guest import domains
+
+_START_TIME: Final = 19  # the field of /proc/PID/stat, counted from the one after the program's name
+
+
+def uptime(server: str) -> int | None:
+    """Seconds since the guest's QEMU has started on this host; None if it is not to be seen."""
+    for pid in of_guest(server):
+        with suppress(OSError):
+            ticks = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[_START_TIME])
+            return int(float(Path("/proc/uptime").read_text().split()[0]) - ticks / os.sysconf("SC_CLK_TCK"))
+    return None
+
+
+def of_guest(server: str) -> Iterator[int]:
+    """Yield the ids of a guest's QEMU processes."""
+    name = f"\0-name\0guest={domains.name(server)},".encode()
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            if name in (process / "cmdline").read_bytes():
+                yield int(process.name)

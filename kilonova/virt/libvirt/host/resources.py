@@ -1,0 +1,138 @@
+"""What a host is and has, for the protocol `Inventory`.
+
+libvirt is asked once about CPUs, memory and QEMU, so a host can be described while its libvirt restarts.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from functools import lru_cache
+from pathlib import Path
+from typing import Any, Final
+from xml.etree import ElementTree as ET
+
+from kilonova.conf.load import ConfigError
+from kilonova.core import ids
+from kilonova.virt.host import CellFacts, HostIdentity, HostState
+from kilonova.virt.libvirt.domain_xml.cpu import cpu_model
+from kilonova.virt.libvirt.domain_xml.elements import add, as_text
+from kilonova.virt.libvirt.domain_xml.machine import ARCHITECTURE
+from kilonova.virt.libvirt.host import hardware, traits
+from kilonova.virt.libvirt.host.binding import libvirt
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
+
+_NODES: Final = "7f0c2f0e-5d0b-4a57-9d55-3b1f6f1c8a42"  # the namespace of their uuids
+_QEMU_MB: Final = 64  # what an emulating QEMU takes besides the guest's memory and the translated code
+_GIB: Final = 1024**3
+
+
+@dataclass(frozen=True, slots=True)
+class _Machine:
+    identity: HostIdentity
+    vcpus: int
+    memory_mb: int
+    cells: tuple[CellFacts, ...]
+    capabilities: frozenset[str]
+    traits: Mapping[str, bool]
+
+
+def identity(host: Hypervisor) -> HostIdentity:
+    """Who the host is. Its uuid follows from its name."""
+    return _machine(host).identity
+
+
+def capabilities(host: Hypervisor) -> frozenset[str]:
+    """Return the COMPUTE_* traits of the host."""
+    return _machine(host).capabilities
+
+
+def cells(host: Hypervisor) -> tuple[CellFacts, ...]:
+    """Return the NUMA nodes of the host."""
+    return _machine(host).cells
+
+
+def overhead_mb(host: Hypervisor) -> int:
+    """MiB that emulation takes for each guest. What KVM takes is part of `reserved_host_memory_mb`, as in Nova."""
+    return _QEMU_MB + host.settings.tb_cache_size if host.settings.emulated else 0
+
+
+def state(host: Hypervisor) -> HostState:
+    """Return the sizes, devices and traits of the host."""
+    machine = _machine(host)
+    disk = shutil.disk_usage(next(filter(Path.exists, (host.instances_path, *host.instances_path.parents))))
+    local_gb = host.disk_gb or disk.total // _GIB
+    return HostState(
+        vcpus=machine.vcpus,
+        memory_mb=machine.memory_mb,
+        local_gb=local_gb,
+        free_disk_gb=min(disk.free // _GIB, local_gb),
+        traits=machine.traits,
+        cells=machine.cells,
+        devices=hardware.pci_devices(),
+        overhead_mb=overhead_mb(host) * (_guests(host) + 1) if host.settings.emulated else 0,
+        guest_overhead_mb=overhead_mb(host),
+    )
+
+
+def _guests(host: Hypervisor) -> int:
+    directories = (GuestDirectory(path) for path in host.instances_path.glob("*") if ids.is_uuid_like(path.name))
+    return sum(directory.owner == host.name for directory in directories)
+
+
+@lru_cache(maxsize=1024)
+def _machine(host: Hypervisor) -> _Machine:
+    connection, kind = host.connection.get(), host.settings.virt_type
+    of_host = ET.fromstring(connection.getCapabilities())
+    if of_host.find(f"guest/arch[@name='{ARCHITECTURE}']/domain[@type='{kind}']") is None:
+        raise ConfigError(
+            f"libvirt cannot run {ARCHITECTURE} guests with [libvirt] virt_type = {kind}. Install qemu-system-x86; "
+            "on a host without KVM, set virt_type = qemu."
+        )
+    of_domains = ET.fromstring(connection.getDomainCapabilities(None, ARCHITECTURE, "q35", kind))
+    _model, whole_mb, vcpus, *_ = connection.getInfo()
+    memory_mb = host.memory_mb or whole_mb
+    return _Machine(
+        identity=_identity(host, connection.getVersion(), hardware.cpu_info(of_host)),
+        vcpus=vcpus,
+        memory_mb=memory_mb,
+        cells=tuple(hardware.part_of(cell, memory_mb / whole_mb) for cell in hardware.cells(of_host)),
+        capabilities=traits.compute_traits(host.settings, of_domains),
+        traits=traits.cpu_traits(_guest_cpu_flags(host, of_domains)),
+    )
+
+
+def _identity(host: Hypervisor, version: int, cpu_info: Mapping[str, Any]) -> HostIdentity:
+    [booted] = re.findall(r"^btime (\d+)", Path("/proc/stat").read_text(), re.MULTILINE)
+    kinds = sorted({"qemu", host.settings.virt_type})
+    return HostIdentity(
+        host=host.name,
+        node=host.name,
+        uuid=ids.derived_uuid(_NODES, host.name),
+        hypervisor_type="QEMU",
+        hypervisor_version=version,
+        host_ip=host.settings.my_ip or host.address,
+        cpu_info=cpu_info,
+        supported_instances=tuple((arch, kind, "hvm") for arch in ("i686", ARCHITECTURE) for kind in kinds),
+        booted_at=datetime.fromtimestamp(int(booted), UTC).replace(tzinfo=None).isoformat(),
+    )
+
+
+def _guest_cpu_flags(host: Hypervisor, of_domains: ET.Element) -> set[str]:
+    """Return the flags of the guests' CPU model, with those that the host and the options add and remove."""
+    configured = cpu_model(host.settings)
+    like_host = configured.get("mode", "").startswith("host-")
+    layers = [*(of_domains.iterfind("cpu/mode[@name='host-model']") if like_host else ()), configured]
+    model = ET.Element("cpu")
+    add(model, "arch", ARCHITECTURE)
+    add(model, "model", name := layers[0].findtext("model", "qemu64"))
+    if name not in host.connection.get().getCPUModelNames(ARCHITECTURE):
+        raise ConfigError(f"[libvirt] cpu_models has {name}, which `virsh cpu-models {ARCHITECTURE}` does not list.")
+    expanded = host.connection.get().baselineCPU([as_text(model)], libvirt.VIR_CONNECT_BASELINE_CPU_EXPAND_FEATURES)
+    features = (feature for layer in (ET.fromstring(expanded), *layers) for feature in layer.iterfind("feature"))
+    policies = {feature.attrib["name"]: feature.get("policy") for feature in features}
+    return {flag for flag, policy in policies.items() if policy != "disable"}

@@ -1,0 +1,1 @@
+"""Live and cold migration of libvirt guests."""

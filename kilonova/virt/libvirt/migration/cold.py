@@ -1,0 +1,131 @@
+"""Resize and cold migration: the original of a guest and its copy (`virt.driver.Moving`).
+
+Each version has a directory with its disks, UEFI variables and TPM state. If both are in one `instances_path`, on one
+host or on shared storage, the one that is not current is set aside as `SERVER.MIGRATION.VERSION`. A copy is made and a
+version is deleted only under such a name, so the current version is complete whenever the agent is killed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from kilonova.bus.guest import Disk, GuestSpec, Version
+from kilonova.disk_images import files
+from kilonova.virt.driver import GuestFailed, GuestNotFound
+from kilonova.virt.libvirt.guest import domains, lifecycle
+from kilonova.virt.libvirt.host.binding import libvirt
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.migration import tpm, transfer
+from kilonova.virt.libvirt.migration.transfer import Origin
+from kilonova.virt.libvirt.network import interfaces
+from kilonova.virt.libvirt.storage import image_cache, shares
+from kilonova.virt.libvirt.storage.disks import require_root
+from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
+
+
+def pack(host: Hypervisor, server: str, migration: str) -> Mapping[str, Any]:
+    """See `Moving.pack`."""
+    domain = domains.get(host, server)
+    if _find(host, server, migration, "original") is None:
+        domains.stop(domain)
+        interfaces.unplug_guest(host, server, domains.record_of(domain).spec.vifs)
+        for earlier in host.other_versions(server):
+            earlier.delete()
+        tpm.stow(host, server)
+        host.directory(server).mark(_mark(migration, "original"))
+    host.directory(server).packed.touch()
+    return dict(msgspec.to_builtins(Origin.of(host, server)))
+
+
+def unpack(host: Hypervisor, guest: GuestSpec, migration: str, packed: Mapping[str, Any]) -> None:
+    """See `Moving.unpack`. After a failure, `discard` deletes what there is of the copy."""
+    origin, server = msgspec.convert(packed, Origin), guest.uuid
+    discard(host, server, migration, "copy", guest.disks)
+    if origin.host != host.name:
+        lifecycle.remove(host, server, ())  # the remains of an earlier stay
+    current, copy = host.directory(server), _aside(host, server, _mark(migration, "copy"))
+    if current.path.exists() and current.version != _mark(migration, "original"):
+        raise GuestFailed(reason="the destination has other disks of this server than those that are to be copied")
+    copy.claim(host.name)
+    copy.mark(_mark(migration, "copy"))
+    transfer.fetch(host, origin, origin.names, copy.path)
+    require_root(guest, copy)
+    if copy.root_disk.exists() and (image := image_cache.image_below(copy.root_disk)):
+        transfer.fetch_image(host, origin, image, copy.path)
+    if current.path.exists() and not current.packed.exists():
+        raise GuestFailed(reason="the resize was undone while its disks were copied")
+    _make_current(host, server, copy)
+    lifecycle.define(host, guest)
+
+
+def activate(host: Hypervisor, server: str, migration: str, version: Version) -> None:
+    """See `Moving.activate`."""
+    directory = _find(host, server, migration, version)
+    if directory is None:
+        raise GuestNotFound(server=server)
+    directory.packed.unlink(missing_ok=True)
+    _make_current(host, server, directory)
+
+
+def discard(host: Hypervisor, server: str, migration: str, version: Version, disks: Sequence[Disk]) -> None:
+    """See `Moving.discard`."""
+    directory, current = _find(host, server, migration, version), host.directory(server)
+    if directory is not None:
+        if directory == current or current.owner != host.name:  # otherwise the domain is that of the other version
+            lifecycle.dismantle(host, server, disks, keep_tpm=False)
+            shares.unmount_all(host, server)
+        (_rename_aside(host, server) if directory == current else directory).delete()
+    other = _mark(migration, "copy" if version == "original" else "original")
+    if not current.path.exists() and (aside := _aside(host, server, other)).path.exists():
+        _make_current(host, server, aside)
+    elif current.version == other:
+        _define_again(host, current)
+
+
+def _mark(migration: str, version: Version) -> str:
+    return f"{migration}.{version}"
+
+
+def _aside(host: Hypervisor, server: str, mark: str) -> GuestDirectory:
+    return host.directory(f"{server}.{mark}")
+
+
+def _find(host: Hypervisor, server: str, migration: str, version: Version) -> GuestDirectory | None:
+    """Return the directory of a version, if it is this host's."""
+    mark, current = _mark(migration, version), host.directory(server)
+    directory = current if current.version == mark else _aside(host, server, mark)
+    return directory if directory.path.exists() and directory.belongs_to(host.name) else None
+
+
+def _make_current(host: Hypervisor, server: str, directory: GuestDirectory) -> None:
+    current = host.directory(server)
+    if directory != current:
+        if current.owner == host.name:
+            _undefine(host, server)
+        if current.path.exists():
+            _rename_aside(host, server)
+        directory.path.rename(current.path)
+        files.sync(host.instances_path)
+    _define_again(host, current)
+
+
+def _rename_aside(host: Hypervisor, server: str) -> GuestDirectory:
+    current = host.directory(server)
+    return GuestDirectory(current.path.rename(_aside(host, server, current.version or "unmarked").path))
+
+
+def _undefine(host: Hypervisor, server: str) -> None:
+    """Move the definition of the current version into its directory: libvirt has only one domain for each server."""
+    if (domain := domains.find(host, server)) is not None:
+        with files.created(host.directory(server).domain_xml) as partial:
+            partial.write_text(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE), encoding="utf-8")
+    lifecycle.dismantle(host, server, ())
+
+
+def _define_again(host: Hypervisor, current: GuestDirectory) -> None:
+    if current.owner == host.name and current.domain_xml.exists():
+        host.connection.get().defineXML(current.domain_xml.read_text(encoding="utf-8"))
+        current.domain_xml.unlink()

@@ -1,0 +1,41 @@
+"""Works around a defect of QEMU before 9.0 that corrupts the memory of emulated guests in a live migration.
+
+QEMU collects changed pages 64 at a time, and then forgets to have the emulated CPU report the next write to them. The
+destination gets old content, and nothing fails. If the size of the memory is not a multiple of 64 pages, QEMU takes
+another way, which is right. libvirt rounds sizes to MiB, so the odd size is given on QEMU's command line.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+from xml.etree import ElementTree as ET
+
+from kilonova.virt.libvirt.domain_xml.elements import as_text
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+
+_FIXED_IN: Final = 9_000_000
+_QEMU: Final = "http://libvirt.org/schemas/domain/qemu/1.0"
+_COMMAND_LINE: Final = f"{{{_QEMU}}}commandline"
+_EXTRA_KIB: Final = 8  # the unit of QEMU's sizes
+_NEEDS_ROUND_SIZE: Final = ("cpu/numa", "memoryBacking", "os[@firmware='efi']", "os/loader")
+
+
+def made_reliable(host: Hypervisor, xml: str, memory_mb: int) -> str:
+    """Return the XML of a new domain, with an odd size of memory if it needs one and can have one."""
+    domain = ET.fromstring(xml)
+    if is_reliable(host, domain) or any(map(domain.findall, _NEEDS_ROUND_SIZE)):
+        return xml
+    size, line = f"{memory_mb * 1024 + _EXTRA_KIB}k", ET.SubElement(domain, _COMMAND_LINE)
+    for word in ("-m", size, "-object", f"memory-backend-ram,id=odd,size={size}", "-machine", "memory-backend=odd"):
+        ET.SubElement(line, f"{{{_QEMU}}}arg", value=word)
+    return as_text(domain)
+
+
+def is_reliable(host: Hypervisor, domain: ET.Element) -> bool:
+    """Return whether QEMU notices all writes of the guest.
+
+    If it does not, the guest must be paused while it is sent.
+    """
+    if domain.get("type") != "qemu" or domain.findall(_COMMAND_LINE):
+        return True
+    return bool(host.connection.get().getVersion() >= _FIXED_IN)

@@ -1,0 +1,190 @@
+"""Prepares both hosts for a live migration, and cleans up after it. `migration_job` sends the guest in between.
+
+From the offer to the withdrawal both hosts have a domain of the guest, so both count its memory and keep its CPUs.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Final
+from xml.etree import ElementTree as ET
+
+import msgspec
+
+from kilonova.bus.guest import Disk, GuestSpec
+from kilonova.bus.live_migration import DriverData, Plan
+from kilonova.disk_images import files, qemu_img
+from kilonova.virt.driver import GuestNotFound, GuestState, HypervisorSilent
+from kilonova.virt.libvirt import errors
+from kilonova.virt.libvirt.domain_xml.elements import as_text
+from kilonova.virt.libvirt.guest import consoles, domains, lifecycle
+from kilonova.virt.libvirt.guest.record import Record
+from kilonova.virt.libvirt.host.binding import Domain, libvirt
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.migration import live_call, transfer
+from kilonova.virt.libvirt.migration.live_state import (
+    Description,
+    Destination,
+    Incoming,
+    LocalDisk,
+    has_arrived,
+    in_post_copy,
+    kernel_id,
+    note_path,
+    post_copy_interrupted,
+    read_note,
+    write_note,
+)
+from kilonova.virt.libvirt.migration.transfer import Origin
+from kilonova.virt.libvirt.storage import image_cache
+from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
+from kilonova.virt.live_migration import CannotMigrate
+
+LOG = logging.getLogger(__name__)
+
+_POST_COPY_SECONDS: Final = 10.0  # that `land` waits for the end of post-copy, before the agent has to ask again
+
+
+def describe(host: Hypervisor, server: str) -> DriverData:
+    """See `LiveMigration.describe`."""
+    xml = domains.xml(_migratable(host, server))
+    cpu = next(map(as_text, xml.iterfind("cpu[model]")), None)
+    machine = next(xml.iterfind("os/type")).attrib["machine"]
+    disks = tuple(_local_disks(host.directory(server), xml))
+    return dict(msgspec.to_builtins(Description(Origin.of(host, server), disks, xml.attrib["type"], machine, cpu)))
+
+
+def offer(host: Hypervisor, migration: str, guest: GuestSpec, description: DriverData) -> DriverData:
+    """See `LiveMigration.offer`. The waiting domain has no local disks, so that it cannot damage shared ones."""
+    source, server, directory = msgspec.convert(description, Description), guest.uuid, host.directory(guest.uuid)
+    known = domains.find(host, server)
+    if source.origin.host == host.name or (known is not None and known.isActive()):
+        raise CannotMigrate(reason="the destination already runs a guest of this server")
+    _check_hardware(host, source)
+    lifecycle.remove(host, server, ())  # the remains of an earlier stay, or of an earlier call
+    shared = directory.path.exists()
+    if not shared:
+        directory.claim(host.name)
+    write_note(host, server, Incoming(migration))
+    if not shared:
+        _prepare_files(host, server, source)
+    domain = lifecycle.define_with(host, Record.of(guest), lifecycle.connect(host, guest))
+    made = Destination(
+        host=host.name,
+        uri=host.peer_uri,
+        address=host.address,
+        kernel=kernel_id(),
+        directory=str(directory.path),
+        shared=shared,
+        copied=() if shared else source.disks,
+        domain=domain.XMLDesc(),
+    )
+    return dict(msgspec.to_builtins(made))
+
+
+def check(host: Hypervisor, server: str, migration: str, offer: DriverData, block: bool | None) -> Plan:
+    """See `LiveMigration.check`. The hosts share their storage if this one sees the note of the other."""
+    domain, to = _migratable(host, server), msgspec.convert(offer, Destination)
+    if to.shared != (read_note(host.directory(server).migration_note(to.host), migration) is not None):
+        raise CannotMigrate(reason="the destination has disks of this server that belong to a third host")
+    if block and to.shared:
+        raise CannotMigrate(reason="block migration cannot be used with shared storage")
+    if block is False and to.copied:
+        raise CannotMigrate(reason="the hosts do not share their storage, so local disks need block migration")
+    live_call.parameters(host, domain, to)  # refuses an offer that lacks a device
+    return Plan(migration, domain.maxMemory() * 1024, tuple(disk.size for disk in to.copied), offer)
+
+
+def land(host: Hypervisor, server: str, migration: str, handover: DriverData) -> GuestState:
+    """See `LiveMigration.land`. A guest that will never get the rest of its memory is switched off."""
+    domain, note = domains.get(host, server), read_note(note_path(host, server), migration)
+    if not isinstance(note, Incoming):
+        raise GuestNotFound(server=server)
+    if not note.landed:
+        host.directory(server).claim(host.name)
+        ended = domains.wait_until(lambda: not in_post_copy(domain), _POST_COPY_SECONDS)
+        if not (ended or handover or post_copy_interrupted(domain)):  # the source is silent, and its QEMU still sends
+            raise HypervisorSilent
+        if not ended:
+            domains.stop(domain)
+        elif handover.get("ran") and domain.state() == [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_USER]:
+            domain.resume()
+        _log_figures(host, domain)
+        with suppress(OSError):  # a full disk must not fail a guest that runs
+            write_note(host, server, Incoming(migration, landed=True))
+    return domains.state(domain)
+
+
+def withdraw(host: Hypervisor, server: str, migration: str, disks: Sequence[Disk]) -> bool:
+    """See `LiveMigration.withdraw`."""
+    domain, note = domains.find(host, server), read_note(note_path(host, server), migration)
+    if note is None:
+        return True
+    if isinstance(note, Incoming):
+        if note.landed or (domain is not None and has_arrived(domain)):
+            return False
+    elif note.phase != "left" and domain is not None and domain.isActive():
+        return False
+    elif note.shared_with is not None:
+        host.directory(server).pass_on(host.name, note.shared_with)
+    lifecycle.remove(host, server, disks)
+    note_path(host, server).unlink(missing_ok=True)  # in a shared directory
+    return True
+
+
+def _migratable(host: Hypervisor, server: str) -> Domain:
+    domain = domains.get(host, server)
+    if not domain.isActive():
+        raise CannotMigrate(reason="the guest is not running")
+    xml = domains.xml(domain)
+    if xml.findall("devices/hostdev") or xml.findall("devices/interface[@type='hostdev']"):
+        raise CannotMigrate(reason="the guest has PCI devices of its host")
+    return domain
+
+
+def _local_disks(directory: GuestDirectory, xml: ET.Element) -> Iterator[LocalDisk]:
+    read_only = {target.get("dev") for target in xml.iterfind("devices/disk[readonly]/target")}
+    for path, target in domains.disk_files(xml).items():
+        if path.parent == directory.path and target not in read_only:
+            yield LocalDisk(path.name, target, qemu_img.info(path, "qcow2").virtual_size, image_cache.image_below(path))
+
+
+def _check_hardware(host: Hypervisor, source: Description) -> None:
+    """Raise CannotMigrate unless this host's QEMU has the guest's machine type and all features of its CPU."""
+    if source.virt_type != host.settings.virt_type:
+        raise CannotMigrate(reason=f"the guest needs a host with virt_type {source.virt_type}")
+    connection, hypervisor = host.connection.get(), (None, None, source.machine, source.virt_type)
+    with errors.translated(host.name, CannotMigrate):
+        connection.getDomainCapabilities(*hypervisor)
+        if source.cpu is not None:
+            connection.compareHypervisorCPU(*hypervisor, source.cpu, libvirt.VIR_CONNECT_COMPARE_CPU_FAIL_INCOMPATIBLE)
+
+
+def _prepare_files(host: Hypervisor, server: str, source: Description) -> None:
+    """Create empty disks for QEMU to fill, and fetch the files that it does not send, such as the config drive."""
+    directory, origin = host.directory(server), source.origin
+    for disk in source.disks:
+        if disk.image is not None:
+            transfer.fetch_image(host, origin, disk.image, directory.path)
+            image_cache.create_overlay(host, disk.image, directory.path / disk.name, disk.size)
+        else:
+            with files.created(directory.path / disk.name) as partial:
+                qemu_img.create(partial, "qcow2", disk.size)
+    logs = {name for name in origin.names if name.startswith(directory.console_log.name)}
+    others = set(origin.names) - logs - {disk.name for disk in source.disks}
+    transfer.fetch(host, origin, sorted(others), directory.path)
+    if directory.root_disk.name in others and (image := image_cache.image_below(directory.root_disk)):  # an ISO image
+        transfer.fetch_image(host, origin, image, directory.path)
+    try:
+        transfer.fetch(host, origin, sorted(logs), directory.path)
+    except OSError as error:  # most guests can migrate without SSH between the hosts
+        LOG.info("The console log of guest %s stays behind on %s: %s", server, origin.host, error)
+    consoles.prepare(host, server)
+
+
+def _log_figures(host: Hypervisor, domain: Domain) -> None:
+    with suppress(libvirt.libvirtError, KeyError):
+        job = domain.jobStats(libvirt.VIR_DOMAIN_JOB_STATS_COMPLETED | libvirt.VIR_DOMAIN_JOB_STATS_KEEP_COMPLETED)
+        LOG.info("Guest %s has arrived on %s with a downtime of %d ms", domain.UUIDString(), host.name, job["downtime"])

@@ -1,0 +1,86 @@
+"""Fetches the files of a guest from another host: by a local copy if both hosts see them, and otherwise over SSH."""
+
+from __future__ import annotations
+
+import logging
+import shlex
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from kilonova.core.errors import KilonovaError
+from kilonova.disk_images import files, programs
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.settings import bracketed
+from kilonova.virt.libvirt.storage import image_cache, image_cache_records
+from kilonova.virt.libvirt.storage.guest_files import IMAGE_CACHE, GuestDirectory
+
+LOG = logging.getLogger(__name__)
+
+_SSH: Final = "ssh -o BatchMode=yes -o ConnectTimeout=10 -o ServerAliveInterval=15"
+
+
+class Origin(msgspec.Struct, frozen=True):
+    """The directory of a guest on the host that it leaves. names: of the files that go with it."""
+
+    host: str
+    address: str
+    path: str
+    names: tuple[str, ...]
+
+    @classmethod
+    def of(cls, host: Hypervisor, server: str) -> Origin:
+        """Return the current version of a guest."""
+        directory = host.directory(server)
+        address = host.settings.migration_inbound_addr or host.settings.my_ip or host.address
+        return cls(host.name, address.replace("%s", host.name), str(directory.path), directory.data)
+
+
+def fetch(host: Hypervisor, origin: Origin, names: Sequence[str], into: Path) -> None:
+    """Copy files of the guest's directory, with their holes. They are on the disk afterwards. Raises OSError."""
+    _copy(host, origin, Path(origin.path), names, into)
+
+
+def fetch_image(host: Hypervisor, origin: Origin, image: str, scratch: Path) -> None:
+    """Cache the backing image of a disk: from the image service, or else from the cache of the other host."""
+    try:
+        image_cache.fetch(host, image)
+    except KilonovaError as error:
+        LOG.info("Image %s is copied from %s: %s", image, origin.host, error.text)
+        with files.locked(cached := image_cache.path_of(host, image)):
+            if not cached.exists():
+                _copy(host, origin, Path(origin.path).with_name(IMAGE_CACHE), [image], scratch)
+                image_cache_records.add(host, image)
+                (scratch / image).rename(cached)
+
+
+def _copy(host: Hypervisor, origin: Origin, folder: Path, names: Sequence[str], into: Path) -> None:
+    if not names:
+        return
+    if GuestDirectory(Path(origin.path)).owner == origin.host:  # this host sees the very directory
+        files.require_space(into / names[0], sum((folder / name).stat().st_blocks * 512 for name in names))
+        programs.run("cp", "-R", "--reflink=auto", "--remove-destination", "-t", into, *(folder / one for one in names))
+    else:
+        _TRANSPORTS[host.settings.remote_filesystem_transport](origin.address, folder, names, into)
+    for path in (*into.rglob("*"), into):
+        files.sync(path)
+
+
+def _by_ssh(address: str, folder: Path, names: Sequence[str], into: Path) -> None:
+    """With tar, because scp fills the holes of sparse files."""
+    send = shlex.join(["tar", "--create", "--sparse", "--directory", str(folder), "--", *names])
+    pipeline = f'{_SSH} -- "$0" "$1" | tar --extract --no-same-owner --directory "$2"'
+    programs.run("bash", "-o", "pipefail", "-c", pipeline, address, send, into)
+
+
+def _by_rsync(address: str, folder: Path, names: Sequence[str], into: Path) -> None:
+    sources = (f"{bracketed(address)}:{folder / name}" for name in names)
+    programs.run("rsync", "--recursive", "--sparse", "--protect-args", "--rsh", _SSH, "--", *sources, into)
+
+
+_TRANSPORTS: Final[Mapping[str, Callable[[str, Path, Sequence[str], Path], None]]] = {
+    "ssh": _by_ssh,
+    "rsync": _by_rsync,
+}

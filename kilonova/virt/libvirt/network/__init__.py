@@ -1,0 +1,1 @@
+"""Network interfaces of libvirt guests."""

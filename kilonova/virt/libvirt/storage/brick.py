@@ -1,0 +1,121 @@
+"""Volumes that become block devices of the host, through os-brick: iSCSI, Fibre Channel, NVMe over Fabrics and others.
+
+os-brick is optional, and takes a second and 40 MB to import. So it is imported at its first use.
+"""
+
+from __future__ import annotations
+
+import importlib.util
+import json
+import logging
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import cache
+from pathlib import Path
+from typing import Any, Final
+
+from kilonova.bus.guest import Disk
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.storage.drives import Drive
+from kilonova.virt.libvirt.storage.shared_connections import Use
+
+LOG = logging.getLogger(__name__)
+
+_ROOT_HELPER: Final = "sudo -n"
+_ADDRESS: Final = ("target_iqn", "target_wwn", "target_lun", "target_nqn", "nqn", "vol_uuid", "device_path")
+"""The entries of a connection that tell the old place of a migrated volume from the new one."""
+
+
+def initiators(host: Hypervisor) -> dict[str, Any]:
+    """Return the host's names for iSCSI, Fibre Channel and NVMe.
+
+    Empty without os-brick, or for a libvirt without root.
+    """
+    if host.tap_owner is not None or importlib.util.find_spec("os_brick") is None:
+        return {}
+    with _library(host) as library:
+        multipath = host.settings.volume_use_multipath
+        return dict(library.get_connector_properties(_ROOT_HELPER, host.settings.my_ip, multipath, True, host.name))
+
+
+def connect(host: Hypervisor, server: str, disk: Disk) -> Drive:
+    """Log in to the volume's target and find its device. Raises OSError."""
+    use = _use(host, server, disk)
+    with _connector(host, disk) as connector, use.opening():
+        device = connector.connect_volume(dict(disk.connection_data))
+        use.notes.write_text(json.dumps(device, default=str))
+    return Drive("volume", device["path"], type="block")
+
+
+def disconnect(host: Hypervisor, server: str, disk: Disk) -> None:
+    """Flush and remove the device, unless another guest uses it. Raises OSError."""
+    use = _use(host, server, disk)
+    with use.closing() as last:
+        if last:
+            with _connector(host, disk) as connector:
+                # Without force a device may stay, and later show the volume of another project (CVE-2023-2088).
+                connector.disconnect_volume(_data(disk, use), _device(use), force=True)
+
+
+def rescan(host: Hypervisor, server: str, disk: Disk) -> None:
+    """Have the kernel read the device's size again. Raises OSError."""
+    with _connector(host, disk) as connector:
+        connector.extend_volume(_data(disk, _use(host, server, disk)))
+
+
+def _use(host: Hypervisor, server: str, disk: Disk) -> Use:
+    address = [disk.connection_type, disk.volume_id, *map(disk.connection_data.get, _ADDRESS)]
+    return Use.of(host, json.dumps(address), server, str(disk.volume_id))
+
+
+def _device(use: Use) -> dict[str, Any] | None:
+    """What `connect_volume` has returned, if it got so far."""
+    try:
+        return dict(json.loads(use.notes.read_text()))
+    except (FileNotFoundError, ValueError):
+        return None
+
+
+def _data(disk: Disk, use: Use) -> dict[str, Any]:
+    device = _device(use)
+    return disk.connection_data | ({"device_path": device["path"]} if device else {})
+
+
+@contextmanager
+def _connector(host: Hypervisor, disk: Disk) -> Iterator[Any]:
+    with _library(host) as library:
+        yield library.InitiatorConnector.factory(
+            disk.connection_type,
+            _ROOT_HELPER,
+            use_multipath=host.settings.volume_use_multipath,
+            device_scan_attempts=host.settings.num_volume_scan_tries,
+        )
+
+
+@contextmanager
+def _library(host: Hypervisor) -> Iterator[Any]:
+    """os-brick's module `connector`. Its errors may quote passwords of targets, so users see only their class."""
+    try:
+        yield _load(host.instances_path.parent / "locks")
+    except ImportError as error:
+        raise OSError("this type of volume needs os-brick, which is not installed on the host") from error
+    except Exception as error:
+        LOG.exception("os-brick failed on %s", host.name)
+        raise OSError(f"os-brick failed with {type(error).__name__}") from error
+
+
+@cache
+def _load(locks: Path) -> Any:
+    backend = importlib.import_module("oslo_service.backend")
+    backend.register_backend_default_hook(lambda: backend.BackendType.THREADING)  # and not eventlet
+    import os_brick
+    from os_brick import privileged
+    from os_brick.initiator import connector
+    from oslo_config import cfg
+
+    os_brick.setup(cfg.CONF)
+    cfg.CONF.set_default("lock_path", str(locks), group="os_brick")
+    if os.geteuid() == 0:  # it needs no privileged helper process then
+        privileged.default.set_client_mode(False)
+    return connector

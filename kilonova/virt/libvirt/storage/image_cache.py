@@ -1,0 +1,141 @@
+"""The images that a host keeps: checked, raw, named by their ids, and never changed. Root disks are overlays on them.
+
+Several threads and hosts may share the cache. The time of a file's last change is the time of its last known use.
+Only files that are in `cache_records` are deleted.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import re
+import shutil
+import threading
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from kilonova.disk_images import checks, download, files, qemu_img
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.storage import image_cache_records
+from kilonova.virt.libvirt.storage.guest_files import IMAGE_CACHE
+
+LOG = logging.getLogger(__name__)
+
+_ID: Final = re.compile(r"[\w-]{1,64}", re.ASCII)
+_QCOW2_MAGIC: Final = b"QFI\xfb"
+_SCARCE: Final = 0.05  # with a smaller part of the disk free, unused images are not kept
+_LEAST_AGE: Final = 600  # seconds; an image that was just fetched has no overlay yet
+
+
+def path_of(host: Hypervisor, image: str) -> Path:
+    """Return the place of an image.
+
+    Raises ImageRefused for a path in place of an id, as a user may put in `kernel_id`.
+    """
+    if not _ID.fullmatch(image):
+        raise checks.ImageRefused(why=f"{image!r} is not the id of an image")
+    return host.instances_path / IMAGE_CACHE / image
+
+
+def fetch(host: Hypervisor, image: str, limit: int | None = None) -> Path:
+    """Return the file of an image, which is downloaded once. limit: the largest disk allowed, in bytes.
+
+    Raises ImageRefused, OSError, and the errors of `Sources.image`.
+    """
+    path = path_of(host, image)
+    with suppress(OSError):
+        if not path.exists() and _space_is_scarce(host):
+            remove_unused(host)
+    with files.locked(path):
+        if not path.exists():
+            image_cache_records.add(host, image)
+            with files.created(path) as partial:
+                download.to_raw(host.sources.image(image), partial, limit=limit)
+        checks.check_fits(path.stat().st_size, limit)
+        _mark_used(path)
+    return path
+
+
+def create_overlay(host: Hypervisor, image: str, path: Path, size: int | None) -> None:
+    """Create a disk with an image's content in a guest's directory. size: in bytes; None for that of the image."""
+    fetch(host, image, size)
+    with files.created(path) as partial:  # the relative name stays right when the disk moves to another host
+        qemu_img.create(partial, "qcow2", size, backing=f"../{IMAGE_CACHE}/{image}")
+
+
+def image_below(disk: Path) -> str | None:
+    """Return the id of the image on which a local disk is an overlay."""
+    backing = qemu_img.info(disk, "qcow2").backing_file
+    return Path(backing).name if backing else None
+
+
+def cache_image(host: Hypervisor, image: str) -> None:
+    """See `virt.driver.ImageCache`."""
+    fetch(host, image)
+
+
+def cached_images(host: Hypervisor) -> list[str]:
+    """See `virt.driver.ImageCache`."""
+    return [name for name in image_cache_records.names(host) if _ID.fullmatch(name) and path_of(host, name).exists()]
+
+
+def keep_clean(host: Hypervisor, closed: threading.Event) -> None:
+    """Delete the downloads that a killed agent has left, and then unused images now and then, until `closed` is set."""
+    for image in filter(_ID.fullmatch, image_cache_records.names(host)):
+        _delete_partial_files(host, image)
+    interval = host.settings.image_cache_interval
+    while interval >= 0 and not closed.wait(interval or _LEAST_AGE):
+        try:
+            remove_unused(host)
+        except OSError as error:
+            LOG.warning("Unused images stay on %s for now: %s", host.name, error)
+
+
+def _delete_partial_files(host: Hypervisor, image: str) -> None:
+    path = path_of(host, image)
+    if path.exists() and not any(path.parent.glob(f"{image}.*")):
+        return
+    with files.locked(path):  # waits for a download under way
+        for left in list(path.parent.glob(f"{image}.*")):
+            if left.suffix == files.PARTIAL and host.may_clean(f"The interrupted download {left.name}"):
+                left.unlink(missing_ok=True)
+        if not (path.exists() or host.settings.report_only):
+            image_cache_records.remove(host, image)
+
+
+def remove_unused(host: Hypervisor) -> None:
+    """Delete the images that no disk has used for the configured time. Deletes none if a disk cannot be read."""
+    if not (host.settings.remove_unused_base_images and (cached := cached_images(host))):
+        return
+    used = {image_below(disk) for disk in host.instances_path.glob("*/disk*") if _is_qcow2_disk(disk)}
+    age = max(0 if _space_is_scarce(host) else host.settings.remove_unused_original_minimum_age_seconds, _LEAST_AGE)
+    for image in cached:
+        path = path_of(host, image)
+        with files.locked(path), suppress(FileNotFoundError):
+            now = path.parent.stat().st_mtime  # the lock has just set it, by the clock of a shared file system
+            if image in used:
+                _mark_used(path)
+            elif now - path.stat().st_mtime > age and host.may_clean(f"The unused image {image}"):
+                path.unlink()
+                image_cache_records.remove(host, image)
+                LOG.info("The unused image %s was removed from the cache of %s", image, host.name)
+
+
+def _is_qcow2_disk(path: Path) -> bool:
+    """Return whether a file is a disk that can have a backing file. Config drives and some disks of Nova are raw."""
+    if path.suffix == files.PARTIAL or path.is_dir():
+        return False
+    with path.open("rb") as file:
+        return file.read(len(_QCOW2_MAGIC)) == _QCOW2_MAGIC
+
+
+def _space_is_scarce(host: Hypervisor) -> bool:
+    """No quota counts the cache, so it must not keep deleted images while guests need the space."""
+    disk = shutil.disk_usage(host.instances_path)
+    return disk.free < _SCARCE * disk.total
+
+
+def _mark_used(path: Path) -> None:
+    with suppress(PermissionError):  # libvirt may have given the file to QEMU's user
+        os.utime(path)

@@ -1,0 +1,53 @@
+"""Records which files of the image cache Kilonova has created. It deletes no others: Nova uses the same directory.
+
+INSTANCES/_base_records/files/NAME    one empty file for each such file in INSTANCES/_base
+INSTANCES/_base_records/hosts/HOST    exists when the host has recorded the files of earlier releases
+"""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Final
+
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.storage.guest_files import CACHE_RECORDS, IMAGE_CACHE
+
+_IMAGE_ID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
+
+
+def add(host: Hypervisor, name: str) -> None:
+    """Record a file, before it is created."""
+    _touch(_files(host) / name)
+
+
+def remove(host: Hypervisor, name: str) -> None:
+    """Delete the record of a file, after the file."""
+    (_files(host) / name).unlink(missing_ok=True)
+
+
+def names(host: Hypervisor) -> list[str]:
+    """Return the names of the recorded files. Some may not exist."""
+    return sorted(path.name for path in _files(host).glob("*"))
+
+
+def add_earlier_files(host: Hypervisor) -> None:
+    """Record, once for each host, the files of releases that kept no records.
+
+    These named a file by the id of its image. Nova never does: it uses a hash, `ephemeral_…` and `swap_…`.
+    """
+    done = host.instances_path / CACHE_RECORDS / "hosts" / host.name
+    if not done.exists():
+        for path in host.instances_path.glob(f"{IMAGE_CACHE}/*"):
+            if _IMAGE_ID.fullmatch(name := path.name.partition(".")[0]):
+                add(host, name)
+        _touch(done)
+
+
+def _files(host: Hypervisor) -> Path:
+    return host.instances_path / CACHE_RECORDS / "files"
+
+
+def _touch(path: Path) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.touch()

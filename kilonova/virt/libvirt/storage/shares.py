@@ -1,0 +1,61 @@
+"""Mounts shares of the shared file system service on the host. Guests get the mount points through virtiofs."""
+
+from __future__ import annotations
+
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from kilonova.bus.guest import Share
+from kilonova.virt.driver import GuestUnharmed, ShareFailed
+from kilonova.virt.libvirt import errors
+from kilonova.virt.libvirt.guest import domains
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.storage import shared_connections
+from kilonova.virt.libvirt.storage.shared_connections import Use
+
+
+def mount_point(host: Hypervisor, share: Share) -> Path:
+    """Return the directory that virtiofsd serves to the guest."""
+    return shared_connections.mount_point(host, share.export)
+
+
+def mount(host: Hypervisor, server: str, share: Share) -> None:
+    """See `virt.driver.Shares`."""
+    with _reported(host, share, "mounted"), tempfile.NamedTemporaryFile(buffering=0) as secret:
+        if share.protocol == "CEPHFS":
+            secret.write((share.key or "").encode())  # every user of the host can read a command line
+            kind, own = "ceph", [f"name={share.user}", f"secretfile={secret.name}", *host.settings.ceph_mount_options]
+        else:
+            kind, own = "nfs", [host.settings.nfs_mount_options or ""]
+        options = ",".join(filter(None, [*own, "nosuid", "nodev"]))  # guests write these files
+        shared_connections.mount(host, _use(host, server, share), share.export, "-t", kind, "-o", options)
+
+
+def unmount(host: Hypervisor, server: str, share: Share) -> None:
+    """See `virt.driver.Shares`."""
+    domain = domains.find(host, server)
+    if domain is not None and domain.isActive():
+        raise GuestUnharmed(reason="a share can only be taken from a guest that is off")
+    with _reported(host, share, "unmounted"):
+        shared_connections.unmount(_use(host, server, share))
+
+
+def unmount_all(host: Hypervisor, server: str) -> None:
+    """Unmount the shares of a guest that is being removed."""
+    for use in shared_connections.uses(host, server, "share-*"):
+        shared_connections.unmount(use)
+
+
+def _use(host: Hypervisor, server: str, share: Share) -> Use:
+    return Use.of(host, share.export, server, f"share-{share.id}")
+
+
+@contextmanager
+def _reported(host: Hypervisor, share: Share, done: str) -> Iterator[None]:
+    try:
+        yield
+    except (OSError, subprocess.SubprocessError) as error:
+        raise ShareFailed(share=share.id, done=done, host=host.name, reason=errors.reason(error)) from error

@@ -1,0 +1,80 @@
+"""Volumes that grow, or move to another place, while a guest has them."""
+
+from __future__ import annotations
+
+import logging
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from kilonova.bus.guest import Disk
+from kilonova.disk_images import qemu_img
+from kilonova.disk_images.files import GIB
+from kilonova.virt.driver import GuestFailed, GuestUnharmed
+from kilonova.virt.libvirt import errors
+from kilonova.virt.libvirt.host.binding import libvirt
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.storage import block_jobs, volumes
+from kilonova.virt.libvirt.storage.attached_volume import AttachedVolume, changing
+from kilonova.virt.libvirt.storage.drives import Drive
+
+LOG = logging.getLogger(__name__)
+
+
+def grow(host: Hypervisor, server: str, disk: Disk) -> None:
+    """See `Growing.grow`."""
+    with changing(host, server, disk.volume_id) as volume:
+        volumes.rescan(host, server, disk if disk.connection else volume.disk)
+        if volume.domain.isActive():
+            _resize(volume, disk)
+        volume.note(replace(volume.disk, size=disk.size))
+
+
+def swap(host: Hypervisor, server: str, old: Disk, new: Disk) -> None:
+    """See `Swapping.swap`."""
+    with changing(host, server, old.volume_id) as volume:
+        volume.refuse_if_suspended()
+        drive = volumes.connect(host, server, new)
+        try:
+            if volume.source != drive.source:
+                (_mirror if volume.domain.isActive() else _copy)(volume, drive)
+        except (libvirt.libvirtError, OSError, GuestUnharmed) as error:
+            if errors.connection_lost(error):
+                raise
+            block_jobs.cancel(volume.domain, volume.target)
+            if volume.source != drive.source:
+                volumes.disconnect(host, server, new)
+                raise
+    try:
+        with errors.translated(server):
+            volume.redefine(drive)
+            volumes.disconnect(host, server, old)
+    except GuestFailed as error:  # a reported failure would have the volume service delete the data in use
+        LOG.error("Guest %s uses the new volume, but its host may still have the old one: %s", server, error.text)
+
+
+def _resize(volume: AttachedVolume, disk: Disk) -> None:
+    """QEMU would also cut a disk, so a late command with an earlier size must not reach it."""
+    capacity, _allocated, _physical = volume.domain.blockInfo(volume.target)
+    is_raw_file = volume.format == "raw" and Path(volume.source).is_file()
+    size = max((disk.size or 0) * GIB, capacity, Path(volume.source).stat().st_size if is_raw_file else 0)
+    volume.domain.blockResize(volume.target, size, libvirt.VIR_DOMAIN_BLOCK_RESIZE_BYTES)
+
+
+def _mirror(volume: AttachedVolume, drive: Drive) -> None:
+    domain, target = volume.domain, volume.target
+    block_jobs.cancel(domain, target)  # that of an agent that was killed
+    flags = libvirt.VIR_DOMAIN_BLOCK_COPY_REUSE_EXT | libvirt.VIR_DOMAIN_BLOCK_COPY_TRANSIENT_JOB
+    domain.blockCopy(target, volume.xml_of(drive), flags=flags)
+    block_jobs.wait_until_ready(domain, target)
+    block_jobs.pivot(domain, target)
+    if volume.source != drive.source:
+        raise GuestUnharmed(reason="QEMU has not switched to the new volume")
+
+
+def _copy(volume: AttachedVolume, drive: Drive) -> None:
+    source, target = Path(volume.source), Path(drive.source)
+    if not (source.is_absolute() and target.is_absolute()):
+        raise GuestUnharmed(reason="a network volume can only be copied while its guest runs")
+    qemu_img.run("convert", "-n", "-t", "writeback", "-f", volume.format, "-O", drive.format, source, target)
+    volume.redefine(drive)

@@ -1,0 +1,144 @@
+"""Snapshots of volumes that are chains of qcow2 files, for Cinder's NFS driver. QEMU or qemu-img changes the chain."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from xml.etree import ElementTree as ET
+
+from msgspec.structs import replace
+
+from kilonova.disk_images import files, qemu_img
+from kilonova.virt.driver import GuestUnharmed
+from kilonova.virt.libvirt.guest import domains, guest_agent
+from kilonova.virt.libvirt.host.binding import libvirt
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.storage import block_jobs
+from kilonova.virt.libvirt.storage.attached_volume import AttachedVolume, changing
+from kilonova.virt.libvirt.storage.drives import Drive
+
+_Chain = dict[Path, str]
+"""The files of a volume with their formats, beginning with the one that the guest writes to."""
+
+
+def take_snapshot(host: Hypervisor, server: str, volume: str, file: str) -> None:
+    """See `VolumeSnapshots.take_snapshot`."""
+    with changing(host, server, volume) as attached:
+        top, new = _top(attached), _beside(attached, file)
+        if new != top:
+            if not new.exists():
+                with files.created(new) as partial:
+                    size = qemu_img.info(top, attached.format).virtual_size
+                    qemu_img.run(
+                        "create", "-qu", "-f", "qcow2", "-b", top.name, "-F", attached.format, partial, str(size)
+                    )
+            if list(_chain(new, "qcow2"))[1:2] != [top]:
+                raise GuestUnharmed(reason=f"{file} is no overlay on the file that the guest writes to")
+            if attached.domain.isActive():
+                _switch(attached, new)
+        _writes_to(attached, new, "qcow2")
+
+
+def merge_snapshot(host: Hypervisor, server: str, volume: str, file: str | None, into: str | None) -> None:
+    """See `VolumeSnapshots.merge_snapshot`. Cinder names the file that stays below the guest's as `file` alone."""
+    with changing(host, server, volume) as attached:
+        block_jobs.cancel(attached.domain, attached.target)  # that of an agent that was killed
+        chain, name = _chain(_top(attached), attached.format), into or file
+        base = _beside(attached, name) if name else None
+        if base is not None and base not in chain:
+            raise GuestUnharmed(reason=f"{name} is no file of volume {volume}")
+        if base is not None and file and into:
+            _commit(attached, chain, _beside(attached, file), base)
+        else:
+            _pull(attached, chain, base)
+        _writes_to(attached, _top(attached), attached.format)
+
+
+def _switch(volume: AttachedVolume, new: Path) -> None:
+    snapshot = ET.Element("domainsnapshot")
+    disks, own = ET.SubElement(snapshot, "disks"), volume.target
+    for target in domains.xml(volume.domain).iterfind("devices/disk/target"):
+        name = target.attrib["dev"]
+        disk = ET.SubElement(disks, "disk", name=name, snapshot="external" if name == own else "no")
+        if name == own:
+            ET.SubElement(disk, "driver", type="qcow2")
+            ET.SubElement(disk, "source", file=str(new))
+    flags = libvirt.VIR_DOMAIN_SNAPSHOT_CREATE_DISK_ONLY | libvirt.VIR_DOMAIN_SNAPSHOT_CREATE_NO_METADATA
+    flags |= libvirt.VIR_DOMAIN_SNAPSHOT_CREATE_REUSE_EXT
+    with guest_agent.frozen(volume.domain):
+        volume.domain.snapshotCreateXML(ET.tostring(snapshot, encoding="unicode"), flags)
+
+
+def _commit(volume: AttachedVolume, chain: _Chain, file: Path, base: Path) -> None:
+    """Write a file into the one below it, and take it out of the chain."""
+    if file not in chain:
+        return
+    order, domain, target = list(chain), volume.domain, volume.target
+    place = order.index(file)
+    if order.index(base) != place + 1:
+        raise GuestUnharmed(reason=f"{base.name} is not the file below {file.name}")
+    if not domain.isActive():
+        qemu_img.run("commit", "-qd", "-f", "qcow2", file)
+        if place:
+            qemu_img.run("rebase", "-u", "-f", "qcow2", "-b", base.name, "-F", chain[base], order[place - 1])
+        else:
+            _writes_to(volume, base, chain[base])
+    elif place:
+        domain.blockCommit(target, str(base), str(file), 0, libvirt.VIR_DOMAIN_BLOCK_COMMIT_RELATIVE)
+        block_jobs.wait_until_ended(domain, target)
+    else:
+        domain.blockCommit(target, str(base), None, 0, libvirt.VIR_DOMAIN_BLOCK_COMMIT_ACTIVE)
+        block_jobs.wait_until_ready(domain, target)
+        block_jobs.pivot(domain, target)
+    _check_gone(volume, file)
+
+
+def _pull(volume: AttachedVolume, chain: _Chain, base: Path | None) -> None:
+    """Copy the files above a base, or all files, into the one that the guest writes to."""
+    order = list(chain)
+    between = order[1 : order.index(base) if base else None]
+    if not between:
+        return
+    if volume.domain.isActive():
+        flags = libvirt.VIR_DOMAIN_BLOCK_REBASE_RELATIVE if base else 0
+        volume.domain.blockRebase(volume.target, str(base) if base else None, 0, flags)
+        block_jobs.wait_until_ended(volume.domain, volume.target)
+    else:
+        below = ("-b", base.name, "-F", chain[base]) if base else ("-b", "")
+        qemu_img.run("rebase", "-f", "qcow2", *below, order[0])
+    _check_gone(volume, between[0])
+
+
+def _check_gone(volume: AttachedVolume, file: Path) -> None:
+    """The volume service deletes the file when it hears of a success."""
+    if file in _chain(_top(volume), volume.format):
+        raise GuestUnharmed(reason=f"QEMU could not merge {file.name}")
+
+
+def _chain(path: Path, format: str) -> _Chain:
+    chain = {path: format}
+    while (info := qemu_img.info(path, format)).backing_file:
+        below, format = path.parent / info.backing_file, info.backing_format or "raw"
+        if below.parent != path.parent or below in chain:
+            raise GuestUnharmed(reason=f"{path.name} names a backing file that is not of its volume")
+        path, chain[below] = below, format
+    return chain
+
+
+def _top(volume: AttachedVolume) -> Path:
+    volume.refuse_if_suspended()
+    path = Path(volume.source)
+    if not (path.is_absolute() and path.is_file()):
+        raise GuestUnharmed(reason=f"volume {volume.disk.volume_id} is not a file")
+    return path
+
+
+def _beside(volume: AttachedVolume, name: str) -> Path:
+    if "/" in name or name.startswith("."):
+        raise GuestUnharmed(reason=f"{name!r} is not the name of a file beside the volume")
+    return _top(volume).with_name(name)
+
+
+def _writes_to(volume: AttachedVolume, path: Path, format: str) -> None:
+    data = volume.disk.connection_data | {"name": path.name, "device_path": str(path), "format": format}
+    disk = replace(volume.disk, connection=(volume.disk.connection or {}) | {"data": data})
+    volume.redefine(Drive("volume", str(path), format, disk))

@@ -1,0 +1,111 @@
+"""Connects volumes to a host, by the `driver_volume_type` of their connection. Formats are stated, never probed."""
+
+from __future__ import annotations
+
+import platform
+import shlex
+import sys
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Final
+
+from kilonova.bus.guest import Disk
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.storage import brick, shared_connections
+from kilonova.virt.libvirt.storage.drives import Drive
+from kilonova.virt.libvirt.storage.shared_connections import Use
+
+
+def _nothing(host: Hypervisor, server: str, disk: Disk) -> None:
+    """The host keeps no state for such a volume."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Transport:
+    """How a host reaches one type of volumes. Each function can be repeated."""
+
+    connect: Callable[[Hypervisor, str, Disk], Drive]
+    disconnect: Callable[[Hypervisor, str, Disk], None] = _nothing
+    rescan: Callable[[Hypervisor, str, Disk], None] = _nothing
+
+
+def connector(host: Hypervisor) -> dict[str, Any]:
+    """See `virt.driver.Inventory`."""
+    own = {"host": host.name, "ip": host.settings.my_ip, "platform": platform.machine(), "os_type": sys.platform}
+    return own | {"multipath": False} | brick.initiators(host)
+
+
+def connect(host: Hypervisor, server: str, disk: Disk) -> Drive:
+    """Make a volume reachable for a guest. Raises OSError and SubprocessError."""
+    if not disk.connection:
+        raise OSError(f"volume {disk.volume_id} has no connection")
+    if disk.connection_data.get("encrypted"):
+        raise OSError(f"volume {disk.volume_id} is encrypted, which this driver does not support")
+    return replace(
+        _transport(disk).connect(host, server, disk),
+        disk=disk,
+        read_only=disk.connection_data.get("access_mode") == "ro",
+        shareable=bool(disk.connection.get("multiattach")),
+    )
+
+
+def disconnect(host: Hypervisor, server: str, disk: Disk) -> None:
+    """End a guest's use of a volume. The host stays connected while other guests need it."""
+    if disk.connection:
+        _transport(disk).disconnect(host, server, disk)
+
+
+def rescan(host: Hypervisor, server: str, disk: Disk) -> None:
+    """Have the host notice that a volume has grown."""
+    _transport(disk).rescan(host, server, disk)
+
+
+def _local(host: Hypervisor, server: str, disk: Disk) -> Drive:
+    path = Path(disk.connection_data["device_path"])
+    return Drive("volume", str(path), _format(disk), type="block" if path.is_block_device() else "file")
+
+
+def _rbd(host: Hypervisor, server: str, disk: Disk) -> Drive:
+    """QEMU talks to Ceph itself. The operator has stored the key as a secret of libvirt."""
+    data, auth = disk.connection_data, None
+    secret = data.get("secret_uuid") or host.settings.rbd_secret_uuid
+    if data.get("auth_enabled") or secret:
+        user = data.get("auth_username") or host.settings.rbd_user
+        if not (user and secret):
+            raise OSError("Ceph needs a user and a secret: set rbd_user and rbd_secret_uuid")
+        auth = (user, "ceph", secret)
+    monitors = tuple(zip(data.get("hosts") or (), map(str, data.get("ports") or ()), strict=False))
+    return Drive("volume", data["name"], type="network", protocol="rbd", hosts=monitors, auth=auth)
+
+
+def _mount_nfs(host: Hypervisor, server: str, disk: Disk) -> Drive:
+    data, configured = disk.connection_data, host.settings.nfs_mount_options
+    options = [*(("-o", configured) if configured else ()), *shlex.split(data.get("options") or "")]
+    point = shared_connections.mount(host, _nfs_use(host, server, disk), data["export"], "-t", "nfs", *options)
+    return Drive("volume", str(point / data["name"]), _format(disk))
+
+
+def _unmount_nfs(host: Hypervisor, server: str, disk: Disk) -> None:
+    shared_connections.unmount(_nfs_use(host, server, disk))
+
+
+def _nfs_use(host: Hypervisor, server: str, disk: Disk) -> Use:
+    data = disk.connection_data
+    return Use.of(host, data["export"], server, data["name"].partition(".")[0])  # a snapshot adds a suffix to the name
+
+
+def _format(disk: Disk) -> str:
+    return "qcow2" if disk.connection_data.get("format") == "qcow2" else "raw"
+
+
+_TRANSPORTS: Final = {
+    "local": _Transport(_local),
+    "rbd": _Transport(_rbd),
+    "nfs": _Transport(_mount_nfs, _unmount_nfs),
+}
+_OS_BRICK: Final = _Transport(brick.connect, brick.disconnect, brick.rescan)
+
+
+def _transport(disk: Disk) -> _Transport:
+    return _TRANSPORTS.get(disk.connection_type, _OS_BRICK)

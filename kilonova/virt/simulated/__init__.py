@@ -1,0 +1,1 @@
+"""The simulated hypervisor driver, which tracks guests without running them."""

@@ -1,0 +1,479 @@
+"""Hypervisors that keep books and run nothing: thousands of hosts in one process, for trying and testing a cloud.
+
+Implements every protocol of `virt.driver`, with sizes, delays and failures as configured. Guests live in a file of
+their own (`simulated_store`), so they survive the agent; another process can have something happen to them there.
+It must not know workflows, tickets or the control plane.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, Final
+
+import msgspec
+
+from kilonova.bus.consoles import ConsoleAddress, ConsoleKind
+from kilonova.bus.diagnostics import Diagnostics
+from kilonova.bus.guest import Disk, GuestSpec, Image, Share, Version
+from kilonova.bus.live_migration import DriverData, Phase, Plan, Progress
+from kilonova.core import clock, ids, states, threads, turns
+from kilonova.core.errors import TryAgain
+from kilonova.virt.driver import (
+    Changed,
+    ConsoleUnavailable,
+    Device,
+    GuestFailed,
+    GuestNotFound,
+    GuestNotRunning,
+    GuestOff,
+    GuestState,
+    GuestUnharmed,
+    HostUnknown,
+    Keep,
+    PowerTarget,
+    ShareFailed,
+    Sources,
+)
+from kilonova.virt.host import Held, HostIdentity, HostState, Usage
+from kilonova.virt.live_migration import Intervention
+from kilonova.virt.simulated import cold_migration, snapshots
+from kilonova.virt.simulated import hardware as simulated_hardware
+from kilonova.virt.simulated.boot_log import boot_log
+from kilonova.virt.simulated.console_server import KINDS as CONSOLE_KINDS
+from kilonova.virt.simulated.console_server import ConsoleServer
+from kilonova.virt.simulated.diagnostics import diagnostics
+from kilonova.virt.simulated.faults import FaultPlan
+from kilonova.virt.simulated.live_migration import SimulatedMigrations
+from kilonova.virt.simulated.settings import SimulatedSettings, host_names
+from kilonova.virt.simulated.shell import Shell
+from kilonova.virt.simulated.store import Guest, GuestStore, Incident
+
+LOG = logging.getLogger(__name__)
+
+_NAMESPACE = "7b1f4c0e-52a4-5f0f-9f3c-0d5a6a2f6f11"  # node uuids derive from it and the host's name; never change it
+_CPU_INFO: dict[str, Any] = {
+    "arch": "x86_64",
+    "model": "simulated",
+    "vendor": "Kilonova",
+    "topology": {"cells": 1, "sockets": 2, "cores": 8, "threads": 2},
+    "features": [],
+}
+_RUNS = tuple(("x86_64", kind, "hvm") for kind in ("fake", "qemu", "kvm"))
+_CAPABILITIES = frozenset({
+    "COMPUTE_ACCELERATORS", "COMPUTE_DEVICE_TAGGING", "COMPUTE_IMAGE_TYPE_AKI", "COMPUTE_IMAGE_TYPE_AMI",
+    "COMPUTE_IMAGE_TYPE_ARI", "COMPUTE_IMAGE_TYPE_ISO", "COMPUTE_IMAGE_TYPE_QCOW2", "COMPUTE_IMAGE_TYPE_RAW",
+    "COMPUTE_MEM_BACKING_FILE",
+    "COMPUTE_NET_ATTACH_INTERFACE", "COMPUTE_NET_ATTACH_INTERFACE_WITH_TAG", "COMPUTE_NET_VIF_MODEL_VIRTIO",
+    "COMPUTE_RESCUE_BFV",
+    "COMPUTE_STORAGE_BUS_VIRTIO", "COMPUTE_STORAGE_VIRTIO_FS", "COMPUTE_VOLUME_ATTACH",
+    "COMPUTE_VOLUME_ATTACH_WITH_TAG", "COMPUTE_VOLUME_EXTEND", "COMPUTE_VOLUME_MULTI_ATTACH",
+})  # fmt: skip
+
+_WITH_CELLS = frozenset({"COMPUTE_SOCKET_PCI_NUMA_AFFINITY"})
+_DEFAULTS = SimulatedSettings()
+_OFF = frozenset({states.SHUTDOWN, states.CRASHED, states.NOSTATE})
+_LOOK_EACH: Final = 0.2  # seconds between looks for incidents that another process has ordered
+
+
+@dataclass(frozen=True, slots=True)
+class _Reached:
+    """A power state: its number, and whether a guest that is off can get there."""
+
+    number: int
+    from_off: bool
+
+
+_TARGETS: Mapping[str, _Reached] = {
+    "running": _Reached(states.RUNNING, True),
+    "paused": _Reached(states.POWER_PAUSED, False),
+    "suspended": _Reached(states.POWER_SUSPENDED, False),
+    "shutdown": _Reached(states.SHUTDOWN, True),
+    "reboot-soft": _Reached(states.RUNNING, True),
+}
+
+
+class SimulatedDriver:
+    """All hosts of one process. `path` is the file of the guests, made when it is not there.
+
+    sources: for config drives and snapshots; without, guests have neither.
+    """
+
+    name = "simulated"
+
+    def __init__(
+        self,
+        path: str,
+        hosts: int | None = None,
+        settings: SimulatedSettings = _DEFAULTS,
+        sources: Sources | None = None,
+    ) -> None:
+        self._settings = settings if hosts is None else replace(settings, hosts=hosts)
+        self._hosts = dict.fromkeys(host_names(self._settings.hosts, self._settings.prefix))
+        self._faults = FaultPlan(self._settings.faults)
+        self._store = GuestStore(path, self._settings.synchronous)
+        self._sources = sources
+        self.quick = self._settings.delays.none
+        hardware, sizes = self._settings.hardware, self._settings.sizes
+        cells = simulated_hardware.cells(hardware, sizes.vcpus, sizes.memory_mb)
+        devices = simulated_hardware.devices(hardware)
+        self._state = HostState(sizes.vcpus, sizes.memory_mb, sizes.local_gb, cells=cells, devices=devices)
+        self._consoles = ConsoleServer(self._settings.consoles.listen, self._open_shell)
+        self._migrations = SimulatedMigrations(self._store, self._settings.link, self._faults.check)
+        self.look_each = _LOOK_EACH
+        self._closing = threading.Event()
+        self._watcher: threading.Thread | None = None
+
+    def capabilities(self) -> frozenset[str]:
+        return _CAPABILITIES | _WITH_CELLS if self._state.cells else _CAPABILITIES
+
+    def end_delays(self) -> None:
+        """Let the calls that are under way finish at once, because the driver is about to be closed."""
+        self._closing.set()
+
+    def close(self) -> None:
+        self._closing.set()
+        if self._watcher is not None:
+            self._watcher.join(5)
+        self._consoles.close()
+        self._store.close()
+
+    # -- inventory
+
+    def hosts(self) -> Sequence[str]:
+        return tuple(self._hosts)
+
+    def identity(self, host: str) -> HostIdentity:
+        self._check(host)
+        return HostIdentity(
+            host=host,
+            node=host,
+            uuid=ids.derived_uuid(_NAMESPACE, host),
+            hypervisor_type="fake",
+            hypervisor_version=1000,
+            host_ip=self._settings.host_ip,
+            cpu_info=_CPU_INFO,
+            supported_instances=_RUNS,
+            booted_at=self._store.created_at,
+        )
+
+    def state(self, host: str) -> HostState:
+        self._check(host)
+        return self._state
+
+    def connector(self, host: str) -> Mapping[str, Any]:
+        self._check(host)
+        return {
+            "host": host,
+            "ip": self._settings.host_ip or "127.0.0.1",
+            "initiator": f"iqn.2026-11.kilonova:{host}",
+            "nqn": f"nqn.2014-08.org.nvmexpress:uuid:{ids.derived_uuid(_NAMESPACE, host)}",
+            "multipath": False,
+        }
+
+    def usage(self, hosts: Iterable[str]) -> Mapping[str, Usage]:
+        return self._store.usage(hosts)
+
+    def held(self, hosts: Iterable[str]) -> Mapping[str, Sequence[Held]]:
+        return self._store.held(hosts)
+
+    # -- lifecycle
+
+    def start(self, host: str, guest: GuestSpec, *, paused: bool = False) -> GuestState:
+        self._begin("spawn", host, self._settings.delays.spawn)
+        known = self._store.get(host, guest.uuid)
+        if known is not None and known.power_state not in _OFF:
+            return _state(known)
+        return self._boot(host, guest, known, paused=paused)
+
+    def _boot(
+        self, host: str, guest: GuestSpec, known: Guest | None, *, paused: bool = False, rescue: str | None = None
+    ) -> GuestState:
+        if guest.config_drive and self._sources is not None:
+            self._sources.config_drive(guest)
+        if not {share.id for share in guest.shares} <= self._store.mounted(host, guest.uuid):
+            raise GuestFailed(reason="a share of the guest is not mounted")
+        boots = known.boots if known is not None else self._store.boots_of_kept_disks(host, guest.uuid)
+        boots = boots or snapshots.boots_in(self._sources, guest.image)
+        spec = msgspec.structs.replace(guest, admin_password=None)
+        started = Guest(host, spec, states.POWER_PAUSED if paused else states.RUNNING, boots + 1, _now())
+        self._store.put(started, rescue)
+        return _state(started)
+
+    def remove(self, host: str, server: str, disks: Sequence[Disk], *, keep: Keep = "nothing") -> None:
+        self._begin("destroy", host, self._settings.delays.destroy)
+        self._store.remove(host, server, keep_disks=keep in ("root", "all"))
+
+    def power(self, host: str, server: str, state: PowerTarget, timeout: int) -> GuestState:
+        delay = min(self._settings.delays.power, float(timeout))
+        boots = self._guest(host, server).boots if delay else None
+        self._begin("power", host, delay)
+        guest = self._guest(host, server)
+        if boots not in (None, guest.boots):  # it was started anew in the meantime, which is the last word
+            return _state(guest)
+        target = _TARGETS[state]
+        off = guest.power_state in _OFF
+        if off and not target.from_off:
+            raise GuestNotRunning(server=server, state=state)
+        starts = state == "reboot-soft" or (off and target.number == states.RUNNING)
+        if starts:
+            guest = replace(guest, boots=guest.boots + 1, started_at=_now())
+        if starts or guest.power_state != target.number:
+            guest = replace(guest, power_state=target.number)
+            self._store.change(guest)
+        return _state(guest)
+
+    def guest(self, host: str, server: str) -> GuestState:
+        return _state(self._guest(host, server))
+
+    def guests(self, host: str) -> Sequence[GuestState]:
+        self._check(host)
+        return [_state(guest) for guest in self._store.on(host)]
+
+    # -- resize and cold migration
+
+    def pack(self, host: str, server: str, migration: str) -> Mapping[str, Any]:
+        self._begin("pack", host, 0.0)
+        return cold_migration.pack(self._store, self._guest(host, server), migration)
+
+    def unpack(self, host: str, guest: GuestSpec, migration: str, packed: Mapping[str, Any]) -> None:
+        self._begin("unpack", host, self._settings.delays.disk)
+        cold_migration.unpack(self._store, host, guest, migration, packed)
+
+    def activate(self, host: str, server: str, migration: str, version: Version) -> None:
+        cold_migration.activate(self._store, host, server, migration, version)
+
+    def discard(self, host: str, server: str, migration: str, version: Version, disks: Sequence[Disk]) -> None:
+        cold_migration.discard(self._store, host, server, migration, version)
+
+    # -- rescue
+
+    def rescue(self, host: str, guest: GuestSpec, with_image: Image, device: str | None, bus: str | None) -> GuestState:
+        self._begin("rescue", host, self._settings.delays.spawn)
+        known = self._store.get(host, guest.uuid)
+        if known is not None and self._store.rescue_image(host, guest.uuid) == with_image.id:
+            return _state(known)
+        return self._boot(host, guest, known, rescue=with_image.id)
+
+    def unrescue(self, host: str, guest: GuestSpec) -> GuestState:
+        self._begin("rescue", host, self._settings.delays.spawn)
+        known = self._guest(host, guest.uuid)
+        if self._store.rescue_image(host, guest.uuid) is None:
+            return _state(known)
+        return self._boot(host, guest, known)
+
+    # -- snapshots
+
+    def snapshot(self, host: str, server: str, image: str) -> None:
+        self._begin("snapshot", host, self._settings.delays.snapshot)
+        snapshots.upload(self._sources, self._guest(host, server), image)
+
+    def quiesce(self, host: str, server: str, on: bool) -> None:
+        self._begin("order", host, 0.0)
+        snapshots.quiesce(self._store, self._guest(host, server), on)
+
+    # -- orders to the guest's system
+
+    def set_password(self, host: str, server: str, password: str) -> None:
+        self._tell(host, server, "the administrator's password was changed")
+
+    def crash_dump(self, host: str, server: str) -> None:
+        self._tell(host, server, "NMI received: the kernel has written a crash dump")
+
+    def _tell(self, host: str, server: str, line: str) -> None:
+        """Give a guest that is on an order. line: what it writes on its console then."""
+        self._begin("order", host, 0.0)
+        if self._guest(host, server).power_state in _OFF:
+            raise GuestUnharmed(reason=f"guest {server} is not running")
+        self._store.write_line(host, server, line)
+
+    # -- shares
+
+    def mount(self, host: str, server: str, share: Share) -> None:
+        self._change_mount(host, share, "mounted")
+        self._store.mount(host, server, share.id)
+
+    def unmount(self, host: str, server: str, share: Share) -> None:
+        self._check(host)
+        known = self._store.get(host, server)
+        if known is not None and known.power_state not in _OFF and share.id in self._store.mounted(host, server):
+            raise GuestUnharmed(reason=f"guest {server} is not off and uses share {share.id}")
+        self._change_mount(host, share, "unmounted")
+        self._store.unmount(host, server, share.id)
+
+    def _change_mount(self, host: str, share: Share, done: str) -> None:
+        try:
+            self._begin("share", host, 0.0)
+        except GuestFailed as error:
+            raise ShareFailed(share=share.id, done=done, host=host, reason=error.text) from error
+
+    # -- images
+
+    def cache_image(self, host: str, image: str) -> None:
+        self._check(host)
+        self._store.add_image(host, image)
+
+    def cached_images(self, host: str) -> Collection[str]:
+        self._check(host)
+        return self._store.images_on(host)
+
+    # -- devices, console
+
+    def attach(self, host: str, server: str, device: Device) -> None:
+        self._change(host, server, device, present=True)
+
+    def detach(self, host: str, server: str, device: Device, timeout: int) -> None:
+        self._change(host, server, device, present=False)
+
+    def _change(self, host: str, server: str, device: Device, *, present: bool) -> None:
+        if isinstance(device, Disk):
+            self._begin("disk", host, self._settings.delays.disk)
+            guest = self._guest(host, server)
+            disks = tuple(disk for disk in guest.spec.disks if disk.volume_id != device.volume_id)
+            spec = msgspec.structs.replace(guest.spec, disks=(*disks, device) if present else disks)
+        else:
+            self._begin("vif", host, 0.0)
+            guest = self._guest(host, server)
+            vifs = tuple(vif for vif in guest.spec.vifs if vif.id != device.id)
+            spec = msgspec.structs.replace(guest.spec, vifs=(*vifs, device) if present else vifs)
+        self._store.change(replace(guest, spec=spec))
+
+    def grow(self, host: str, server: str, disk: Disk) -> None:
+        self._change_disk(host, server, disk.volume_id, lambda known: msgspec.structs.replace(known, size=disk.size))
+
+    def swap(self, host: str, server: str, old: Disk, new: Disk) -> None:
+        if not any(disk.connection == new.connection for disk in self._guest(host, server).spec.disks):
+            self._change_disk(host, server, old.volume_id, lambda known: new)
+
+    def take_snapshot(self, host: str, server: str, volume: str, file: str) -> None:
+        self._write_to(host, server, volume, lambda _now: file)
+
+    def merge_snapshot(self, host: str, server: str, volume: str, file: str | None, into: str | None) -> None:
+        self._write_to(host, server, volume, lambda now: into if now == file else now)
+
+    def _write_to(self, host: str, server: str, volume: str, chosen: Callable[[str | None], str | None]) -> None:
+        """Have the guest write to the file `chosen(the present one)` of a volume."""
+
+        def written(disk: Disk) -> Disk:
+            connection = disk.connection or {}
+            data = connection.get("data", {})
+            return msgspec.structs.replace(
+                disk, connection=connection | {"data": data | {"name": chosen(data.get("name"))}}
+            )
+
+        self._change_disk(host, server, volume, written)
+
+    def _change_disk(self, host: str, server: str, volume: str | None, changed: Callable[[Disk], Disk]) -> None:
+        self._begin("disk", host, self._settings.delays.disk)
+        guest = self._guest(host, server)
+        disk = next((disk for disk in guest.spec.disks if disk.volume_id == volume), None)
+        if disk is None:
+            raise GuestUnharmed(reason=f"it has no volume {volume}")
+        disks = tuple(changed(one) if one is disk else one for one in guest.spec.disks)
+        self._store.change(replace(guest, spec=msgspec.structs.replace(guest.spec, disks=disks)))
+
+    def console_output(self, host: str, server: str) -> str:
+        self._begin("console", host, 0.0)
+        guest = self._guest(host, server)
+        log = boot_log(guest.spec, guest.boots, guest.started_at, self._store.rescue_image(host, server))
+        return log + "".join(f"{line}\n" for line in self._store.written_lines(host, server))
+
+    def console_address(self, host: str, server: str, kind: ConsoleKind) -> ConsoleAddress:
+        if kind not in CONSOLE_KINDS:
+            raise ConsoleUnavailable(type=kind)
+        if self._guest(host, server).power_state in _OFF:
+            raise GuestOff(server=server)
+        address = getattr(self._settings.consoles, kind)
+        return ConsoleAddress(address, self._consoles.port(), path=self._consoles.path(host, server, kind))
+
+    def _open_shell(self, host: str, server: str) -> Shell | None:
+        guest = self._store.get(host, server)
+        if guest is None or guest.power_state in _OFF:
+            return None
+        off = Incident(server, states.SHUTDOWN, "shut down by the guest")
+        return Shell(guest, self._store.rescue_image(host, server), partial(self._store.order, off))
+
+    def diagnostics(self, host: str, server: str) -> Diagnostics:
+        return diagnostics(self._guest(host, server))
+
+    # -- live migration
+
+    def describe(self, host: str, server: str) -> DriverData:
+        self._guest(host, server)
+        return {}  # its spec says all about a simulated guest
+
+    def offer(self, host: str, migration: str, guest: GuestSpec, description: DriverData) -> DriverData:
+        self._begin("offer", host, 0.0)
+        return self._migrations.offer(host, migration, guest)
+
+    def check(self, host: str, server: str, migration: str, offer: DriverData, block: bool | None) -> Plan:
+        return self._migrations.check(self._guest(host, server), migration, offer, block)
+
+    def migrate(self, host: str, server: str, plan: Plan) -> Progress:
+        return self._migrations.migrate(self._guest(host, server), plan)
+
+    def outgoing(self, host: str) -> Mapping[str, Phase]:
+        return self._migrations.outgoing(host)
+
+    def steer(self, host: str, server: str, migration: str, how: Intervention) -> None:
+        self._migrations.steer(self._guest(host, server), migration, how)
+
+    def land(self, host: str, server: str, migration: str, handover: DriverData) -> GuestState:
+        self._begin("land", host, 0.0)
+        return _state(self._migrations.land(self._guest(host, server), migration, handover))
+
+    def withdraw(self, host: str, server: str, migration: str, disks: Sequence[Disk]) -> bool:
+        return self._migrations.withdraw(host, server, migration)
+
+    # -- incidents
+
+    def watch(self, changed: Changed) -> None:
+        self._watcher = threads.start("simulated-guests", partial(self._watch, changed))
+
+    def _watch(self, changed: Changed) -> None:
+        while not self._closing.wait(self.look_each):
+            try:
+                for number, incident in self._store.ordered():
+                    self._happen(incident, changed)
+                    self._store.settle(number)
+            except TryAgain as error:
+                LOG.debug("Incidents of simulated guests wait: %s", error.text)
+
+    def _happen(self, incident: Incident, changed: Changed) -> None:
+        for host in self._store.hosts_of(incident.server):
+            guest = self._store.get(host, incident.server)
+            if host in self._hosts and guest is not None and guest.power_state not in _OFF:
+                guest = replace(guest, power_state=incident.power_state)
+                self._store.change(guest)
+                changed(host, _state(guest), incident.reason)
+
+    # -- common to all commands
+
+    def _begin(self, command: str, host: str, delay: float) -> None:
+        self._check(host)
+        if delay:
+            with turns.interrupted():
+                clock.sleep_unless(self._closing, delay)
+        self._faults.check(command, host)
+
+    def _check(self, host: str) -> None:
+        if host not in self._hosts:
+            raise HostUnknown(host=host)
+
+    def _guest(self, host: str, server: str) -> Guest:
+        self._check(host)
+        found = self._store.get(host, server)
+        if found is None:
+            raise GuestNotFound(server=server, host=host)
+        return found
+
+
+def _state(guest: Guest) -> GuestState:
+    return GuestState(guest.spec.uuid, guest.spec.name, guest.power_state)
+
+
+def _now() -> str:
+    return str(clock.raw(clock.utcnow()))

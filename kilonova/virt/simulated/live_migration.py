@@ -1,0 +1,206 @@
+"""Live migration between simulated hypervisors: disks and memory are copied by the clock, at a configured speed.
+
+The two hosts share nothing, so they may belong to different processes. All that a simulated guest has in memory, the
+time of its start and its console, travels in the handover. It therefore runs on the destination only from `land` on.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable
+from datetime import datetime
+from typing import Final, Literal
+
+import msgspec
+from msgspec.structs import replace
+
+from kilonova.bus.guest import GuestSpec
+from kilonova.bus.live_migration import Amounts, DriverData, Phase, Plan, Progress
+from kilonova.core import clock, states
+from kilonova.core.errors import KilonovaError
+from kilonova.virt.driver import GuestFailed, GuestNotFound
+from kilonova.virt.live_migration import CannotMigrate, Intervention, MigrationAborted
+from kilonova.virt.simulated.settings import MigrationLink
+from kilonova.virt.simulated.store import Guest, GuestStore
+
+_MIB: Final = 2**20
+_ON: Final = (states.RUNNING, states.POWER_PAUSED)
+
+
+class _Memory(msgspec.Struct, frozen=True):
+    """The handover. The defaults are those of a guest that was lost."""
+
+    boots: int = 0
+    power_state: int = states.CRASHED
+    started_at: str = ""
+    console: tuple[str, ...] = ()
+
+
+class _Incoming(msgspec.Struct, frozen=True, tag="incoming"):
+    """The destination's record of a migration."""
+
+    migration: str
+    landed: bool = False
+
+
+class _Outgoing(msgspec.Struct, frozen=True, tag="outgoing"):
+    """The source's record of a migration. amounts: `seconds` after `begun`. memory: of the guest when it began."""
+
+    migration: str
+    begun: datetime
+    amounts: Amounts
+    memory: _Memory
+    seconds: float = 0.0
+    mode: Literal["pre-copy", "left"] | Intervention = "pre-copy"
+
+    @property
+    def phase(self) -> Phase:
+        return "left" if self.mode == "left" else "post-copy" if self.mode == "post-copy" else "pre-copy"
+
+
+_decode = msgspec.json.Decoder(_Incoming | _Outgoing).decode
+
+
+class SimulatedMigrations:
+    """`virt.live_migration.LiveMigration` over a store. fault(command, host): raises when a failure is due."""
+
+    def __init__(self, store: GuestStore, link: MigrationLink, fault: Callable[[str, str], None]) -> None:
+        self._store, self._link, self._fault = store, link, fault
+
+    def offer(self, host: str, migration: str, guest: GuestSpec) -> DriverData:
+        """Return the waiting guest has no power state. It replaces the remains of an earlier stay."""
+        known = self._store.get(host, guest.uuid)
+        if known is not None and known.power_state in _ON:
+            raise CannotMigrate(reason="the destination already runs a guest of this server")
+        self._keep(host, guest.uuid, _Incoming(migration))
+        self._store.put(Guest(host, guest, states.NOSTATE, 0, clock.utcnow().isoformat()))
+        return {"storage": self._link.shared_storage}
+
+    def check(self, guest: Guest, migration: str, offer: DriverData, block: bool | None) -> Plan:
+        """Hosts share their disks if their storage has the same name."""
+        shared = bool(self._link.shared_storage) and offer.get("storage") == self._link.shared_storage
+        disks = () if shared else _local_disks(guest.spec)
+        if guest.power_state not in _ON:
+            raise CannotMigrate(reason="the guest is not running")
+        if block and shared:
+            raise CannotMigrate(reason="block migration cannot be used with shared storage")
+        if block is False and disks:
+            raise CannotMigrate(reason="the hosts do not share their storage, so local disks need block migration")
+        return Plan(migration, guest.spec.memory_mb * _MIB, disks)
+
+    def migrate(self, guest: Guest, plan: Plan) -> Progress:
+        """Advance the copy to the present. The fault `transfer` is a cut of the network."""
+        host, server = guest.host, guest.spec.uuid
+        job = self._record(host, server, plan.migration)
+        if not isinstance(job, _Outgoing):
+            amounts = Amounts(plan.memory, 0, plan.memory, sum(plan.disks), 0, sum(plan.disks))
+            console = tuple(self._store.written_lines(host, server))
+            memory = _Memory(guest.boots, guest.power_state, guest.started_at, console)
+            job = _Outgoing(plan.migration, clock.utcnow(), amounts, memory)
+        if job.mode != "left":
+            job = self._advanced(guest, job)
+            self._keep(host, server, job)
+        if job.mode != "left":
+            return Progress(job.phase, job.amounts, job.seconds)
+        self._set_power(guest, states.SHUTDOWN)
+        return Progress("left", job.amounts, job.seconds, msgspec.to_builtins(job.memory))
+
+    def _advanced(self, guest: Guest, job: _Outgoing) -> _Outgoing:
+        failure = self._failure(guest, job)
+        if failure is not None and job.mode == "post-copy":
+            return replace(job, mode="left", memory=_Memory(guest.boots))
+        if failure is not None:
+            if guest.power_state == states.POWER_PAUSED:
+                self._set_power(guest, job.memory.power_state)
+            self._store.keep_migration(guest.host, guest.spec.uuid, None)
+            raise failure
+        seconds = max(job.seconds, clock.age(job.begun))
+        amounts = _copied(job.amounts, seconds - job.seconds, self._link, running=guest.power_state == states.RUNNING)
+        return replace(job, amounts=amounts, seconds=seconds, mode=job.mode if amounts.memory_remaining else "left")
+
+    def _failure(self, guest: Guest, job: _Outgoing) -> KilonovaError | None:
+        if job.mode == "abort":
+            return MigrationAborted()
+        if guest.power_state not in _ON or guest.boots != job.memory.boots:
+            return GuestFailed(reason="the guest has stopped during its migration")
+        try:
+            self._fault("transfer", guest.host)
+        except KilonovaError:
+            return GuestFailed(reason="the connection to the destination is lost")
+        return None
+
+    def outgoing(self, host: str) -> dict[str, Phase]:
+        """Return the phases by migration."""
+        records = map(_decode, self._store.migrations(host).values())
+        return {job.migration: job.phase for job in records if isinstance(job, _Outgoing)}
+
+    def steer(self, guest: Guest, migration: str, how: Intervention) -> None:
+        """In post-copy, too, the guest no longer runs on the source."""
+        job = self._record(guest.host, guest.spec.uuid, migration)
+        if isinstance(job, _Outgoing) and job.mode in ("pre-copy", "pause"):
+            if how != "abort" and guest.power_state == states.RUNNING:
+                self._set_power(guest, states.POWER_PAUSED)
+            self._keep(guest.host, guest.spec.uuid, replace(job, mode=how))
+
+    def land(self, guest: Guest, migration: str, handover: DriverData) -> Guest:
+        """Give the waiting guest its memory."""
+        host, server = guest.host, guest.spec.uuid
+        record = self._record(host, server, migration)
+        if not isinstance(record, _Incoming):
+            raise GuestNotFound(server=server)
+        if not record.landed:
+            memory = msgspec.convert(handover, _Memory)
+            guest = Guest(host, guest.spec, memory.power_state, memory.boots, memory.started_at or guest.started_at)
+            self._store.put(guest)
+            for line in memory.console:
+                self._store.write_line(host, server, line)
+            self._keep(host, server, _Incoming(migration, landed=True))
+        return guest
+
+    def withdraw(self, host: str, server: str, migration: str) -> bool:
+        """Return a guest that is there for another reason than this migration stays."""
+        record = self._record(host, server, migration)
+        if record is None:
+            return True
+        if record.landed if isinstance(record, _Incoming) else record.mode != "left":
+            return False
+        guest = self._store.get(host, server)
+        if guest is None or guest.power_state not in _ON:
+            self._store.remove(host, server, keep_disks=False)
+        return True
+
+    def _set_power(self, guest: Guest, power_state: int) -> None:
+        self._store.change(dataclasses.replace(guest, power_state=power_state))
+
+    def _record(self, host: str, server: str, migration: str) -> _Incoming | _Outgoing | None:
+        stored = self._store.migrations(host).get(server)
+        record = None if stored is None else _decode(stored)
+        return record if record is not None and record.migration == migration else None
+
+    def _keep(self, host: str, server: str, record: _Incoming | _Outgoing) -> None:
+        self._store.keep_migration(host, server, msgspec.json.encode(record))
+
+
+def _local_disks(spec: GuestSpec) -> tuple[int, ...]:
+    """Their sizes in bytes."""
+    on_volume = any(disk.source == "volume" and disk.boot_index == 0 for disk in spec.disks)
+    sizes = (0 if on_volume else max(1, spec.root_gb) * 1024, spec.ephemeral_gb * 1024, spec.swap_mb)
+    return tuple(size * _MIB for size in sizes if size)
+
+
+def _copied(before: Amounts, seconds: float, link: MigrationLink, *, running: bool) -> Amounts:
+    """Return the amounts after so many more seconds.
+
+    Disks go first. Of memory, a running guest dirties a part again.
+    """
+    sent = int(seconds * link.speed * _MIB) if link.speed else before.disk_remaining + before.memory_remaining
+    disk = min(sent, before.disk_remaining)
+    clean = max(0.0, 1 - link.dirty_rate / link.speed) if running and link.speed else 1.0
+    gained = min(before.memory_remaining, int((sent - disk) * clean))
+    return replace(
+        before,
+        disk_processed=before.disk_processed + disk,
+        disk_remaining=before.disk_remaining - disk,
+        memory_processed=before.memory_processed + (int(gained / clean) if clean else sent - disk),
+        memory_remaining=before.memory_remaining - gained,
+    )

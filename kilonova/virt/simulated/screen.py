@@ -1,0 +1,111 @@
+"""The screen of a simulated guest: 25 lines of 80 characters, and their pixels in the form that a VNC client wants."""
+
+from __future__ import annotations
+
+import struct
+from dataclasses import dataclass
+from typing import Final
+
+from kilonova.virt.simulated import font
+
+COLUMNS: Final = 80
+LINES: Final = 25
+CELL_WIDTH: Final = 8
+CELL_HEIGHT: Final = 16
+WIDTH: Final = COLUMNS * CELL_WIDTH
+HEIGHT: Final = LINES * CELL_HEIGHT
+
+_TEXT: Final = (208, 208, 208)
+_BACKGROUND: Final = (0, 0, 0)
+_TAB: Final = 8
+
+
+@dataclass(frozen=True, slots=True)
+class PixelFormat:
+    """How a client wants pixels: bits, byte order, and for each of red, green and blue its maximum and shift."""
+
+    bits: int = 32
+    big_endian: bool = False
+    maxima: tuple[int, int, int] = (255, 255, 255)
+    shifts: tuple[int, int, int] = (16, 8, 0)
+
+    _PACKED = struct.Struct(">BBBB3H3B3x")
+
+    @classmethod
+    def unpack(cls, data: bytes) -> PixelFormat:
+        """Read the 16 bytes of the protocol. Raises ValueError for pixels that are not 8, 16 or 32 bits."""
+        bits, _depth, big_endian, true_colour, *colours = cls._PACKED.unpack(data)
+        if bits not in (8, 16, 32) or not true_colour or max(colours[3:]) >= bits:
+            raise ValueError("unusable pixel format")
+        red, green, blue, *shifts = colours
+        return cls(bits, bool(big_endian), (red, green, blue), (shifts[0], shifts[1], shifts[2]))
+
+    def pack(self) -> bytes:
+        """Return the 16 bytes of the protocol."""
+        return self._PACKED.pack(self.bits, min(self.bits, 24), self.big_endian, True, *self.maxima, *self.shifts)
+
+    def pixel(self, colour: tuple[int, int, int]) -> bytes:
+        """Return a colour as the bytes of a pixel."""
+        parts = zip(colour, self.maxima, self.shifts, strict=True)
+        value = sum((part * most // 255) << shift for part, most, shift in parts) & ((1 << self.bits) - 1)
+        return value.to_bytes(self.bits // 8, "big" if self.big_endian else "little")
+
+
+class Screen:
+    """Text on a screen, with a cursor. `changed` has the numbers of the lines that were written to."""
+
+    def __init__(self) -> None:
+        self._lines = [[" "] * COLUMNS for _ in range(LINES)]
+        self._row = self._column = 0
+        self.changed = set(range(LINES))
+
+    def write(self, text: str) -> None:
+        """Write text as a terminal does: it knows line feed, carriage return, backspace and tab."""
+        for char in text:
+            self.changed.add(self._row)
+            if char == "\n":
+                self._feed()
+            elif char == "\r":
+                self._column = 0
+            elif char == "\b":
+                self._column = max(0, self._column - 1)
+            elif char == "\t":
+                self._column = min(COLUMNS - 1, (self._column // _TAB + 1) * _TAB)
+            else:
+                if self._column == COLUMNS:
+                    self._column = 0
+                    self._feed()
+                self._lines[self._row][self._column] = char
+                self._column += 1
+        self.changed.add(self._row)
+
+    def _feed(self) -> None:
+        if self._row < LINES - 1:
+            self._row += 1
+            self.changed.add(self._row)
+        else:
+            self._lines = [*self._lines[1:], [" "] * COLUMNS]
+            self.changed = set(range(LINES))
+
+    def text(self) -> str:
+        """What the screen shows."""
+        return "\n".join("".join(line).rstrip() for line in self._lines)
+
+    def pixels(self, line: int, form: PixelFormat) -> bytes:
+        """Return the pixels of one line of text, from left to right and top to bottom."""
+        ink, paper = form.pixel(_TEXT), form.pixel(_BACKGROUND)
+        cells = {
+            dots: paper + b"".join(ink if dots >> bit & 1 else paper for bit in reversed(range(font.WIDTH))) + 2 * paper
+            for dots in range(1 << font.WIDTH)
+        }
+        glyphs = [font.GLYPHS.get(char, _BLANK if char == " " else _UNKNOWN) for char in self._lines[line]]
+        rows = [b"".join(cells[glyph[number]] for glyph in glyphs) for number in range(font.HEIGHT)]
+        if line == self._row:
+            start = min(self._column, COLUMNS - 1) * CELL_WIDTH * len(ink)
+            rows[-1] = rows[-1][:start] + CELL_WIDTH * ink + rows[-1][start + CELL_WIDTH * len(ink) :]
+        empty = paper * WIDTH
+        return empty + b"".join(2 * row for row in rows) + empty
+
+
+_BLANK: Final = (0,) * font.HEIGHT
+_UNKNOWN: Final = font.GLYPHS["?"]

@@ -1,0 +1,55 @@
+"""Snapshots of simulated guests. All that their root disk holds is how often it was booted: one sector of text."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from kilonova.bus.guest import Image
+from kilonova.core import states
+from kilonova.core.errors import Conflict, NotFound
+from kilonova.virt.driver import GuestUnharmed, ImageData, Sources
+from kilonova.virt.simulated.store import Guest, GuestStore
+
+_SECTOR: Final = 512
+_LABEL: Final = b"Root disk of a simulated guest. Boots: "
+_FROZEN, _THAWED = "file systems frozen", "file systems thawed"
+
+
+def upload(sources: Sources | None, guest: Guest, image: str) -> None:
+    """Store the guest's root disk in an image. Raises GuestUnharmed and what `Sources.upload` raises."""
+    if sources is None:
+        raise GuestUnharmed(reason="it has no image service")
+    disk = (b"%s%d\n" % (_LABEL, guest.boots)).ljust(_SECTOR, b"\0")
+    sources.upload(image, ImageData("raw", "bare", len(disk), None, iter((disk,))))
+
+
+def boots_in(sources: Sources | None, image: Image) -> int:
+    """How often the disk in an image was booted; 0 for all but snapshots of simulated guests. Raises Unavailable.
+
+    Only images that were taken of a server, or that are not the one that the server was made from, are read.
+    """
+    taken = "instance_uuid" in image.properties or image.properties.get("base_image_ref", image.id) != image.id
+    if sources is None or not image.id or not taken:
+        return 0
+    try:
+        data = sources.image(image.id)
+    except (NotFound, Conflict):  # simulated guests start without their image
+        return 0
+    disk = b"".join(data.pieces) if data.size == _SECTOR else next(data.pieces, b"")
+    found = re.match(re.escape(_LABEL) + rb"(\d{1,9})\n", disk)
+    return int(found[1]) if found else 0
+
+
+def is_frozen(store: GuestStore, guest: Guest) -> bool:
+    """Return whether the file systems of a guest are frozen, as its console says."""
+    said = [line for line in store.written_lines(guest.host, guest.spec.uuid) if line in (_FROZEN, _THAWED)]
+    return said[-1:] == [_FROZEN]
+
+
+def quiesce(store: GuestStore, guest: Guest, on: bool) -> None:
+    """Freeze or thaw the file systems of a guest. Raises GuestUnharmed."""
+    if on and guest.power_state != states.RUNNING:
+        raise GuestUnharmed(reason=f"guest {guest.spec.uuid} is not running")
+    if on != is_frozen(store, guest):
+        store.write_line(guest.host, guest.spec.uuid, _FROZEN if on else _THAWED)
