@@ -14,7 +14,7 @@ from kilonova.clients.placement import HttpPlacement
 from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
-from kilonova.core.request_spec import FlavorSpec, GroupSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec, GroupSpec, RequestSpec
 from kilonova.db import api_schema
 from kilonova.http.transport import WsgiTransport
 from kilonova.placement.app import make_app

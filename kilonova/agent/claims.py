@@ -18,7 +18,6 @@ from kilonova.agent.memory_claims import MemoryClaims
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus.guest import GuestSpec
 from kilonova.core.errors import KilonovaError
-from kilonova.core.host_fit import Fitted, HardwareRequest, Room, fit
 from kilonova.core.numa.fit import used_by
 from kilonova.core.numa.guest_topology import guest_topology
 from kilonova.core.numa.topology import HostTopology, Limits
@@ -26,6 +25,7 @@ from kilonova.core.numa.wire import guest_text, host_text, read_guest
 from kilonova.core.pci import pools as pci
 from kilonova.core.pci.devices import Offered
 from kilonova.core.pci.placement import addresses_of
+from kilonova.core.scheduling.host_fit import Fitted, HardwareRequest, Room, fit
 from kilonova.virt.driver import Driver, Inventory, Pinning, need
 from kilonova.virt.host import Held
 

@@ -27,9 +27,9 @@ from kilonova.bus.bus import Bus
 from kilonova.bus.calls import CommandReport
 from kilonova.bus.guest_commands import Ticket
 from kilonova.core import phases
+from kilonova.core.concurrency.pool import Pool
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, KilonovaError, TryAgain, Unavailable
-from kilonova.core.pool import Pool
 from kilonova.virt.driver import Driver, GuestAborted, GuestUnharmed, NotInDriver
 
 LOG = logging.getLogger(__name__)

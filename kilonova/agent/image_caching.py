@@ -9,7 +9,7 @@ import logging
 import threading
 
 from kilonova.bus.calls import CacheImages
-from kilonova.core.background_queue import BackgroundQueue
+from kilonova.core.concurrency.background_queue import BackgroundQueue
 from kilonova.core.errors import KilonovaError
 from kilonova.virt.driver import Driver, ImageCache, need, offers
 

@@ -7,8 +7,9 @@ import threading
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from kilonova.core import clock, context, threads
-from kilonova.sql.shortage import log_failure
+from kilonova.core import clock, context
+from kilonova.core.concurrency import threads
+from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 

@@ -16,7 +16,7 @@ import msgspec
 from kilonova.bus.calls import CommandReport
 from kilonova.bus.guest_commands import Ticket
 from kilonova.core import clock, ids
-from kilonova.sql.own_file import OwnFile
+from kilonova.sql.local_store import OwnFile
 
 KEPT_COMMANDS = 20_000  # results and fencing epochs kept; a workflow that may still ask is far younger than the oldest
 
@@ -43,7 +43,7 @@ Kind = Literal["report", "provider"]
 
 
 class AgentState:
-    """The file `agent.db` in a directory. Raises what `sql.own_file.OwnFile` raises."""
+    """The file `agent.db` in a directory. Raises what `sql.local_store.OwnFile` raises."""
 
     def __init__(self, directory: str | Path, synchronous: str = "normal") -> None:
         path = Path(directory) / "agent.db"

@@ -17,7 +17,8 @@ from kilonova.agent import inventory
 from kilonova.agent.inventory import Provider
 from kilonova.agent.settings import AgentSettings
 from kilonova.agent.state import AgentState
-from kilonova.core import clock, context, seeds, threads, turns
+from kilonova.core import clock, context, seeds
+from kilonova.core.concurrency import run_token, threads
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
 from kilonova.core.pci.placement import provider_uuid
 from kilonova.virt.driver import Driver, Inventory, need
@@ -92,7 +93,7 @@ class Tracker:
                 if host not in self._queued and self._differs(host):
                     self._queue.append(host)
                     self._queued.add(host)
-            wanted = min(1 if turns.enabled() or seeds.in_use() else _WORKERS, len(self._queue))
+            wanted = min(1 if run_token.enabled() or seeds.in_use() else _WORKERS, len(self._queue))
             while not self._stopping.is_set() and len(self._threads) < wanted:
                 self._threads.add(threads.start("agent-tracker", self._work))
 
@@ -114,7 +115,7 @@ class Tracker:
         before, self._full = self._full, frozenset(hosts)
         changed, deadline = before ^ self._full, clock.monotonic() + timeout
         self.update(sorted(changed))
-        with turns.interrupted():
+        with run_token.interrupted():
             while not changed.isdisjoint(self._queued) and clock.monotonic() < deadline:
                 clock.sleep(0.005)
 
@@ -179,7 +180,7 @@ class Tracker:
             if host is None:
                 return
             try:
-                with turns.turn():
+                with run_token.turn():
                     self._bring(host)
                 failures = 0
             except (Conflict, Invalid) as error:  # this host's own trouble

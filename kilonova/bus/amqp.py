@@ -27,8 +27,8 @@ from kilonova.bus.bus import BrokerAway, Handler, NoAnswer, NobodyServes, NoBrok
 from kilonova.bus.call import Call, Rep, Req
 from kilonova.conf.load import ConfigError
 from kilonova.core import clock
+from kilonova.core.concurrency.pool import Pool
 from kilonova.core.context import Context, current
-from kilonova.core.pool import Pool
 from kilonova.sql.engine import transaction_open
 
 with warnings.catch_warnings():  # it imports eventlet, which nothing of ours uses and which says that it is old

@@ -11,7 +11,7 @@ from kilonova.bus.calls import CALLS
 from kilonova.core import log
 from kilonova.core.context import from_message, preserved, service_context
 from kilonova.core.errors import KilonovaError
-from kilonova.sql.shortage import shortage
+from kilonova.sql.transient_errors import shortage
 
 LOG = logging.getLogger(__name__)
 

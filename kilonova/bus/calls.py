@@ -17,10 +17,10 @@ from kilonova.bus.consoles import ConsoleAccess, ConsoleOf
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest import DeviceAddress
 from kilonova.bus.guest_commands import Ticket
-from kilonova.core.board import Board, FilterSwitch, Subject
-from kilonova.core.capacity import Capacity
-from kilonova.core.decision import Decision
-from kilonova.core.request_spec import RequestSpec, Selection
+from kilonova.core.scheduling.capacity import Capacity
+from kilonova.core.scheduling.decision import Decision
+from kilonova.core.scheduling.eligibility import Board, FilterSwitch, Subject
+from kilonova.core.scheduling.request_spec import RequestSpec, Selection
 
 # -- messages ----------------------------------------------------------------------------------------------------
 

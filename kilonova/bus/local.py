@@ -17,8 +17,8 @@ from kilonova.bus import codec
 from kilonova.bus.answer import answer, checked
 from kilonova.bus.bus import Handler, NobodyServes
 from kilonova.bus.call import Call, Rep, Req
+from kilonova.core.concurrency.pool import Executor, Pool
 from kilonova.core.context import Context, current
-from kilonova.core.pool import Executor, Pool
 from kilonova.sql.engine import transaction_open
 
 

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from kilonova.bus.notifications import versioned
-from kilonova.core.request_spec import FlavorSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec
 
 
 def flavor_fields(flavor: FlavorSpec) -> dict[str, Any]:

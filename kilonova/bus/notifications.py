@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
-from kilonova.core.background_queue import BackgroundQueue
+from kilonova.core.concurrency.background_queue import BackgroundQueue
 from kilonova.core.context import Context
 
 QUEUED: Final = 1000

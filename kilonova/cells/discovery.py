@@ -13,7 +13,8 @@ from typing import Final
 
 from kilonova.cells import registry
 from kilonova.cells.cells import Cell, Cells
-from kilonova.core import clock, threads
+from kilonova.core import clock
+from kilonova.core.concurrency import threads
 from kilonova.db.queries import services
 from kilonova.sql.engine import Database
 

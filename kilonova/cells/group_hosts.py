@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from kilonova.cells.cells import CELL0, Cells, Databases
 from kilonova.core.errors import Unavailable
-from kilonova.core.group_policy import HostRefused, objection
+from kilonova.core.scheduling.group_policy import HostRefused, objection
 from kilonova.db.queries import cell_mappings, leftovers, servers
 from kilonova.db.queries import group_hosts as queries
 from kilonova.db.queries.group_hosts import GroupRow, Held

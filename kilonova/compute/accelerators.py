@@ -9,7 +9,7 @@ from kilonova.clients.rest import EndpointNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid
-from kilonova.core.request_spec import FlavorSpec, ResourceGroup
+from kilonova.core.scheduling.request_spec import FlavorSpec, ResourceGroup
 
 PROFILE: Final = "accel:device_profile"
 """The extra spec that names the device profile."""

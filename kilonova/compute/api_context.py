@@ -19,7 +19,7 @@ from kilonova.clients.shares import Shares
 from kilonova.clients.volumes import Volumes
 from kilonova.compute.servers.password_seal import PasswordSeal
 from kilonova.compute.settings import ComputeSettings
-from kilonova.core.request_spec import RequestSpec
+from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries.journal import JournalTables, tables_in
 from kilonova.sql.engine import Database

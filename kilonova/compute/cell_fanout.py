@@ -14,7 +14,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.sql.connection import Connection
 from kilonova.sql.connectivity import reason
 from kilonova.sql.engine import Database, unreachable
-from kilonova.sql.shortage import is_local
+from kilonova.sql.transient_errors import is_local
 
 LOG = logging.getLogger(__name__)
 

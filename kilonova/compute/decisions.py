@@ -8,8 +8,8 @@ from typing import Final
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import ids
 from kilonova.core.context import Context
-from kilonova.core.decision import Decision
 from kilonova.core.errors import Invalid, NotFound
+from kilonova.core.scheduling.decision import Decision
 from kilonova.db.queries import decisions
 from kilonova.db.queries.decisions import DecisionFilter as DecisionFilter
 from kilonova.db.queries.decisions import Listed

@@ -17,11 +17,11 @@ from kilonova.compute.images import ImageUnusable
 from kilonova.compute.servers import destination, guest_rules
 from kilonova.compute.servers.group_membership import group_of_hint
 from kilonova.core import ids
-from kilonova.core.capacity import Capacity
 from kilonova.core.context import Context
-from kilonova.core.decision import Decision
 from kilonova.core.errors import Forbidden, Invalid
-from kilonova.core.request_spec import FlavorSpec, ImageSpec, RequestSpec
+from kilonova.core.scheduling.capacity import Capacity
+from kilonova.core.scheduling.decision import Decision
+from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec
 from kilonova.db.queries import requests
 
 

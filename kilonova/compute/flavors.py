@@ -10,7 +10,7 @@ from kilonova.compute.markers import MarkerNotFound
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, NotFound
-from kilonova.core.request_spec import FlavorSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.db.queries import flavors
 from kilonova.db.queries.flavors import FlavorFilter as FlavorFilter
 from kilonova.sql.connection import Connection

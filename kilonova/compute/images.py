@@ -10,7 +10,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid
 from kilonova.core.image_properties import boot_images
-from kilonova.core.request_spec import FlavorSpec, ImageSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec
 
 GIB = 1024**3
 

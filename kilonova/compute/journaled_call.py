@@ -30,7 +30,7 @@ from kilonova.compute.servers.actions import ROWS, Action, check
 from kilonova.compute.servers.begin import accept
 from kilonova.compute.servers.lookup import FoundServer, in_cell
 from kilonova.compute.waking import wake
-from kilonova.core import threads
+from kilonova.core.concurrency import threads
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.db.queries import actions as records

@@ -16,7 +16,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.settings import QUOTA_RESOURCES, ComputeSettings
 from kilonova.core.context import Context
 from kilonova.core.errors import OverQuota
-from kilonova.core.request_spec import RequestSpec
+from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db.queries import quota_usage, quotas
 from kilonova.db.queries.quota_usage import Used
 from kilonova.sql.connection import Connection

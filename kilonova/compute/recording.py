@@ -18,9 +18,9 @@ import msgspec
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_each
 from kilonova.core import clock
-from kilonova.core.decision import SECONDARY, Decision
 from kilonova.core.errors import Invalid, KilonovaError
-from kilonova.core.request_spec import RequestSpec
+from kilonova.core.scheduling.decision import SECONDARY, Decision
+from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db.queries import decisions, host_states
 from kilonova.db.queries.host_states import AggregateRow, HostRow
 

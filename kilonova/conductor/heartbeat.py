@@ -6,11 +6,12 @@ import logging
 import threading
 from collections.abc import Mapping
 
-from kilonova.core import clock, threads
+from kilonova.core import clock
+from kilonova.core.concurrency import threads
 from kilonova.core.liveness import SERVICE_VERSION
 from kilonova.db.queries import services
 from kilonova.sql.engine import Database
-from kilonova.sql.shortage import log_failure
+from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 

@@ -42,11 +42,12 @@ from kilonova.conductor.reconcilers import (
 )
 from kilonova.conductor.reconcilers.findings import Finding, exceeds_limit, held_back
 from kilonova.conductor.reconcilers.memory import MAX_DELAY_S, Memory, due, seconds_left
-from kilonova.core import clock, context, ids, threads
+from kilonova.core import clock, context, ids
+from kilonova.core.concurrency import threads
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound
 from kilonova.core.metrics import OFF, Meters
-from kilonova.sql.shortage import log_failure
+from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 

@@ -11,8 +11,8 @@ from typing import Any
 
 from kilonova.bus.bus import Bus, Handler
 from kilonova.bus.calls import CommandReport, Event, Events, Wake, command_report
+from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import Context
-from kilonova.core.pool import Executor
 from kilonova.workflows.engine.context import EngineContext, Recorder
 from kilonova.workflows.engine.engine import Engine
 from kilonova.workflows.engine.settings import EngineSettings

@@ -15,13 +15,14 @@ from typing import Final
 from kilonova.bus.notifications import Notifications, Sender
 from kilonova.compute.servers import notifications as of_servers
 from kilonova.compute.servers.notifications import NOTIFICATIONS, Occasion
-from kilonova.core import clock, context, ids, threads
+from kilonova.core import clock, context, ids
 from kilonova.core.audit_period import AuditPeriod
+from kilonova.core.concurrency import threads
 from kilonova.core.server import Server
 from kilonova.db.queries import usage_audits
 from kilonova.db.queries.usage_audits import DONE, RUNNING, UsageAudit
 from kilonova.sql.engine import Database
-from kilonova.sql.shortage import log_failure
+from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 

@@ -17,12 +17,13 @@ from kilonova.bus.calls import DiagnosticsOf, guest_diagnostics
 from kilonova.bus.diagnostics import DiskUse
 from kilonova.bus.notifications import Notification, Notifications, Sender, versioned
 from kilonova.compute.api_context import ApiContext
-from kilonova.core import clock, context, ids, threads
+from kilonova.core import clock, context, ids
+from kilonova.core.concurrency import threads
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import volume_usages
 from kilonova.db.queries.volume_usages import VolumeUser
 from kilonova.sql.engine import Database
-from kilonova.sql.shortage import log_failure
+from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 

@@ -25,7 +25,7 @@ from kilonova.consoleproxy.settings import ProxySettings
 from kilonova.core import clock
 from kilonova.core.errors import Forbidden, KilonovaError
 from kilonova.db.queries.console_tokens import ConsoleToken
-from kilonova.http.worker_pool import WorkerPool
+from kilonova.http.server.worker_pool import WorkerPool
 
 LOG = logging.getLogger(__name__)
 

@@ -13,7 +13,7 @@ from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
 from typing import Final, Protocol
 
-from kilonova.core.timeline import Timeline
+from kilonova.core.clock_jumps import Timeline
 
 _EPOCH: Final = datetime(1970, 1, 1)
 
@@ -114,7 +114,7 @@ def sleep_unless(interrupted: threading.Event, seconds: float) -> None:
 
 
 def age(moment: datetime) -> float:
-    """Seconds since a moment, corrected for jumps of the wall clock since then (`core.timeline`)."""
+    """Seconds since a moment, corrected for jumps of the wall clock since then (`core.clock_jumps`)."""
     return _time().timeline.age(_seconds(moment), _seconds(utcnow()), monotonic())
 
 

@@ -6,8 +6,8 @@ from typing import Any
 
 import msgspec
 
-from kilonova.core.port_resources import Resources
-from kilonova.core.request_spec import FlavorSpec
+from kilonova.core.scheduling.port_resources import Resources
+from kilonova.core.scheduling.request_spec import FlavorSpec
 
 
 class Location(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -14,7 +14,7 @@ from collections import deque
 from contextlib import suppress
 from typing import Final
 
-from kilonova.core import threads
+from kilonova.core.concurrency import threads
 
 _DELAY: Final = 0.05  # maximum seconds between logging and writing a line; lines of that time are written together
 

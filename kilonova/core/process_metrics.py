@@ -6,7 +6,7 @@ import logging
 from collections.abc import Iterable
 from typing import Final
 
-from kilonova.core import threads
+from kilonova.core.concurrency import threads
 from kilonova.core.log_file import DeferredHandler
 from kilonova.core.metrics import Metric
 

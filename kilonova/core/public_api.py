@@ -38,9 +38,9 @@ AREAS: Final = (
             "kilonova.scheduler.request": ALL,
             "kilonova.scheduler.host_state": ALL,
             "kilonova.scheduler.verdict": ALL,
-            "kilonova.core.scheduling": ALL,
+            "kilonova.core.scheduling.errors": ALL,
             # the types of the fields of requests and host states
-            "kilonova.core.request_spec": ALL,
+            "kilonova.core.scheduling.request_spec": ALL,
             "kilonova.scheduler.settings": ("SchedulerSettings",),
             "kilonova.db.queries.host_states": ("AggregateRow", "HostRow"),
             # what the built-in plug-ins use, which serve as examples
@@ -50,8 +50,8 @@ AREAS: Final = (
             "kilonova.scheduler.operators": ALL,
             "kilonova.scheduler.resource_request": ("requested_traits",),
             "kilonova.scheduler.topology": ALL,
-            "kilonova.core.group_policy": ALL,
-            "kilonova.core.host_fit": ALL,
+            "kilonova.core.scheduling.group_policy": ALL,
+            "kilonova.core.scheduling.host_fit": ALL,
             "kilonova.core.image_properties": ("PRESENT_NAMES",),
             "kilonova.core.json": ("loads",),
             "kilonova.core.numa.fit": ("Misfit",),

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
-from kilonova.core import threads, turns
+from kilonova.core.concurrency import run_token, threads
 
 LOG = logging.getLogger(__name__)
 
@@ -97,7 +97,7 @@ class Outbox:
     def _deliver(self, batch: list[Event]) -> None:
         for wait in (*_WAITS, None):
             try:
-                with turns.turn():
+                with run_token.turn():
                     self._notifier.send(batch)
                 return
             except Exception as error:

@@ -8,7 +8,7 @@ from typing import Final
 from kilonova.core.errors import TryAgain
 from kilonova.sql.connectivity import reason
 from kilonova.sql.deadlocks import is_deadlock
-from kilonova.sql.shortage import Shortage, shortage
+from kilonova.sql.transient_errors import Shortage, shortage
 
 LOG = logging.getLogger(__name__)
 

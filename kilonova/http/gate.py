@@ -6,7 +6,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from kilonova.core import turns
+from kilonova.core.concurrency import run_token
 
 
 class Gate:
@@ -24,7 +24,7 @@ class Gate:
                 if not self._closed:
                     self._inside.add(threading.get_ident())
                     return
-            with turns.interrupted(), self._changed:
+            with run_token.interrupted(), self._changed:
                 self._changed.wait_for(lambda: not self._closed)
 
     def leave(self) -> None:

@@ -14,8 +14,8 @@ from typing import Any, Final
 from kilonova.clients.rest import Response, explain
 from kilonova.core import clock
 from kilonova.core.context import Context
+from kilonova.http.delayed_response import LATE
 from kilonova.http.exchange import Exchange, observed
-from kilonova.http.late_answer import LATE
 from kilonova.http.masking import MASK, masked_json
 from kilonova.http.middleware import WsgiApp
 from kilonova.http.op import OPERATION, SERVICE

@@ -15,7 +15,7 @@ from urllib.parse import unquote_to_bytes, urlsplit
 from kilonova.clients.rest import Body, NoAnswer, Transport
 from kilonova.core.context import preserved
 from kilonova.http.client_address import IN_PROCESS
-from kilonova.http.environ import LogErrors
+from kilonova.http.server.environ import LogErrors
 from kilonova.sql import deadlocks
 from kilonova.sql.engine import transaction_open
 

@@ -10,7 +10,8 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.core import clock, seeds, turns
+from kilonova.core import clock, seeds
+from kilonova.core.concurrency import run_token
 from kilonova.db.queries import workflow_progress
 from kilonova.http.middleware import WsgiApp
 
@@ -32,7 +33,7 @@ class Repeatable:
         reads = method in ("GET", "HEAD")
         source = self._seed.source("read" if reads else "write", f"{method} {path}")
         if not reads and not path.startswith(_NEVER_WAIT):
-            with turns.interrupted():
+            with run_token.interrupted():
                 self._wait_for_workflows()
         with seeds.use(source):
             return self._app(environ, start_response)

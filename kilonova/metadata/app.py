@@ -7,16 +7,16 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import guest_data
+from kilonova.compute.servers import instance_metadata
 from kilonova.core import log
 from kilonova.core.errors import Invalid, KilonovaError, NotFound
 from kilonova.http.error_format import REASONS, ErrorResponse, plain
 from kilonova.metadata import ec2, openstack
-from kilonova.metadata.finding import Finder
-from kilonova.metadata.reading import LATEST, listing
+from kilonova.metadata.lookup import Finder
+from kilonova.metadata.server_data import LATEST, listing
 from kilonova.metadata.settings import MetadataSettings
 from kilonova.sql import deadlocks
-from kilonova.sql.shortage import shortage
+from kilonova.sql.transient_errors import shortage
 
 LOG = logging.getLogger(__name__)
 
@@ -83,8 +83,8 @@ class MetadataApp:
 
     def _set_password(self, uuid: str, environ: dict[str, Any]) -> ErrorResponse:
         length = int(environ.get("CONTENT_LENGTH") or 0)
-        password = environ["wsgi.input"].read(min(length, guest_data.PASSWORD_MOST + 1)) if length else b""
-        deadlocks.repeated(lambda: guest_data.set_password(self._api, uuid, password))
+        password = environ["wsgi.input"].read(min(length, instance_metadata.PASSWORD_MOST + 1)) if length else b""
+        deadlocks.repeated(lambda: instance_metadata.set_password(self._api, uuid, password))
         self._finder.forget(uuid)
         return 200, _TEXT, b""
 

@@ -10,7 +10,7 @@ from kilonova.bus.calls import DiagnosticsOf, guest_diagnostics
 from kilonova.bus.guest import DeviceAddress
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import host_agent
-from kilonova.core import threads
+from kilonova.core.concurrency import threads
 from kilonova.core.context import service_context
 from kilonova.core.server import Server
 

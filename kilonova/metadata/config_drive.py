@@ -9,11 +9,11 @@ from kilonova.bus import calls
 from kilonova.bus.bus import Handler
 from kilonova.bus.calls import ConfigDrive, ConfigDriveOf
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import guest_data
+from kilonova.compute.servers import instance_metadata
 from kilonova.core import json
 from kilonova.core.context import Context
 from kilonova.metadata import ec2, openstack
-from kilonova.metadata.reading import LATEST, Reading
+from kilonova.metadata.server_data import LATEST, Reading
 from kilonova.metadata.settings import MetadataSettings
 
 
@@ -21,7 +21,7 @@ def handlers(api: ApiContext, settings: MetadataSettings) -> dict[str, Handler]:
     """What a conductor answers, for `Bus.serve`."""
 
     def answer(_ctx: Context, asked: ConfigDriveOf) -> ConfigDrive:
-        data = guest_data.by_id(api, asked.server)
+        data = instance_metadata.by_id(api, asked.server)
         return ConfigDrive(files(Reading(api, settings, data, asked.admin_password, asked.addresses)))
 
     return {calls.config_drive.name: answer}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from kilonova.metadata.reading import Reading
+from kilonova.metadata.server_data import Reading
 
 Doc = dict[str, Any]
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from kilonova.compute.servers import guest_data
-from kilonova.metadata.reading import LATEST, Reading, listing
+from kilonova.compute.servers import instance_metadata
+from kilonova.metadata.server_data import LATEST, Reading, listing
 
 VERSIONS = (
     "1.0", "2007-01-19", "2007-03-01", "2007-08-29", "2007-10-10", "2007-12-15", "2008-02-01", "2008-09-01",
@@ -76,7 +76,7 @@ ROWS = (
     Row("hostname", "1.0", lambda r: r.hostname),
     Row("local-ipv4", "1.0", lambda r: _first_ipv4(r, "fixed_ips")),
     Row("reservation-id", "1.0", lambda r: r.server.reservation_id),
-    Row("security-groups", "1.0", lambda r: "\n".join(guest_data.security_groups_of(r.api, r.data))),
+    Row("security-groups", "1.0", lambda r: "\n".join(instance_metadata.security_groups_of(r.api, r.data))),
     Row("public-keys", "1.0", entries=_keys, present=lambda r: bool(r.server.key_data)),
     Row("local-hostname", "2007-01-19", lambda r: r.hostname),
     Row("public-hostname", "2007-01-19", lambda r: r.hostname),

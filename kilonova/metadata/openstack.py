@@ -12,7 +12,7 @@ from kilonova.core.numa import cpus
 from kilonova.core.numa.wire import read_guest
 from kilonova.metadata.devices import devices
 from kilonova.metadata.network_data import network_data
-from kilonova.metadata.reading import LATEST, Reading, listing
+from kilonova.metadata.server_data import LATEST, Reading, listing
 from kilonova.metadata.vendor_services import STATIC
 
 VERSIONS = (

@@ -17,7 +17,7 @@ from msgspec.structs import replace as changed
 from kilonova.compute.recording import RecordedRequest, Recording
 from kilonova.core import ids, liveness
 from kilonova.core.errors import KilonovaError
-from kilonova.core.request_spec import RequestSpec
+from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db.queries.host_states import HostRow
 from kilonova.operate.replay_placement import ReplayPlacement
 from kilonova.scheduler import parts, pipeline

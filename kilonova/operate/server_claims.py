@@ -17,7 +17,7 @@ from kilonova.clients.placement import AllocationRefused, ConsumerConflict, Http
 from kilonova.clients.rest import Doc
 from kilonova.clients.servers import Server, Servers
 from kilonova.core import clock
-from kilonova.core.request_spec import FlavorSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.operate.placement.allocations_by_host import ConsumerAllocations
 from kilonova.operate.placement.integrity_check import Finding
 from kilonova.scheduler.plugins import Additions

@@ -13,6 +13,7 @@ from kilonova.core import clock
 from kilonova.scheduler import group_policies, host_list
 from kilonova.scheduler.candidate_query import query_candidates
 from kilonova.scheduler.candidates import VERSION, Candidates
+from kilonova.scheduler.explain.no_candidates import shortage
 from kilonova.scheduler.host_list import HostList
 from kilonova.scheduler.host_lists import HostLists
 from kilonova.scheduler.host_state import HostActivity, HostState, build_states
@@ -21,7 +22,6 @@ from kilonova.scheduler.plugin_errors import as_no_valid_host
 from kilonova.scheduler.plugins import Additions
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.resource_request import UNLIMITED_HINTS, to_query
-from kilonova.scheduler.shortage import shortage
 from kilonova.scheduler.stages import destination_cell, no_valid_host, pin_destination, requested_host, target_nodes
 from kilonova.scheduler.topology import with_devices, with_offers
 from kilonova.scheduler.trace import Trace

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 
 from kilonova.clients.placement import Candidates as Answer
-from kilonova.core.request_spec import RequestSpec
+from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.candidates import VERSION
 from kilonova.scheduler.claim import PlacementClient
 from kilonova.scheduler.guest_features import pins_all_cpus

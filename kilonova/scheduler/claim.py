@@ -11,7 +11,7 @@ from kilonova.clients.placement import AllocationRefused, ConsumerConflict
 from kilonova.clients.placement import Candidates as Answer
 from kilonova.core import json
 from kilonova.core.errors import KilonovaError
-from kilonova.core.request_spec import RequestSpec
+from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.candidates import VERSION
 
 LOG = logging.getLogger(__name__)

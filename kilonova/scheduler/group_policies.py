@@ -9,7 +9,7 @@ import logging
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from kilonova.core.scheduling import UnsupportedPolicy
+from kilonova.core.scheduling.errors import UnsupportedPolicy
 from kilonova.scheduler.plugins import Filter
 from kilonova.scheduler.request import GroupState
 

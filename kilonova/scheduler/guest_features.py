@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from kilonova.core import aliases
 from kilonova.core.numa.guest_topology import guest_topology
-from kilonova.core.request_spec import RequestSpec
+from kilonova.core.scheduling.request_spec import RequestSpec
 
 _TRUE = frozenset({"1", "t", "true", "on", "y", "yes"})
 

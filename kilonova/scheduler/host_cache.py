@@ -19,13 +19,13 @@ from datetime import datetime, timedelta
 
 from kilonova.cells.cells import Databases
 from kilonova.core import clock, seeds
-from kilonova.core.host_fit import NO_HARDWARE, HardwareRequest
-from kilonova.core.request_spec import FlavorSpec
+from kilonova.core.scheduling.host_fit import NO_HARDWARE, HardwareRequest
+from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.db.queries import host_states as queries
 from kilonova.db.queries import servers as server_rows
 from kilonova.db.queries.host_states import HostRow
 from kilonova.scheduler.host_state import Aggregates, Snapshot, UnreportedClaims
-from kilonova.sql.shortage import is_local, log_failure
+from kilonova.sql.transient_errors import is_local, log_failure
 
 LOG = logging.getLogger(__name__)
 

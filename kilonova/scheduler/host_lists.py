@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from kilonova.clients.placement import Candidates
 from kilonova.core import clock
 from kilonova.core.errors import KilonovaError
-from kilonova.core.request_spec import ImageSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import ImageSpec, RequestSpec
 from kilonova.scheduler import registry
 from kilonova.scheduler.claim import PlacementClient
 from kilonova.scheduler.guest_features import pins_all_cpus

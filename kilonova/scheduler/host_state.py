@@ -14,14 +14,14 @@ from msgspec.structs import replace
 
 from kilonova.clients.placement import ProviderUsage
 from kilonova.core import aliases
-from kilonova.core.host_fit import NO_HARDWARE, Fitted, HardwareRequest, Room, fit
 from kilonova.core.numa.fit import Misfit
 from kilonova.core.numa.topology import Limits
 from kilonova.core.numa.wire import read_host
 from kilonova.core.pci.placement import addresses_of
 from kilonova.core.pci.pools import NoDevice
 from kilonova.core.pci.pools import from_text as read_pools
-from kilonova.core.request_spec import FlavorSpec
+from kilonova.core.scheduling.host_fit import NO_HARDWARE, Fitted, HardwareRequest, Room, fit
+from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.db.queries.host_states import AggregateRow, HostRow
 
 

@@ -11,7 +11,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from kilonova.core.request_spec import FlavorSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec
 
 Change = tuple[str, FlavorSpec, int]
 """Resource provider, flavor, and 1 for a server that was chosen for it or -1 for one that was withdrawn."""

@@ -17,7 +17,7 @@ from kilonova.core.errors import KilonovaError
 from kilonova.core.numa import cpus
 from kilonova.core.numa.topology import GuestTopology
 from kilonova.core.pci.requests import PciRequest
-from kilonova.core.request_spec import Destination, ImageSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import Destination, ImageSpec, RequestSpec
 from kilonova.scheduler.topology import requested_hardware
 
 _EVENT: Final = "scheduler.select_destinations"

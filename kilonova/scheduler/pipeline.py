@@ -11,7 +11,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Sequence
 
-from kilonova.core.request_spec import Selection
+from kilonova.core.scheduling.request_spec import Selection
 from kilonova.scheduler.candidate_hosts import candidate_hosts, listed_hosts
 from kilonova.scheduler.claim import Claims
 from kilonova.scheduler.host_list import HostList

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Container, Iterator, Mapping, Sequence
 from itertools import islice
 
-from kilonova.core.request_spec import Selection
+from kilonova.core.scheduling.request_spec import Selection
 from kilonova.scheduler import group_policies
 from kilonova.scheduler.candidates import VERSION, Candidates
 from kilonova.scheduler.claim import Attempt, Claims

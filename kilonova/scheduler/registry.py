@@ -11,7 +11,7 @@ from importlib.metadata import entry_points
 from typing import TypeVar
 
 from kilonova.core import public_api
-from kilonova.core.scheduling import PluginBroken, UnknownPlugin
+from kilonova.core.scheduling.errors import PluginBroken, UnknownPlugin
 from kilonova.scheduler.filters import (
     affinity_filter,
     aggregate_extra_specs_filter,

@@ -12,7 +12,7 @@ from operator import itemgetter
 from typing import Any
 
 from kilonova.core import aliases
-from kilonova.core.request_spec import RequestSpec
+from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.group_members import PlacedMembers
 from kilonova.scheduler.host_state import Snapshot
 from kilonova.scheduler.settings import SchedulerSettings

@@ -17,8 +17,8 @@ from kilonova.clients.identity import compute_zones
 from kilonova.core import clock
 from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
-from kilonova.core.request_spec import RequestSpec
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db.queries import host_states, request_context
 from kilonova.scheduler.host_cache import skip_unreadable_cell
 from kilonova.scheduler.request import SchedulingContext

@@ -14,8 +14,8 @@ from urllib.parse import urlencode
 
 import os_resource_classes
 
-from kilonova.core.port_resources import groups_of
-from kilonova.core.request_spec import FlavorSpec, RequestSpec
+from kilonova.core.scheduling.port_resources import groups_of
+from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.scheduler.guest_features import needs
 from kilonova.scheduler.plugins import Additions
 

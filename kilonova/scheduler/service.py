@@ -26,15 +26,16 @@ from kilonova.bus.calls import (
 from kilonova.cells import group_hosts
 from kilonova.cells.cells import Databases
 from kilonova.core import clock, liveness
-from kilonova.core.board import Board, Omitted
-from kilonova.core.capacity import Capacity
 from kilonova.core.context import Context
-from kilonova.core.group_policy import HostRefused
-from kilonova.core.request_spec import RequestSpec
-from kilonova.core.scheduling import NoValidHost
-from kilonova.scheduler import board, capacity, move_plan, parts, pipeline, simulation, switches
+from kilonova.core.scheduling.capacity import Capacity
+from kilonova.core.scheduling.eligibility import Board, Omitted
+from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.scheduling.group_policy import HostRefused
+from kilonova.core.scheduling.request_spec import RequestSpec
+from kilonova.scheduler import parts, pipeline
 from kilonova.scheduler.claim import release
-from kilonova.scheduler.decision_report import decision_of
+from kilonova.scheduler.dry_run import capacity, eligibility, filter_overrides, move_plan, simulation
+from kilonova.scheduler.explain.decision_report import decision_of
 from kilonova.scheduler.filters.other_servers_filter import AWAY, TOGETHER
 from kilonova.scheduler.group_locks import GroupLocks
 from kilonova.scheduler.host_cache import HostCache
@@ -81,7 +82,7 @@ class Scheduler:
         plugins = parts.plugin_names(built)
         self._pipeline = replace(built, lists=HostLists(placement_client, (*built.filters, *built.weighers)))
         self._context = ContextLoader(databases, services, settings, plugins)
-        self._services, self._board_rows = services, board.BoardRows()
+        self._services, self._board_rows = services, eligibility.BoardRows()
         self._down = liveness.down_after(settings.report_interval, settings.service_down_time)
         self.traces = traces if traces is not None else RecentTraces()
         self._notifications = notifications
@@ -185,7 +186,7 @@ class Scheduler:
         """Return the pipeline of a dry run with these filters on or off, and the loader of the data that it needs."""
         if not filters:
             return self._pipeline, self._context
-        changed, settings = switches.switched(self._pipeline, self._settings, filters)
+        changed, settings = filter_overrides.switched(self._pipeline, self._settings, filters)
         return changed, ContextLoader(self._databases, self._services, settings, parts.plugin_names(changed))
 
     def simulate(self, ctx: Context, message: Simulate) -> Simulated:
@@ -208,18 +209,20 @@ class Scheduler:
         """Which hosts of each aggregate accept each request. Raises BoardBusy, UnknownAggregate and UnknownPlugin."""
         dry, loader = self._switched(message.filters)
 
-        def check(spec: RequestSpec) -> board.Rejected:
+        def check(spec: RequestSpec) -> eligibility.Rejected:
             request = self._request(Context(project_id=spec.project_id), spec, loader)  # as if that project asked
-            return board.rejected_hosts(dry, request, self._activity())
+            return eligibility.rejected_hosts(dry, request, self._activity())
 
-        columns, more = board.columns_of(self._hosts.snapshot(), message.aggregates)
+        columns, more = eligibility.columns_of(self._hosts.snapshot(), message.aggregates)
         rows = self._board_rows.compute(message.subjects, columns, check)
         omitted = Omitted(len(message.subjects) - len(rows), more)
-        return Board(tuple(column for column, _ in columns), rows, switches.positions(dry, loader.settings), omitted)
+        return Board(
+            tuple(column for column, _ in columns), rows, filter_overrides.positions(dry, loader.settings), omitted
+        )
 
     def filters(self, _ctx: Context, _message: ListFilters) -> FilterList:
         """Return the filters and request filters that a dry run can switch."""
-        return FilterList(switches.positions(self._pipeline, self._settings))
+        return FilterList(filter_overrides.positions(self._pipeline, self._settings))
 
     def reload(self) -> None:
         """Read every host of every cell again before the next decision."""

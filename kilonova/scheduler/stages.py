@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from kilonova.core import ids
-from kilonova.core.request_spec import Destination, RequestSpec
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.scheduling.request_spec import Destination, RequestSpec
 from kilonova.db.queries.host_states import HostRow
-from kilonova.scheduler.causes import cause_of
-from kilonova.scheduler.decision_report import explanation
+from kilonova.scheduler.explain.causes import cause_of
+from kilonova.scheduler.explain.decision_report import explanation
 from kilonova.scheduler.host_state import HostState, Snapshot, host_names
 from kilonova.scheduler.plugin_errors import as_no_valid_host
 from kilonova.scheduler.plugins import Check, Filter

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from kilonova.core import aliases
-from kilonova.core.host_fit import HardwareRequest, hardware_request
 from kilonova.core.pci.placement import groups, providers_of
-from kilonova.core.request_spec import RequestSpec
+from kilonova.core.scheduling.host_fit import HardwareRequest, hardware_request
+from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.candidates import Candidates
 from kilonova.scheduler.host_state import HostState, fit_guest
 

@@ -14,9 +14,9 @@ from datetime import datetime
 from typing import Any, Protocol
 
 from kilonova.core import clock
-from kilonova.core.decision import Outcome
-from kilonova.core.group_policy import HostRefused
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.decision import Outcome
+from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.scheduling.group_policy import HostRefused
 from kilonova.scheduler.claim import Attempt
 from kilonova.scheduler.plugins import Additions
 from kilonova.scheduler.verdict import Verdict

@@ -8,8 +8,8 @@ from typing import Any, Final, Protocol
 import sqlalchemy as sa
 
 from kilonova.sql import trace
-from kilonova.sql.adding import adding
 from kilonova.sql.statement import Prepared, PreparedStatements, prepared_statements
+from kilonova.sql.upsert import adding
 
 POSITIONAL: Final = "format"
 """The `paramstyle` for engines of PostgreSQL and MariaDB whose connections are used here. SQLite's has to stay."""

@@ -23,7 +23,7 @@ from kilonova.core import clock, json, regex
 from kilonova.sql import deadlocks, wal
 from kilonova.sql.address import make_engine, parse
 from kilonova.sql.connection import NODE_UNUSABLE, POSITIONAL, Connection, Observer, connect
-from kilonova.sql.server_watch import ServerWatch, connect_timeouts
+from kilonova.sql.watchdog import ServerWatch, connect_timeouts
 from kilonova.sql.write_lock import LOCK_TIMEOUT, WriteLock
 
 LOG = logging.getLogger(__name__)

@@ -13,8 +13,9 @@ from typing import Final
 
 import sqlalchemy as sa
 
-from kilonova.core import clock, threads
+from kilonova.core import clock
 from kilonova.core.clock_skew import ClockSkew
+from kilonova.core.concurrency import threads
 from kilonova.sql.engine import Database
 
 LOG = logging.getLogger(__name__)

@@ -14,7 +14,7 @@ from pathlib import Path
 from kilonova.cmd.main import script
 from kilonova.conf.all_in_one import Secrets
 from kilonova.conf.client_entries import client_entries
-from kilonova.core import threads
+from kilonova.core.concurrency import threads
 from kilonova.testing.lab import Lab, LabError
 
 

@@ -15,8 +15,8 @@ from kilonova.http import middleware
 from kilonova.http.auth import Auth
 from kilonova.http.policy import Policy, compute_rules
 from kilonova.http.request_log import with_request_log
-from kilonova.http.server import HttpServer
-from kilonova.http.server_settings import server_settings
+from kilonova.http.server.server import HttpServer
+from kilonova.http.server.settings import server_settings
 from kilonova.sql import derived
 from kilonova.wiring.parts import Cloud, Part, WsgiApp, mounted
 from kilonova.wiring.region import Region, region

@@ -17,8 +17,8 @@ from kilonova.conf.http_server import url
 from kilonova.core.errors import Unavailable
 from kilonova.core.metrics import Meters
 from kilonova.db.prepare import require_cell
-from kilonova.http.server import HttpServer
-from kilonova.http.server_settings import server_settings
+from kilonova.http.server.server import HttpServer
+from kilonova.http.server.settings import server_settings
 from kilonova.metadata import config_drive
 from kilonova.metadata import settings as metadata_settings
 from kilonova.sql import derived

@@ -10,8 +10,8 @@ from kilonova.compute.servers import remote_consoles
 from kilonova.conf.http_server import url
 from kilonova.consoleproxy.app import ConsoleProxy
 from kilonova.consoleproxy.settings import from_conf
-from kilonova.http.server import HttpServer
-from kilonova.http.server_settings import server_settings
+from kilonova.http.server.server import HttpServer
+from kilonova.http.server.settings import server_settings
 from kilonova.wiring.parts import Cloud, Part, mounted
 from kilonova.wiring.region import region
 

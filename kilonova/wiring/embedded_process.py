@@ -12,8 +12,8 @@ from kilonova.conf import databases
 from kilonova.conf.all_in_one import Secrets
 from kilonova.conf.http_server import url
 from kilonova.http.policy import Policy, compute_rules
-from kilonova.http.server import HttpServer
-from kilonova.http.server_settings import server_settings
+from kilonova.http.server.server import HttpServer
+from kilonova.http.server.settings import server_settings
 from kilonova.http.transport import RoutedTransport, WsgiTransport
 from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import SharedClock

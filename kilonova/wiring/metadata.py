@@ -7,8 +7,8 @@ from typing import Any
 
 from kilonova.conf.http_server import url
 from kilonova.http import middleware
-from kilonova.http.server import HttpServer
-from kilonova.http.server_settings import server_settings
+from kilonova.http.server.server import HttpServer
+from kilonova.http.server.settings import server_settings
 from kilonova.metadata import openstack
 from kilonova.metadata import settings as metadata_settings
 from kilonova.metadata.app import MetadataApp

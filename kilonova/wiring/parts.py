@@ -22,7 +22,7 @@ from kilonova.core.metrics import OFF, Meters
 from kilonova.http.app import mount
 from kilonova.http.error_format import REASONS
 from kilonova.http.links import link_base, with_link_prefix
-from kilonova.http.server import HttpServer
+from kilonova.http.server.server import HttpServer
 from kilonova.sql.engine import Database
 
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]

@@ -9,8 +9,8 @@ from kilonova.conf.http_server import url
 from kilonova.http import middleware
 from kilonova.http.auth import Auth, Authenticates
 from kilonova.http.noauth import NOAUTH, NoAuth, NoAuthElsewhere, is_loopback
-from kilonova.http.server import HttpServer
-from kilonova.http.server_settings import server_settings
+from kilonova.http.server.server import HttpServer
+from kilonova.http.server.settings import server_settings
 from kilonova.placement import app as placement
 from kilonova.placement.placement_context import settings as placement_settings
 from kilonova.placement.policy import make_policy

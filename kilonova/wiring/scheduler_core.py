@@ -11,8 +11,8 @@ from kilonova.bus import notifications
 from kilonova.cells.cells import Cells
 from kilonova.db.queries import requests
 from kilonova.scheduler import settings as scheduler_settings
+from kilonova.scheduler.explain.recorder import Recorder, Retention
 from kilonova.scheduler.notifications import DecisionNotifications
-from kilonova.scheduler.recorder import Recorder, Retention
 from kilonova.scheduler.request_context import ExternalServices
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.trace import RecentTraces

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from kilonova.clients.auth import SERVICES, ServiceTokens
 from kilonova.clients.rest import RemoteUnavailable
-from kilonova.core import threads
+from kilonova.core.concurrency import threads
 from kilonova.wiring.service_users import ServiceUsers
 
 LOG = logging.getLogger(__name__)

@@ -15,7 +15,7 @@ from kilonova.compute.accelerators import profile_of
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import clock, states
 from kilonova.core.context import Context
-from kilonova.core.request_spec import RequestSpec
+from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.core.server import Server
 from kilonova.db.queries import block_devices, requests, servers
 from kilonova.sql.connection import Connection

@@ -14,7 +14,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import history
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core import json
-from kilonova.core.decision import Decision
+from kilonova.core.scheduling.decision import Decision
 from kilonova.db.queries import decisions, journal, journal_history
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.run import now_ms

@@ -20,7 +20,7 @@ from kilonova.conf.load import ConfigError, load, warn_without_effect
 from kilonova.core import errors, log
 from kilonova.http.database_unavailable import RETRY_AFTER
 from kilonova.sql.connectivity import reason
-from kilonova.sql.shortage import shortage
+from kilonova.sql.transient_errors import shortage
 
 LOG = logging.getLogger(__name__)
 

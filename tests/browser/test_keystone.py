@@ -10,8 +10,8 @@ import pytest
 from playwright.sync_api import Browser, expect
 
 from kilonova.conf.load import load
-from kilonova.http.server import HttpServer
-from kilonova.http.server_settings import server_settings
+from kilonova.http.server.server import HttpServer
+from kilonova.http.server.settings import server_settings
 from kilonova.wiring.compute_api import api_app
 from kilonova.wiring.region import region
 from tests.browser.tabs import open_tab, sign_in

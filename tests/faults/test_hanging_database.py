@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from sqlalchemy.engine import make_url
 
 from kilonova.core import clock
-from kilonova.sql import server_watch
+from kilonova.sql import watchdog
 from kilonova.sql.engine import Database, unreachable
 from tests.deploy.servers import SERVERS, databases
 
@@ -60,9 +60,9 @@ class Relay:
 @pytest.fixture(autouse=True)
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Servers are found to hang earlier than usual."""
-    monkeypatch.setattr(server_watch, "PATIENCE", 0.2)
-    monkeypatch.setattr(server_watch, "CONNECT_TIMEOUT", 2)  # the least that PostgreSQL's driver accepts
-    monkeypatch.setattr(server_watch, "_INTERVAL", 0.1)
+    monkeypatch.setattr(watchdog, "PATIENCE", 0.2)
+    monkeypatch.setattr(watchdog, "CONNECT_TIMEOUT", 2)  # the least that PostgreSQL's driver accepts
+    monkeypatch.setattr(watchdog, "_INTERVAL", 0.1)
 
 
 @pytest.fixture(params=list(SERVERS))
@@ -97,7 +97,7 @@ def refused_at_once(database: Database) -> None:
     for _ in range(20):
         with pytest.raises(sa.exc.SQLAlchemyError):
             read(database)
-    assert clock.monotonic() - began < 10 * server_watch.CONNECT_TIMEOUT
+    assert clock.monotonic() - began < 10 * watchdog.CONNECT_TIMEOUT
 
 
 def test_statements_are_refused_while_the_server_hangs_and_work_again_after(relayed: tuple[Relay, Database]) -> None:

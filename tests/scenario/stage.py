@@ -12,8 +12,8 @@ from typing import Any
 from kilonova.clients.rest import Transport
 from kilonova.conf.all_in_one import AllInOne, Secrets
 from kilonova.http.client_address import IN_PROCESS
-from kilonova.http.server import HttpServer
-from kilonova.http.server_settings import ServerSettings
+from kilonova.http.server.server import HttpServer
+from kilonova.http.server.settings import ServerSettings
 from kilonova.http.transport import WsgiTransport
 from kilonova.wiring import Cloud, all_in_one
 from tests.databases import Places

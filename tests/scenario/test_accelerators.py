@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from kilonova.core import ids
-from kilonova.http.server import HttpServer
+from kilonova.http.server.server import HttpServer
 from tests.scenario.stage import NOTHING, PLACEMENT, Stage, becomes, create, delete, image, stage
 from tests.support.waiting import until
 from tests.workflows.cyborg import Cyborg

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.scheduler import board as scheduler_board
+from kilonova.scheduler.dry_run import eligibility
 from tests.databases import Places
 from tests.scenario.stage import Stage, boot, delete, stage
 from tests.support.waiting import until
@@ -109,15 +109,15 @@ def test_unknown_names_are_refused(here: Stage) -> None:
 
 
 def test_a_slow_board_is_cut_short_and_stops_only_other_boards(here: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
-    started, go_on, real = threading.Event(), threading.Event(), scheduler_board.rejected_hosts
+    started, go_on, real = threading.Event(), threading.Event(), eligibility.rejected_hosts
 
     def slow(*arguments: Any) -> Any:
         started.set()
         go_on.wait(60)
         return real(*arguments)
 
-    monkeypatch.setattr(scheduler_board, "rejected_hosts", slow)
-    monkeypatch.setattr(scheduler_board, "SECONDS", 0)
+    monkeypatch.setattr(eligibility, "rejected_hosts", slow)
+    monkeypatch.setattr(eligibility, "SECONDS", 0)
     with ThreadPoolExecutor() as pool:
         first = pool.submit(board, here, flavors=["gpu", "huge"], images=[], projects=["demo"])
         assert started.wait(60)

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.http.server_settings import ServerSettings
+from kilonova.http.server.settings import ServerSettings
 from kilonova.http.transport import SocketTransport
 from kilonova.wiring import all_in_one
 from tests.databases import Places

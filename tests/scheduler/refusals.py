@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.errors import NoValidHost
 
 
 @contextmanager

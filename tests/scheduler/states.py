@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
-from kilonova.core.request_spec import FlavorSpec, GroupSpec, ImageSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec, GroupSpec, ImageSpec, RequestSpec
 from kilonova.db.queries.host_states import AggregateRow, HostRow
 from kilonova.scheduler.host_state import Aggregates, HostState, Snapshot
 from kilonova.scheduler.request import Request, SchedulingContext, group_of

@@ -18,8 +18,8 @@ from kilonova.compute.servers import destination
 from kilonova.core import ids, json
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError
-from kilonova.core.request_spec import Destination, FlavorSpec, RequestSpec
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.scheduling.request_spec import Destination, FlavorSpec, RequestSpec
 from kilonova.scheduler import registry, settings
 from kilonova.scheduler.plugins import Filter, RequestFilter, Weigher
 from kilonova.scheduler.service import Scheduler

@@ -15,8 +15,8 @@ from kilonova.clients.placement import AllocationRefused, ConsumerConflict
 from kilonova.clients.rest import RemoteUnavailable
 from kilonova.core import ids
 from kilonova.core.context import Context
-from kilonova.core.request_spec import Destination, FlavorSpec, RequestSpec
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.scheduling.request_spec import Destination, FlavorSpec, RequestSpec
 from kilonova.scheduler import pipeline, registry
 from kilonova.scheduler.in_flight_claims import InFlightClaims
 from kilonova.scheduler.placing import Placing
@@ -300,7 +300,7 @@ def test_every_kind_of_move_is_a_variant_of_the_request(
 
 
 def rebuilt(cloud: Cloud, properties: dict[str, str], **options: Any) -> Destinations:
-    from kilonova.core.request_spec import ImageSpec
+    from kilonova.core.scheduling.request_spec import ImageSpec
 
     asked = spec_of(image=ImageSpec(id="i", properties=properties), force_hosts=("a",), force_nodes=("a.example",))
     return ask(scheduler(cloud, **options), asked, operation="rebuild", alternates=False)

@@ -12,8 +12,8 @@ from kilonova.bus.notifications import Notification, Notifications
 from kilonova.core import ids, json
 from kilonova.core.context import Context
 from kilonova.core.pci.requests import PciRequest
-from kilonova.core.request_spec import Destination, GroupSpec, ImageSpec, RequestSpec
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.scheduling.request_spec import Destination, GroupSpec, ImageSpec, RequestSpec
 from kilonova.scheduler.notifications import DecisionNotifications, payload, unversioned_payload
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings

@@ -8,11 +8,11 @@ import pytest
 
 from kilonova.bus.calls import MeasureCapacity, SelectDestinations, Simulate
 from kilonova.core import ids
-from kilonova.core.capacity import Capacity
 from kilonova.core.context import Context
-from kilonova.core.decision import Decision, Outcome
-from kilonova.core.request_spec import RequestSpec
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.capacity import Capacity
+from kilonova.core.scheduling.decision import Decision, Outcome
+from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import DEFAULT_FILTERS, SchedulerSettings
 from tests.scheduler.world import Cloud, recent_traces, spec_of

@@ -18,9 +18,9 @@ from kilonova.bus.calls import SelectDestinations, Simulate
 from kilonova.clients.placement import HttpPlacement
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
-from kilonova.core.decision import Decision
-from kilonova.core.request_spec import FlavorSpec, RequestSpec
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.decision import Decision
+from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.db import api_schema, cell_schema
 from kilonova.scheduler import host_cache, host_list, host_lists, registry
 from kilonova.scheduler.host_list import PresentState

@@ -14,8 +14,8 @@ import pytest
 from kilonova.bus.calls import SelectDestinations
 from kilonova.core import ids
 from kilonova.core.context import Context
-from kilonova.core.request_spec import FlavorSpec, ImageSpec, RequestSpec
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec
 from kilonova.scheduler.request_context import ExternalServices
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import DEFAULT_FILTERS, SchedulerSettings

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 import kilonova.scheduler
-from kilonova.core.request_spec import GroupSpec
+from kilonova.core.scheduling.request_spec import GroupSpec
 from kilonova.scheduler import host_lists
 from kilonova.scheduler.host_state import HostState
 from kilonova.scheduler.registry import FILTERS, WEIGHERS

@@ -12,7 +12,7 @@ import pytest
 from kilonova.compute import recording
 from kilonova.compute.recording import RecordedRequest, Recording, RecordingUnreadable
 from kilonova.core import json
-from kilonova.core.request_spec import GroupSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import GroupSpec, RequestSpec
 from kilonova.operate.replay import ReplayOptions, Result, moved, replay
 from kilonova.scheduler.settings import SchedulerSettings
 from tests.scheduler.states import SMALL, aggregate, row

@@ -10,8 +10,8 @@ import pytest
 from kilonova.bus.calls import SelectDestinations
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
-from kilonova.core.request_spec import ImageSpec, RequestSpec
-from kilonova.core.scheduling import NoValidHost, RequestFilterFailed
+from kilonova.core.scheduling.errors import NoValidHost, RequestFilterFailed
+from kilonova.core.scheduling.request_spec import ImageSpec, RequestSpec
 from kilonova.core.server import Server, ServerExtra
 from kilonova.db.queries import servers
 from kilonova.scheduler import request_context

@@ -14,8 +14,8 @@ from kilonova.bus.calls import Destinations, HostsChanged, SelectDestinations
 from kilonova.clients.placement import ConsumerConflict
 from kilonova.core import ids, json
 from kilonova.core.context import Context
-from kilonova.core.request_spec import Destination, FlavorSpec, RequestSpec
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.scheduling.request_spec import Destination, FlavorSpec, RequestSpec
 from kilonova.db.queries import host_states
 from kilonova.scheduler import host_cache, placing
 from kilonova.scheduler.service import Scheduler

@@ -17,8 +17,8 @@ from kilonova.cells import group_hosts
 from kilonova.clients.placement import HttpPlacement
 from kilonova.core import ids
 from kilonova.core.context import Context
-from kilonova.core.request_spec import FlavorSpec, GroupSpec, Selection
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.scheduling.request_spec import FlavorSpec, GroupSpec, Selection
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
 from tests.scheduler.own_placement import add_host, own_placement

@@ -15,8 +15,8 @@ from kilonova.clients.placement import ConsumerConflict, HttpPlacement
 from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.core import ids
 from kilonova.core.context import Context
-from kilonova.core.request_spec import FlavorSpec, RequestSpec
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.http.transport import SocketTransport
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings

@@ -12,7 +12,7 @@ from kilonova.bus.calls import SelectDestinations
 from kilonova.clients.placement import HttpPlacement
 from kilonova.core import ids
 from kilonova.core.context import Context
-from kilonova.core.request_spec import FlavorSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
 from tests.scheduler.own_placement import add_host, own_placement

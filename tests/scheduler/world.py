@@ -22,7 +22,7 @@ from kilonova.clients.placement import (
 )
 from kilonova.core import clock, ids, json
 from kilonova.core.liveness import SERVICE_VERSION
-from kilonova.core.request_spec import FlavorSpec, GroupSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec, GroupSpec, RequestSpec
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import server_groups
 from kilonova.scheduler.service import Scheduler

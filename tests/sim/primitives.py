@@ -1,4 +1,4 @@
-"""What the product takes from `threading` and `kilonova.core.threads`, for threads that take turns.
+"""What the product takes from `threading` and `kilonova.core.concurrency.threads`, for threads that take turns.
 
 `install` puts it into every module of the product that is loaded, for good: a process that simulates does nothing else.
 """
@@ -13,7 +13,7 @@ from typing import Any
 import sqlalchemy as sa
 from sqlalchemy import event
 
-from kilonova.core import threads
+from kilonova.core.concurrency import threads
 from tests.sim.turns import Worker, current
 
 

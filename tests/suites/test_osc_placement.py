@@ -12,7 +12,7 @@ import pytest
 
 from kilonova.conf.load import load
 from kilonova.core import json
-from kilonova.http.server import HttpServer
+from kilonova.http.server.server import HttpServer
 from kilonova.placement.store.prepare import prepare
 from kilonova.placement.store.schema import metadata
 from kilonova.wiring.parts import WsgiApp

@@ -12,7 +12,7 @@ from typing import Any, Final
 import pytest
 from gabbi import handlers, suitemaker, utils
 
-from kilonova.http.server import HttpServer
+from kilonova.http.server.server import HttpServer
 from kilonova.placement.store.prepare import prepare
 from kilonova.placement.store.schema import metadata
 from tests.databases import KINDS, Shared

@@ -11,7 +11,7 @@ from collections import Counter
 
 import pytest
 
-from kilonova.core import pool, threads
+from kilonova.core.concurrency import pool, threads
 from kilonova.core.errors import KilonovaError
 
 _logged = []

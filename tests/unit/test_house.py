@@ -141,7 +141,7 @@ def test_6_threads_are_started_where_they_are_supervised() -> None:
     astray = [
         f"{name}:{node.lineno} {made}"
         for name, tree in product()
-        if name != "kilonova/core/threads.py"
+        if name != "kilonova/core/concurrency/threads.py"
         for node in ast.walk(tree)
         if isinstance(node, ast.Call | ast.ClassDef)
         for expression in ([node.func] if isinstance(node, ast.Call) else node.bases)

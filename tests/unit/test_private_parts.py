@@ -40,8 +40,8 @@ PARTS = {
 USERS = {
     "oslo_policy._checks": "kilonova/http/policy.py",
     "oslo_context.context": "kilonova/core/context.py and kilonova/http/middleware.py",
-    "uvicorn.protocols.http.httptools_impl": "kilonova/http/connections.py",
-    "uvicorn.protocols.websockets.websockets_sansio_impl": "kilonova/http/server.py",
+    "uvicorn.protocols.http.httptools_impl": "kilonova/http/server/connections.py",
+    "uvicorn.protocols.websockets.websockets_sansio_impl": "kilonova/http/server/server.py",
     "sys": "kilonova/core/stack_dump.py",
 }
 BOUNDED = ("keystonemiddleware", "oslo.context", "oslo.messaging", "oslo.policy", "PyMySQL", "SQLAlchemy", "uvicorn")
@@ -93,7 +93,7 @@ def test_compiled_statements_have_the_same_attributes() -> None:
 
 @pytest.mark.parametrize("kind", ["read", "write"])
 def test_pymysql_takes_timeouts_and_socket_from_its_attributes(kind: str) -> None:
-    """They are used in kilonova/sql/server_watch.py."""
+    """They are used in kilonova/sql/watchdog.py."""
     import pymysql
 
     connection = pymysql.Connection(defer_connect=True, read_timeout=5, write_timeout=5)
@@ -136,12 +136,12 @@ def test_the_listener_of_oslo_messaging_keeps_the_messages_that_it_has_taken() -
 
 
 def test_the_http_protocol_of_uvicorn_has_what_we_override_and_none_of_our_own_names() -> None:
-    """It is the base class in kilonova/http/connections.py."""
+    """It is the base class in kilonova/http/server/connections.py."""
     from uvicorn import Config
     from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
     from uvicorn.server import ServerState
 
-    from kilonova.http.connections import Connection
+    from kilonova.http.server.connections import Connection
 
     with closing(asyncio.new_event_loop()) as loop:
         config = Config(Mock(), log_config=None, interface="asgi3", ws="none")

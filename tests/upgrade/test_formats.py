@@ -9,7 +9,7 @@ from contextlib import closing
 import pytest
 
 from kilonova.agent.state import AgentState
-from kilonova.sql.own_file import FileNewer
+from kilonova.sql.local_store import FileNewer
 from kilonova.virt.simulated.store import GuestStore
 from tests.upgrade.test_old_state import unpack
 from tools.released import environment_of, release_names

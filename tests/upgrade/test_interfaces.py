@@ -160,5 +160,5 @@ def test_a_protocol_gains_no_method_because_others_implement_it():
 
 
 def test_an_error_keeps_its_base_classes():
-    path, base = "kilonova.core.scheduling:NoValidHost", "kilonova.core.errors:Conflict"
+    path, base = "kilonova.core.scheduling.errors:NoValidHost", "kilonova.core.errors:Conflict"
     assert find_breaks({path: {"caught_as": [base]}}, {path: {}}) == [f"{path} is no longer a subclass of {base}"]

@@ -8,8 +8,8 @@ from dataclasses import replace
 import pytest
 
 from kilonova.core import ids
-from kilonova.core.request_spec import Destination, GroupSpec, ImageSpec
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.scheduling.request_spec import Destination, GroupSpec, ImageSpec
 from kilonova.scheduler import registry
 from kilonova.scheduler.request import SchedulingContext
 from kilonova.scheduler.settings import SchedulerSettings

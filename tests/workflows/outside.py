@@ -17,9 +17,9 @@ from kilonova.clients.network import HttpNetwork
 from kilonova.clients.rest import NoAnswer
 from kilonova.compute.servers import volume_swap
 from kilonova.compute.servers.lookup import find
+from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import Context, preserved
 from kilonova.core.errors import Unavailable
-from kilonova.core.pool import Executor
 from kilonova.db.queries import block_devices
 from kilonova.http.transport import WsgiTransport
 from kilonova.virt.driver import Device, GuestAborted, GuestFailed, GuestState, Keep, PowerTarget

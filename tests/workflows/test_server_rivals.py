@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kilonova.compute.servers import device_volumes
-from kilonova.core.request_spec import RequestSpec
+from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db.queries import requests, servers
 from kilonova.workflows.create import boot as booting
 from kilonova.workflows.steps import disks, ports

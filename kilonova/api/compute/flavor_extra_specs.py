@@ -9,7 +9,7 @@ from kilonova.api.compute.requests import ComputeRequest
 from kilonova.compute import extra_spec_rules, flavors
 from kilonova.compute.flavors import SpecNotFound
 from kilonova.core.errors import Invalid
-from kilonova.core.request_spec import FlavorSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.http.fields import METADATA_KEY, Field, Map, Obj, Query, Raw, wrap
 from kilonova.http.op import Op
 from kilonova.http.response_types import LABELS

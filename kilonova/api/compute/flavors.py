@@ -10,7 +10,7 @@ from kilonova.compute import flavors
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.flavors import FlavorFilter
 from kilonova.core.errors import Invalid
-from kilonova.core.request_spec import FlavorSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.http import paging
 from kilonova.http.fields import (
     BOOL,

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from kilonova.api.compute.requests import ServerRequest
 from kilonova.api.compute.server_metadata import server_of
-from kilonova.compute.servers import guest_data
+from kilonova.compute.servers import instance_metadata
 from kilonova.http.fields import Query, wrap
 from kilonova.http.op import Op
 from kilonova.http.response_types import TEXT
@@ -17,12 +17,12 @@ _PATH = "/servers/{server_id}/os-server-password"
 
 def index(req: ServerRequest) -> dict[str, Any]:
     """Show the password that a server's guest has set. It is empty if there is none."""
-    return {"password": guest_data.password_of(req.target.server)}
+    return {"password": instance_metadata.password_of(req.target.server)}
 
 
 def clear(req: ServerRequest) -> None:
     """Delete the stored password of a server. The guest keeps its own."""
-    guest_data.clear_password(req.api, req.target)
+    instance_metadata.clear_password(req.api, req.target)
 
 
 OPS: Final = (

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from functools import cache
 from typing import Any
 
-from kilonova.api.scheduler import board, decisions, host_map, hosts, questions, reconcilers, request_log, servers
+from kilonova.api.scheduler import decisions, dry_runs, eligibility, host_map, hosts, reconcilers, request_log, servers
 from kilonova.api.scheduler.versions import VERSIONS
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import json
@@ -20,8 +20,8 @@ WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 
 OPS: tuple[Op[ApiContext, Any], ...] = (
     *decisions.OPS,
-    *questions.OPS,
-    *board.OPS,
+    *dry_runs.OPS,
+    *eligibility.OPS,
     *reconcilers.OPS,
     *request_log.OPS,
     *hosts.OPS,

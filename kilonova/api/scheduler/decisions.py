@@ -5,14 +5,14 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Any, Final
 
-from kilonova.api.scheduler.answers import owner_answer
+from kilonova.api.scheduler.decision_view import fate, host_names, story
 from kilonova.api.scheduler.policy import LIST, SHOW, SUMMARY
 from kilonova.api.scheduler.requests import SchedulerRequest
-from kilonova.api.scheduler.story import fate, host_names, story
+from kilonova.api.scheduler.summary import owner_answer
 from kilonova.compute import decisions
 from kilonova.compute.decisions import DecisionFilter
 from kilonova.core import clock, ids
-from kilonova.core.decision import Outcome
+from kilonova.core.scheduling.decision import Outcome
 from kilonova.http.fields import UUID, Bool, Enum, Param, Query, Str
 from kilonova.http.op import Op
 from kilonova.http.paging import LIMIT, MARKER, next_link, page_size, with_links

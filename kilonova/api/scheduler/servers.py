@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Final
 
-from kilonova.api.scheduler import server_story
+from kilonova.api.scheduler import server_timeline as scheduler_server_timeline
 from kilonova.api.scheduler.policy import SERVER_ACTIONS, STORY, STORY_INTERNALS
 from kilonova.api.scheduler.requests import SchedulerRequest
 from kilonova.compute.api_context import ApiContext
@@ -24,7 +24,7 @@ def show_story(req: ServerRequest) -> dict[str, Any]:
     """Show the latest actions on a server on a time axis: decisions, steps, waits, retries and undo."""
     server, internals = req.target.server, req.allowed(STORY_INTERNALS, req.target)
     told = [
-        server_story.document(one, server.uuid, internals=internals)
+        scheduler_server_timeline.document(one, server.uuid, internals=internals)
         for one in server_timeline.read(req.api, req.target)
     ]
     return {"story": {"server": server.uuid, "name": server.display_name, "status": server.status, "actions": told}}

@@ -40,8 +40,9 @@ from kilonova.conf.all_in_one import (
     SIMULATED,
     AllInOne,
 )
-from kilonova.core import clock, errors, threads, turns
-from kilonova.http.sockets import handed_port
+from kilonova.core import clock, errors
+from kilonova.core.concurrency import run_token, threads
+from kilonova.http.server.sockets import handed_port
 
 if TYPE_CHECKING:
     from kilonova.wiring import Cloud
@@ -170,7 +171,7 @@ def _serve(settings: AllInOne, directory: StateDir, become_ready: Callable[[], N
     with deferred(*_RARELY_USED), _readable_errors(settings):
         cloud = threads.guard_start_up(lambda: _build(settings))
     if cloud.only_files:
-        turns.enable()
+        run_token.enable()
     try:
         with _readable_errors(settings):
             threads.guard_start_up(cloud.start)
@@ -208,7 +209,7 @@ def _readable_errors(settings: AllInOne) -> Iterator[None]:
     Raises AddressTaken and CannotStart.
     """
     from kilonova.sql.connectivity import is_database_error, reason
-    from kilonova.sql.shortage import shortage
+    from kilonova.sql.transient_errors import shortage
 
     try:
         yield

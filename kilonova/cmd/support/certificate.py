@@ -45,7 +45,7 @@ def given(arguments: argparse.Namespace) -> Certificate | None:
         return None
     from kilonova.cmd.support.certificate_generation import signs_itself
     from kilonova.conf.load import ConfigError
-    from kilonova.http.server_settings import tls_context
+    from kilonova.http.server.settings import tls_context
 
     file = arguments.tls_cert.absolute()
     key = arguments.tls_key.absolute() if arguments.tls_key else file

@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from kilonova.cmd.support.signals import SignalEvent
-from kilonova.core import errors, threads
+from kilonova.core import errors
+from kilonova.core.concurrency import threads
 
 if TYPE_CHECKING:
     from kilonova.wiring import Cloud
@@ -50,7 +51,7 @@ def run(name: str, arguments: argparse.Namespace, build: Callable[[Any], Cloud],
     """
     from kilonova.conf.load import ConfigError, load, warn_without_effect
     from kilonova.core import log
-    from kilonova.http.sockets import handed_port
+    from kilonova.http.server.sockets import handed_port
 
     if hasattr(arguments, "port"):
         arguments.port = handed_port() or arguments.port

@@ -19,7 +19,7 @@ from kilonova.compute.servers.device_syntax import EPHEMERAL, SWAP, DeviceInvali
 from kilonova.compute.servers.volume_zones import zone_with
 from kilonova.core import ids
 from kilonova.core.context import Context
-from kilonova.core.request_spec import FlavorSpec, ImageSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec
 from kilonova.core.server import BlockDevice, boots_from_volume
 
 

@@ -34,7 +34,7 @@ from kilonova.core import clock, ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid, OverQuota
 from kilonova.core.pci.requests import to_text
-from kilonova.core.request_spec import FlavorSpec, ImageSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec
 from kilonova.core.server import BlockDevice, Server, ServerExtra
 from kilonova.db.queries import journal, requests
 from kilonova.db.queries.new_workflow import NewWorkflow, Order

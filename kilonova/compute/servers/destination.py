@@ -9,7 +9,7 @@ from kilonova.compute.availability import available_zones
 from kilonova.compute.cell_fanout import read_each
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid
-from kilonova.core.request_spec import Destination
+from kilonova.core.scheduling.request_spec import Destination
 from kilonova.db.queries import compute_nodes
 from kilonova.db.queries.compute_nodes import ComputeNode
 from kilonova.sql.connection import Connection

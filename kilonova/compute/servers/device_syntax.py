@@ -13,7 +13,7 @@ import msgspec
 from kilonova.compute.servers import device_names
 from kilonova.core import ids
 from kilonova.core.errors import Invalid
-from kilonova.core.request_spec import ImageSpec
+from kilonova.core.scheduling.request_spec import ImageSpec
 from kilonova.core.server import BlockDevice
 
 SWAP: Final = "swap"

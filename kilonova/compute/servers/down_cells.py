@@ -14,7 +14,7 @@ from kilonova.compute.servers import lookup
 from kilonova.compute.servers.lookup import FoundServer, ServerNotFound
 from kilonova.core.context import Context
 from kilonova.core.errors import Unavailable
-from kilonova.core.request_spec import RequestSpec
+from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.core.server import Server
 from kilonova.db.queries import requests
 from kilonova.db.queries.requests import Mapping

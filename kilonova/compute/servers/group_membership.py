@@ -10,7 +10,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.quotas import Limits
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, OverQuota
-from kilonova.core.request_spec import GroupSpec
+from kilonova.core.scheduling.request_spec import GroupSpec
 from kilonova.db.queries import server_groups
 from kilonova.sql.connection import Connection
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 from kilonova.core.errors import Invalid
 from kilonova.core.numa.guest_topology import guest_topology
 from kilonova.core.pci.requests import Alias, PciRequest, of_flavor
-from kilonova.core.request_spec import FlavorSpec, ImageSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec
 
 _TRUE: Final = frozenset({"1", "t", "true", "on", "y", "yes"})
 _FLAGS: Final = (

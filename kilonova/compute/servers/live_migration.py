@@ -14,7 +14,8 @@ from kilonova.compute.servers.begin import begin
 from kilonova.compute.servers.lookup import FoundServer, in_cell
 from kilonova.compute.servers.moves import Move
 from kilonova.compute.waking import wake
-from kilonova.core import clock, ids, turns
+from kilonova.core import clock, ids
+from kilonova.core.concurrency import run_token
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid
 from kilonova.db.queries import actions as records
@@ -75,7 +76,7 @@ def wait_for_checks(api: ApiContext, found: FoundServer, migration: str) -> None
     """Wait until both hosts have agreed to a migration. Raises LiveMigrationRefused if they have not."""
     database, deadline, pause = api.cells.database(in_cell(found)[1]), clock.monotonic() + _CHECKS_S, 0.02
     while clock.monotonic() < deadline:
-        with turns.interrupted():
+        with run_token.interrupted():
             clock.sleep(pause := min(1.0, pause * 1.5))
         with database.read() as connection:
             record = migrations.by_uuid(connection, migration)

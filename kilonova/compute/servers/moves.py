@@ -13,7 +13,7 @@ from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid
 from kilonova.core.location import Location
 from kilonova.core.pci.requests import PciRequest
-from kilonova.core.request_spec import Destination, FlavorSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import Destination, FlavorSpec, RequestSpec
 from kilonova.core.server import Server
 from kilonova.db.queries import migrations, requests
 from kilonova.sql.connection import Connection

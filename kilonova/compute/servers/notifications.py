@@ -19,7 +19,7 @@ from kilonova.bus.notifications import Notification, Notifications, versioned
 from kilonova.compute.keypairs import fingerprint_of
 from kilonova.core import clock, states
 from kilonova.core.context import Context
-from kilonova.core.request_spec import FlavorSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.core.server import Server, ServerExtra
 
 

@@ -16,7 +16,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import port_names
 from kilonova.compute.servers.ports import MADE_FOR
 from kilonova.core.errors import Invalid
-from kilonova.core.port_resources import held_by
+from kilonova.core.scheduling.port_resources import held_by
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection

@@ -16,7 +16,7 @@ from kilonova.clients.placement import ConsumerConflict
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.port_binding import Vif, change_vifs
 from kilonova.core.errors import Invalid
-from kilonova.core.port_resources import Resources, add, groups_of, held_by, with_allocation
+from kilonova.core.scheduling.port_resources import Resources, add, groups_of, held_by, with_allocation
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.sql.engine import Database

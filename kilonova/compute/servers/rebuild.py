@@ -23,7 +23,7 @@ from kilonova.core import clock, ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid
 from kilonova.core.numa.guest_topology import guest_topology
-from kilonova.core.request_spec import FlavorSpec, ImageSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec
 from kilonova.core.server import BlockDevice, Server, boots_from_volume
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection

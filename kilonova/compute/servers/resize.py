@@ -19,7 +19,7 @@ from kilonova.compute.servers.moves import Move
 from kilonova.core import ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid
-from kilonova.core.request_spec import FlavorSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.core.server import Server
 from kilonova.db.queries import migrations, requests, servers
 from kilonova.db.queries.migrations import Migration

@@ -18,7 +18,7 @@ from kilonova.core import ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict
 from kilonova.core.location import Location
-from kilonova.core.request_spec import FlavorSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.core.server import Server, boots_from_volume
 from kilonova.sql.connection import Connection
 

@@ -13,7 +13,7 @@ from kilonova.compute.servers.ports import attached
 from kilonova.core import clock, liveness
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError
-from kilonova.core.request_spec import RequestSpec
+from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.core.server import Fault, Server, ServerExtra
 from kilonova.db.queries import requests, server_groups, servers, services
 from kilonova.db.queries.services import Service

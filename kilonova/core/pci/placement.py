@@ -13,7 +13,7 @@ from kilonova.core import ids
 from kilonova.core.errors import Invalid
 from kilonova.core.pci.pools import Pools
 from kilonova.core.pci.requests import PciRequest
-from kilonova.core.request_spec import ResourceGroup
+from kilonova.core.scheduling.request_spec import ResourceGroup
 
 _NAMESPACE: Final = "d3c1a7f2-6a0e-5b57-8f0e-6e0b7b6d9a35"  # never change it: the providers' uuids derive from it
 _CLASSES: Final = frozenset(os_resource_classes.STANDARDS)

@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 import sqlalchemy as sa
 
-from kilonova.core.decision import Decision, packed, unpacked
+from kilonova.core.scheduling.decision import Decision, packed, unpacked
 from kilonova.db.api_schema import scheduler_decision_servers, scheduler_decisions
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database

@@ -9,7 +9,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from kilonova.core import clock
-from kilonova.core.request_spec import FlavorSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.db.api_schema import flavor_extra_specs, flavor_projects, flavors
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database

@@ -14,7 +14,7 @@ import msgspec
 import sqlalchemy as sa
 
 from kilonova.core import clock
-from kilonova.core.request_spec import FlavorSpec, ImageSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec
 from kilonova.core.server import BlockDevice, Server, ServerExtra, boots_from_volume
 from kilonova.db.api_schema import build_requests, instance_mappings, request_specs
 from kilonova.db.queries import quota_usage

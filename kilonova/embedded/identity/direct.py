@@ -16,7 +16,7 @@ from kilonova.embedded.identity.bootstrap import DOMAIN
 from kilonova.embedded.identity.model import Identity, Scope, Token
 from kilonova.embedded.identity.tables import ENDPOINTS, PROJECTS, SERVICES, USERS
 from kilonova.http.auth import IDENTITY_HEADERS
-from kilonova.sql.shortage import shortage
+from kilonova.sql.transient_errors import shortage
 
 
 class DirectAuth:

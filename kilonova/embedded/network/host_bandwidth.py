@@ -14,7 +14,8 @@ from typing import Any, Final, Protocol
 
 import sqlalchemy as sa
 
-from kilonova.core import context, ids, threads
+from kilonova.core import context, ids
+from kilonova.core.concurrency import threads
 from kilonova.core.errors import KilonovaError
 from kilonova.embedded.network.port_resources import CLASSES, network_trait, vnic_trait
 from kilonova.embedded.network.qos import GUARANTEES, MINIMUM_BANDWIDTH, MINIMUM_PACKET_RATE

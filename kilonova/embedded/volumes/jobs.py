@@ -12,7 +12,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from kilonova.core import clock, threads
+from kilonova.core import clock
+from kilonova.core.concurrency import threads
 from kilonova.core.errors import KilonovaError
 from kilonova.embedded.events import Event
 from kilonova.embedded.store import Row, Rows, transact

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
-from kilonova.core import turns
+from kilonova.core.concurrency import run_token
 from kilonova.core.errors import Invalid
 from kilonova.http.op import Op
 from kilonova.http.response_types import TEXTS, whole
@@ -33,7 +33,7 @@ def diff(req: LabRequest) -> dict[str, Any]:
 def replay(req: LabRequest) -> dict[str, Any]:
     """Send the calls of the saved recording in the body again, up to the first response that differs."""
     saved = _uploaded(req)
-    with turns.interrupted():  # other threads of this process answer the calls
+    with run_token.interrupted():  # other threads of this process answer the calls
         running = req.api.new_replay(saved)
         for step in steps.steps_of(saved.calls):
             if lines := running.run(step):

@@ -13,7 +13,7 @@ from kilonova.core.errors import NotFound
 from kilonova.http.exchange import Exchange
 from kilonova.http.masking import masked_json
 from kilonova.http.op import SERVICE
-from kilonova.http.request_body import bytes_received
+from kilonova.http.server.request_body import bytes_received
 from kilonova.lab.calls.recording import Call, Caller, Recording, portable
 
 MOST_BYTES: Final = 64 * 1024 * 1024

@@ -9,9 +9,9 @@ from typing import Any, Final
 
 from kilonova.core.errors import Invalid
 from kilonova.http.client_address import IN_PROCESS
+from kilonova.http.delayed_response import LATE, Late
 from kilonova.http.error_format import ErrorResponse, tokens_from
 from kilonova.http.exchange import only_watches
-from kilonova.http.late_answer import LATE, Late
 from kilonova.http.middleware import WsgiApp
 from kilonova.http.op import INTERCEPT, OPERATION, SERVICE, AnyOp, AnyRequest
 from kilonova.lab.faults.active import ActiveFaults

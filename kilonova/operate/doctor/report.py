@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from kilonova.conf.load import ConfigError
-from kilonova.core import threads
+from kilonova.core.concurrency import threads
 from kilonova.core.errors import KilonovaError
 from kilonova.operate.placement.status import Result
 from kilonova.sql import connectivity

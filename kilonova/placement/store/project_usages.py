@@ -13,10 +13,10 @@ from typing import Any, Final, NamedTuple
 import sqlalchemy as sa
 
 from kilonova.placement.store.schema import allocations, change_heads, consumers, project_usages
-from kilonova.sql.adding import adding
 from kilonova.sql.connection import Connection
 from kilonova.sql.derived import DerivedTable
 from kilonova.sql.engine import Database
+from kilonova.sql.upsert import adding
 
 CONSUMERS: Final = 0
 """Stands for a resource class: the number of consumers with allocations is kept like an amount."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kilonova.core.group_policy import ANTI_AFFINITY, FULL
+from kilonova.core.scheduling.group_policy import ANTI_AFFINITY, FULL
 from kilonova.scheduler.host_state import HostState
 from kilonova.scheduler.plugins import Check, Filter
 from kilonova.scheduler.request import Request

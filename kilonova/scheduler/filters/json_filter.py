@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from kilonova.core import json
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.scheduler.attributes import MISSING, value_at
 from kilonova.scheduler.host_state import HostState
 from kilonova.scheduler.plugins import Check, Filter

@@ -10,10 +10,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import lru_cache
 
-from kilonova.core.host_fit import Fitted, HardwareRequest, fit
 from kilonova.core.numa.fit import Misfit
 from kilonova.core.numa.topology import GuestTopology, Limits
 from kilonova.core.pci.pools import NoDevice
+from kilonova.core.scheduling.host_fit import Fitted, HardwareRequest, fit
 from kilonova.scheduler.host_state import HostState, fit_guest, read_room
 from kilonova.scheduler.plugins import Check, Filter
 from kilonova.scheduler.request import Request

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kilonova.core.host_fit import Fitted, HardwareRequest
+from kilonova.core.scheduling.host_fit import Fitted, HardwareRequest
 from kilonova.scheduler.host_state import HostState, fit_guest
 from kilonova.scheduler.plugins import Check, Filter
 from kilonova.scheduler.request import Request

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 
-from kilonova.core.scheduling import RequestFilterFailed
+from kilonova.core.scheduling.errors import RequestFilterFailed
 from kilonova.scheduler.plugins import Additions, RequestFilter
 from kilonova.scheduler.request import Request
 

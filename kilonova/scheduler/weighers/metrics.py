@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.scheduler.attributes import metrics_of
 from kilonova.scheduler.host_state import HostState
 from kilonova.scheduler.plugins import Weigher

@@ -19,7 +19,8 @@ import msgspec
 import os_traits
 
 from kilonova.bus.guest import Disk, GuestSpec, Image, Share, Vif
-from kilonova.core import clock, ids, states, threads
+from kilonova.core import clock, ids, states
+from kilonova.core.concurrency import threads
 from kilonova.virt.conformance import cold_migration, consoles, live_migration, running_guests, snapshots
 from kilonova.virt.driver import (
     Console,

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from kilonova.bus.guest import GuestSpec
-from kilonova.core import threads
+from kilonova.core.concurrency import threads
 from kilonova.virt.driver import Changed, HostUnknown, HypervisorSilent
 from kilonova.virt.host import Held, HostIdentity, HostState, Usage
 from kilonova.virt.libvirt import errors

@@ -16,7 +16,8 @@ from contextlib import suppress
 from typing import Final
 
 from kilonova.bus.consoles import ConsoleKind
-from kilonova.core import ids, threads
+from kilonova.core import ids
+from kilonova.core.concurrency import threads
 from kilonova.core.errors import KilonovaError
 from kilonova.virt.simulated import vnc
 from kilonova.virt.simulated.shell import Shell

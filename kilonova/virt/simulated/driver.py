@@ -20,7 +20,8 @@ from kilonova.bus.consoles import ConsoleAddress, ConsoleKind
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest import Disk, GuestSpec, Image, Share, Version
 from kilonova.bus.live_migration import DriverData, Phase, Plan, Progress
-from kilonova.core import clock, ids, states, threads, turns
+from kilonova.core import clock, ids, states
+from kilonova.core.concurrency import run_token, threads
 from kilonova.core.errors import TryAgain
 from kilonova.virt.driver import (
     Changed,
@@ -455,7 +456,7 @@ class SimulatedDriver:
     def _begin(self, command: str, host: str, delay: float) -> None:
         self._check(host)
         if delay:
-            with turns.interrupted():
+            with run_token.interrupted():
                 clock.sleep_unless(self._closing, delay)
         self._faults.check(command, host)
 

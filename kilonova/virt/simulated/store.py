@@ -13,7 +13,7 @@ import msgspec
 
 from kilonova.bus.guest import GuestSpec
 from kilonova.core import clock
-from kilonova.sql.own_file import OwnFile
+from kilonova.sql.local_store import OwnFile
 from kilonova.virt.host import Held, Usage
 
 FORMAT = 1  # of guests.db; raise it with a change that earlier releases would misread
@@ -79,7 +79,7 @@ class Incident:
 
 
 class GuestStore:
-    """Raises what `sql.own_file.OwnFile` raises. created_at: of the file, in ISO 8601."""
+    """Raises what `sql.local_store.OwnFile` raises. created_at: of the file, in ISO 8601."""
 
     def __init__(self, path: str, synchronous: str = "normal") -> None:
         self._file = OwnFile(path, _SCHEMA, synchronous, version=FORMAT)

@@ -38,8 +38,8 @@ from kilonova.conf.all_in_one import VOLUMES_DIR, AllInOne
 from kilonova.conf.load import ConfigError
 from kilonova.consoleproxy.app import ConsoleProxy
 from kilonova.core import clock, liveness
+from kilonova.core.concurrency.pool import Borrowed, Pool
 from kilonova.core.metrics import Meters
-from kilonova.core.pool import Borrowed, Pool
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries.hosts import AgentDirectory
 from kilonova.http import middleware

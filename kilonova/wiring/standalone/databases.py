@@ -13,7 +13,8 @@ from typing import Any, Final
 from kilonova.conf import databases
 from kilonova.conf.all_in_one import AllInOne
 from kilonova.conf.embedded import SERVICES
-from kilonova.core import ids, threads
+from kilonova.core import ids
+from kilonova.core.concurrency import threads
 from kilonova.core.errors import Conflict, Unavailable
 from kilonova.sql import connectivity, file_integrity
 from kilonova.sql.address import masked, parse

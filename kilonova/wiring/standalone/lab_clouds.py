@@ -16,7 +16,8 @@ from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
 from kilonova.conf.all_in_one import DEFAULT_HOSTS, AllInOne, Secrets
-from kilonova.core import clock, ids, threads, turns
+from kilonova.core import clock, ids
+from kilonova.core.concurrency import run_token, threads
 from kilonova.core.context import preserved
 from kilonova.core.errors import Conflict, NotFound
 from kilonova.lab.controls import LabCloud
@@ -92,7 +93,7 @@ class LabClouds:
         usual = (hosts, seed) == (DEFAULT_HOSTS, None)
         self._take_place()
         try:
-            with turns.interrupted():
+            with run_token.interrupted():
                 cloud, app = (self._take_spare() if usual else None) or self._new(hosts, seed)
         except BaseException:
             self._free_place()
@@ -122,7 +123,7 @@ class LabClouds:
             running = self._find(cloud_id)
             del self._running[cloud_id]
         self._free_place()
-        with turns.interrupted():
+        with run_token.interrupted():
             _end(running)
 
     def _find(self, cloud_id: str) -> _Running:

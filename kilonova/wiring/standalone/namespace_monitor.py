@@ -11,8 +11,8 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from kilonova.conf.all_in_one import YARD_DIR, AllInOne
-from kilonova.core import threads
-from kilonova.http.server import HttpServer
+from kilonova.core.concurrency import threads
+from kilonova.http.server.server import HttpServer
 from kilonova.yard.client import Yard
 
 LOG = logging.getLogger(__name__)

@@ -17,7 +17,7 @@ from kilonova.conf.all_in_one import HOSTS_DIR, MAX_REAL_HOSTS, YARD_DIR, AllInO
 from kilonova.conf.load import ConfigError
 from kilonova.embedded.network.wires.metadata_proxy import MetadataProxy
 from kilonova.embedded.network.wires.service import Wires
-from kilonova.metadata.finding import sign
+from kilonova.metadata.lookup import sign
 from kilonova.virt.driver import HypervisorSilent, Sources
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.host import all_guests

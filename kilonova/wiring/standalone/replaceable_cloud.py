@@ -17,7 +17,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.conf.all_in_one import AllInOne
 from kilonova.conf.overlay import Overlay
-from kilonova.core import seeds, turns
+from kilonova.core import seeds
+from kilonova.core.concurrency import run_token
 from kilonova.core.context import preserved
 from kilonova.core.errors import Conflict, KilonovaError, TryAgain
 from kilonova.embedded.identity import tokens
@@ -153,7 +154,7 @@ class ReplaceableCloud:
     def _alone(self) -> Iterator[None]:
         """Run one change at a time, on a cloud that runs. Raises CloudNotRunning."""
         self._gate.leave()
-        with turns.interrupted(), self._lock, preserved():
+        with run_token.interrupted(), self._lock, preserved():
             if self._stopped:
                 raise CloudNotRunning(reason="it was stopped")
             if self._unfinished is not None:

@@ -14,8 +14,8 @@ from typing import Any
 from kilonova.conf.all_in_one import AllInOne
 from kilonova.conf.load import ConfigError, load, warn_without_effect
 from kilonova.core import log
-from kilonova.http.server import HttpServer
-from kilonova.http.server_settings import server_settings
+from kilonova.http.server.server import HttpServer
+from kilonova.http.server.settings import server_settings
 from kilonova.http.task_waits import TaskWaits
 from kilonova.metadata import openstack
 from kilonova.wiring.consoleproxy import OWN_PATH, own_proxy_options

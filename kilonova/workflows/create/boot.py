@@ -36,8 +36,8 @@ from kilonova.compute.waking import wake
 from kilonova.core import clock, ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Unavailable
-from kilonova.core.request_spec import GroupSpec, RequestSpec, Selection
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.scheduling.request_spec import GroupSpec, RequestSpec, Selection
 from kilonova.core.server import Server
 from kilonova.db.queries import actions, block_devices, journal, requests, servers
 from kilonova.db.queries.new_workflow import NewWorkflow, Order

@@ -16,8 +16,8 @@ from kilonova.compute.availability import zone_of_host
 from kilonova.core import clock, json, states
 from kilonova.core.errors import KilonovaError
 from kilonova.core.pci.placement import providers_of
-from kilonova.core.port_resources import with_allocation
-from kilonova.core.request_spec import Selection
+from kilonova.core.scheduling.port_resources import with_allocation
+from kilonova.core.scheduling.request_spec import Selection
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import compute_nodes, servers
 from kilonova.sql.connection import Connection

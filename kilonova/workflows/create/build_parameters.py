@@ -9,7 +9,7 @@ import msgspec
 from kilonova.bus.guest import Disk
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.errors import KilonovaError
-from kilonova.core.request_spec import Selection
+from kilonova.core.scheduling.request_spec import Selection
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.workflows.engine.step import Run

@@ -13,10 +13,10 @@ from typing import Any, Final
 from kilonova.cells import group_hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import clock
-from kilonova.core.decision import Decision, Filtered, Outcome, Reason, Refusal, Round
 from kilonova.core.errors import KilonovaError
-from kilonova.core.group_policy import HostRefused
-from kilonova.core.request_spec import RequestSpec
+from kilonova.core.scheduling.decision import Decision, Filtered, Outcome, Reason, Refusal, Round
+from kilonova.core.scheduling.group_policy import HostRefused
+from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db.queries import decisions, requests
 from kilonova.workflows.engine.step import AnyRun, Failure
 

@@ -16,7 +16,7 @@ from typing import Any
 from kilonova.core import seeds
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.db.queries import journal as sql
-from kilonova.sql.shortage import shortage
+from kilonova.sql.transient_errors import shortage
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.compensations import Compensations
 from kilonova.workflows.engine.context import Recorder

@@ -19,9 +19,9 @@ from typing import Any
 
 from kilonova.bus.bus import Bus
 from kilonova.bus.call import Call
+from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError
-from kilonova.core.pool import Executor
 from kilonova.workflows.engine.context import AgentAddress
 from kilonova.workflows.engine.timers import Timer, Timers
 

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from kilonova.core import clock
+from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import preserved
-from kilonova.core.pool import Executor
 from kilonova.db.queries import journal as sql
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.run import ActiveRun, Compensation

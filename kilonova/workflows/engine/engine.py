@@ -18,14 +18,15 @@ from typing import Any
 from kilonova.bus.call import Call
 from kilonova.bus.calls import CommandReport, Event, Wake, wake_workflow
 from kilonova.bus.guest_commands import Ticket
-from kilonova.core import clock, turns
+from kilonova.core import clock
+from kilonova.core.concurrency import run_token
+from kilonova.core.concurrency.fair_queue import FairQueue
+from kilonova.core.concurrency.pool import Executor, Pool
 from kilonova.core.context import current, preserved
 from kilonova.core.errors import KilonovaError
-from kilonova.core.fair_queue import FairQueue
-from kilonova.core.pool import Executor, Pool
 from kilonova.db.queries import journal as sql
 from kilonova.db.queries.new_workflow import NewWorkflow
-from kilonova.sql.shortage import log_failure, shortage
+from kilonova.sql.transient_errors import log_failure, shortage
 from kilonova.workflows.engine import advance, state_machine
 from kilonova.workflows.engine.command_outbox import CommandOutbox
 from kilonova.workflows.engine.commands import payload_of
@@ -328,7 +329,7 @@ class Engine:
                 run.expired = False
                 if not runnable or self._stopped:
                     return
-                turns.let_others()
+                run_token.let_others()
 
     def _load_run(self, entry: Entry) -> ActiveRun | None:
         journal = self.journal(entry.database)

@@ -6,8 +6,9 @@ import logging
 import threading
 from collections.abc import Callable, Sequence
 
-from kilonova.core import clock, ids, threads
-from kilonova.sql.shortage import log_failure
+from kilonova.core import clock, ids
+from kilonova.core.concurrency import threads
+from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from kilonova.clients.placement import ConsumerConflict
 from kilonova.clients.rest import Doc
 from kilonova.compute.api_context import ApiContext
-from kilonova.core.port_resources import Resources
+from kilonova.core.scheduling.port_resources import Resources
 from kilonova.core.server import Server
 from kilonova.workflows.create.boot import ClaimedTwice
 

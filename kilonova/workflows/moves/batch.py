@@ -24,7 +24,7 @@ from kilonova.compute.waking import wake
 from kilonova.core import clock, ids, states
 from kilonova.core.context import Context, from_message
 from kilonova.core.errors import Conflict, Invalid, Unavailable
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.server import Server
 from kilonova.db.queries import migrations, move_batches, servers
 from kilonova.db.queries.migrations import Migration

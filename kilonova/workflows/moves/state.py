@@ -10,7 +10,7 @@ from kilonova.bus.guest import Disk, Share
 from kilonova.bus.live_migration import DriverData, Plan
 from kilonova.compute.servers.moves import Move
 from kilonova.core.location import Location
-from kilonova.core.request_spec import Selection
+from kilonova.core.scheduling.request_spec import Selection
 from kilonova.core.server import BlockDevice, ServerShare
 from kilonova.db.queries import migrations
 from kilonova.sql.connection import Connection

@@ -17,7 +17,7 @@ from kilonova.compute.accelerators import requester
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import json
 from kilonova.core.errors import Conflict, KilonovaError
-from kilonova.core.request_spec import Selection
+from kilonova.core.scheduling.request_spec import Selection
 from kilonova.workflows.engine.step import AnyRun, Done, Outcome, Parked
 
 EVENT: Final = "accelerator-request-bound"

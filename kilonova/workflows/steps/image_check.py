@@ -7,8 +7,8 @@ import msgspec
 from kilonova.bus.calls import SelectDestinations, select_destinations
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.errors import KilonovaError
-from kilonova.core.request_spec import FlavorSpec, ImageSpec, RequestSpec
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec
 from kilonova.core.server import Server
 from kilonova.db.queries import requests
 from kilonova.workflows.engine.step import AnyRun

@@ -18,7 +18,7 @@ from kilonova.compute.servers.port_binding import Vif
 from kilonova.compute.servers.ports import MADE_FOR, made_for
 from kilonova.core import json
 from kilonova.core.context import Context
-from kilonova.core.port_resources import with_allocation
+from kilonova.core.scheduling.port_resources import with_allocation
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection

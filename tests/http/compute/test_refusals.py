@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from kilonova.core.request_spec import FlavorSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import requests, servers
 from kilonova.sql.engine import Database

@@ -14,7 +14,7 @@ from kilonova.conf.all_in_one import AllInOne, Secrets
 from kilonova.core import json
 from kilonova.http.transport import WsgiTransport
 from kilonova.metadata.app import MetadataApp
-from kilonova.metadata.finding import sign
+from kilonova.metadata.lookup import sign
 from kilonova.metadata.settings import MetadataSettings
 from kilonova.wiring import all_in_one
 from kilonova.wiring.standalone import all_in_one as standalone_all_in_one

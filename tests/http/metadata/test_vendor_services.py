@@ -10,14 +10,14 @@ from typing import Any
 
 import pytest
 
-from kilonova.compute.servers import guest_data
+from kilonova.compute.servers import instance_metadata
 from kilonova.conf.load import ConfigError
 from kilonova.core import json
-from kilonova.http.server_settings import ServerSettings
+from kilonova.http.server.settings import ServerSettings
 from kilonova.http.transport import SocketTransport
 from kilonova.metadata import config_drive, openstack
 from kilonova.metadata.app import MetadataApp
-from kilonova.metadata.reading import Reading
+from kilonova.metadata.server_data import Reading
 from kilonova.metadata.settings import MetadataSettings
 from tests.http.compute.cloud import PASSWORD
 from tests.http.metadata.conftest import USER_DATA, Guest, Place
@@ -63,7 +63,7 @@ def test_each_service_is_asked_about_the_server_once_while_its_data_are_cached(
         "project-id": guest.project,
         "instance-id": guest.server["id"],
         "image-id": image,
-        "user-data": guest_data.by_id(place.api, guest.server["id"]).extra.user_data,
+        "user-data": instance_metadata.by_id(place.api, guest.server["id"]).extra.user_data,
         "hostname": "web-server",
         "metadata": {"role": "web"},
         "boot-roles": "member,reader",
@@ -121,7 +121,7 @@ def test_a_service_gets_a_token_of_the_configured_user(place: Place, guest: Gues
 def test_the_config_drive_has_the_same_data_after_one_request(place: Place, guest: Guest, tmp_path: Path) -> None:
     with serving() as service:
         settings = configured(tmp_path, f"vendordata_dynamic_targets = v@http://127.0.0.1:{service.port}")
-        files = config_drive.files(Reading(place.api, settings, guest_data.by_id(place.api, guest.server["id"])))
+        files = config_drive.files(Reading(place.api, settings, instance_metadata.by_id(place.api, guest.server["id"])))
     assert json.loads(files["openstack/latest/vendor_data2.json"]) == {"static": {}, "v": {"role": "web"}}
     assert len(service.asked) == 1
 

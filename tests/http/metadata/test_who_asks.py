@@ -10,7 +10,7 @@ from kilonova.core import clock
 from kilonova.core.errors import Unavailable
 from kilonova.http.transport import WsgiTransport
 from kilonova.metadata.app import MetadataApp
-from kilonova.metadata.finding import sign
+from kilonova.metadata.lookup import sign
 from kilonova.metadata.settings import MetadataSettings
 from tests.http.compute.cloud import Client, boot, remove
 from tests.http.metadata.conftest import Guest, Place

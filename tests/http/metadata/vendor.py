@@ -11,7 +11,7 @@ from typing import Any
 
 from kilonova.conf.load import load
 from kilonova.core import json
-from kilonova.http.server_settings import ServerSettings
+from kilonova.http.server.settings import ServerSettings
 from kilonova.metadata import settings
 from kilonova.metadata.settings import MetadataSettings
 from tests.unit.http.listening import listening

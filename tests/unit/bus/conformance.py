@@ -19,7 +19,7 @@ from kilonova.bus.local import LocalBus
 from kilonova.conf.load import load
 from kilonova.core.context import Context, current, preserved
 from kilonova.core.errors import Conflict, KilonovaError, NotFound
-from kilonova.core.request_spec import FlavorSpec, RequestSpec, Selection
+from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec, Selection
 from kilonova.sql.engine import Database
 from tests.rabbitmq import remove_queues
 

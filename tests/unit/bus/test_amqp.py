@@ -14,7 +14,7 @@ from kilonova.bus import amqp, calls
 from kilonova.bus.amqp import AmqpBus, messaging_options
 from kilonova.bus.bus import BrokerAway, NoAnswer, NobodyServes
 from kilonova.conf.load import ConfigError, load
-from kilonova.core.request_spec import FlavorSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from tests.rabbitmq import remove_queues
 
 URL = "rabbit://user:hidden@127.0.0.1:5672/vhost"

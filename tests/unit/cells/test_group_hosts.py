@@ -15,7 +15,7 @@ import sqlalchemy as sa
 from kilonova.cells import group_hosts
 from kilonova.cells.group_hosts import MembersUnknown
 from kilonova.core import ids, json
-from kilonova.core.group_policy import HostRefused
+from kilonova.core.scheduling.group_policy import HostRefused
 from kilonova.core.server import ServerExtra
 from kilonova.db.api_schema import instance_groups, instance_mappings
 from kilonova.db.queries import group_hosts as queries

@@ -20,7 +20,7 @@ from kilonova.core import ids
 from kilonova.embedded.identity.app import make_app, make_identity
 from kilonova.embedded.identity.bootstrap import bootstrap
 from kilonova.embedded.identity.tables import ENDPOINTS, REGIONS, SERVICES
-from kilonova.http.server import HttpServer
+from kilonova.http.server.server import HttpServer
 from kilonova.sql.engine import Database
 
 PASSWORD = "admin-pw"

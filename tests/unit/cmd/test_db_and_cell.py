@@ -18,7 +18,7 @@ import sqlalchemy as sa
 from kilonova.cmd import nova_manage
 from kilonova.cmd.main import main
 from kilonova.core import clock, ids
-from kilonova.core.request_spec import FlavorSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.core.server import ServerExtra
 from kilonova.db.api_schema import host_mappings, instance_mappings
 from kilonova.db.cell_schema import instances

@@ -16,7 +16,7 @@ import pytest
 
 from kilonova.cmd.cloud import down
 from kilonova.cmd.main import main
-from kilonova.sql.own_file import OwnFile
+from kilonova.sql.local_store import OwnFile
 
 
 @pytest.fixture(autouse=True)

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import threading
 
-from kilonova.core.background_queue import BackgroundQueue
+from kilonova.core.concurrency.background_queue import BackgroundQueue
 
 
 def test_a_rest_bounds_how_much_is_taken_at_a_time_and_ends_with_the_end() -> None:

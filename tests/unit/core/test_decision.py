@@ -7,7 +7,7 @@ from datetime import datetime
 
 import pytest
 
-from kilonova.core.decision import (
+from kilonova.core.scheduling.decision import (
     MOST_BYTES,
     Decision,
     Filtered,
@@ -20,7 +20,7 @@ from kilonova.core.decision import (
     packed,
     unpacked,
 )
-from kilonova.core.request_spec import FlavorSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 
 AT = datetime(2026, 1, 1)
 DRAW = random.Random(1)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kilonova.core.fair_queue import FairQueue
+from kilonova.core.concurrency.fair_queue import FairQueue
 
 
 def test_an_item_waits_for_one_of_each_other_owner() -> None:

@@ -9,8 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kilonova.core import host_fit, json
-from kilonova.core.host_fit import Fitted, HardwareRequest, Room
+from kilonova.core import json
 from kilonova.core.numa.cpus import of
 from kilonova.core.numa.topology import GuestCell, GuestTopology, HostCell, HostTopology
 from kilonova.core.pci.devices import DeviceSpecInvalid, Offered, PciDevice, offered, parse_specs
@@ -34,6 +33,8 @@ from kilonova.core.pci.requests import (
     of_flavor,
     parse_aliases,
 )
+from kilonova.core.scheduling import host_fit
+from kilonova.core.scheduling.host_fit import Fitted, HardwareRequest, Room
 
 GPU = PciDevice("0000:80:00.0", "10de", "20b5")
 PF = PciDevice("0000:81:00.0", "8086", "1572", "type-PF", devname="eth0")

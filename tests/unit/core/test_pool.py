@@ -7,10 +7,10 @@ import threading
 
 import pytest
 
-import kilonova.core.pool
+import kilonova.core.concurrency.pool
+from kilonova.core.concurrency.pool import Pool, failures
 from kilonova.core.context import Context, current
 from kilonova.core.errors import Unavailable
-from kilonova.core.pool import Pool, failures
 from tests.support.waiting import TIMEOUT
 
 
@@ -82,7 +82,7 @@ def test_work_waits_for_the_threads_there_are_when_the_system_has_no_more(monkey
     pool, first, gate, done = Pool("starved", 4), threading.Event(), threading.Event(), threading.Event()
     pool.submit(lambda: (first.set(), gate.wait(TIMEOUT)))
     assert first.wait(TIMEOUT)
-    monkeypatch.setattr("kilonova.core.threads.start", refuse)
+    monkeypatch.setattr("kilonova.core.concurrency.threads.start", refuse)
     pool.submit(done.set)
     gate.set()
     assert done.wait(TIMEOUT)
@@ -105,4 +105,4 @@ def test_work_for_a_closed_pool_is_refused_as_unavailable_and_is_no_failure_of_i
         closed.submit(print)
     sender.submit(closed.submit, print)
     sender.close(60)
-    assert kilonova.core.pool.failures["sender"] == 0
+    assert kilonova.core.concurrency.pool.failures["sender"] == 0

@@ -10,7 +10,7 @@ from contextlib import suppress
 
 import pytest
 
-from kilonova.core import threads
+from kilonova.core.concurrency import threads
 from tests.support.waiting import TIMEOUT
 
 

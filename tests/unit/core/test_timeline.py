@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kilonova.core.timeline import SUSPENDED_AFTER, Timeline
+from kilonova.core.clock_jumps import SUSPENDED_AFTER, Timeline
 
 NOON, DAY = 1_800_000_000.0, 86_400.0
 

@@ -7,16 +7,17 @@ from collections.abc import Iterator
 
 import pytest
 
-from kilonova.core import clock, turns
+from kilonova.core import clock
+from kilonova.core.concurrency import run_token
 
 LONG = 20.0  # seconds, more than any machine needs
 
 
 @pytest.fixture(autouse=True)
 def enabled() -> Iterator[None]:
-    turns.enable()
+    run_token.enable()
     yield
-    turns.disable()
+    run_token.disable()
 
 
 class Holder:
@@ -29,20 +30,20 @@ class Holder:
         assert self.began.wait(LONG)
 
     def _run(self) -> None:
-        with turns.turn():
+        with run_token.turn():
             self.began.set()
             self.end.wait(LONG)
 
 
 def test_one_thread_at_a_time_has_a_turn(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(turns, "PATIENCE", LONG)
+    monkeypatch.setattr(run_token, "PATIENCE", LONG)
     inside, most = 0, 0
     guard = threading.Lock()
 
     def work() -> None:
         nonlocal inside, most
         for _ in range(50):
-            with turns.turn():
+            with run_token.turn():
                 with guard:
                     inside += 1
                     most = max(most, inside)
@@ -60,20 +61,20 @@ def test_one_thread_at_a_time_has_a_turn(monkeypatch: pytest.MonkeyPatch) -> Non
 
 def test_a_thread_that_takes_long_delays_the_others_once() -> None:
     holder = Holder()
-    with turns.turn():
+    with run_token.turn():
         pass
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(turns, "PATIENCE", 86400)
-        with turns.turn():
+        patch.setattr(run_token, "PATIENCE", 86400)
+        with run_token.turn():
             assert holder.thread.is_alive()
     holder.end.set()
     holder.thread.join()
-    with turns.turn():  # the late end of the other's turn does no harm
+    with run_token.turn():  # the late end of the other's turn does no harm
         pass
 
 
 def test_who_only_waits_lets_others_have_their_turns(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(turns, "PATIENCE", LONG)
+    monkeypatch.setattr(run_token, "PATIENCE", LONG)
     done, asleep = threading.Event(), threading.Event()
 
     def sleep(_seconds: float) -> None:
@@ -83,32 +84,32 @@ def test_who_only_waits_lets_others_have_their_turns(monkeypatch: pytest.MonkeyP
     monkeypatch.setattr("time.sleep", sleep)
 
     def sleeper() -> None:
-        with turns.turn(), turns.interrupted():
+        with run_token.turn(), run_token.interrupted():
             clock.sleep(1)
 
     thread = threading.Thread(target=sleeper)
     thread.start()
     assert asleep.wait(LONG)
-    with turns.turn():
+    with run_token.turn():
         done.set()
     thread.join()
 
 
 def test_a_turn_inside_a_turn_changes_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(turns, "PATIENCE", LONG)
-    with turns.turn():
-        with turns.turn():
+    monkeypatch.setattr(run_token, "PATIENCE", LONG)
+    with run_token.turn():
+        with run_token.turn():
             pass
-        other = threading.Thread(target=lambda: turns.turn().__enter__(), daemon=True)
+        other = threading.Thread(target=lambda: run_token.turn().__enter__(), daemon=True)
         other.start()
         other.join(0.05)
         assert other.is_alive()  # the outer turn still counts
 
 
 def test_threads_of_processes_without_turns_work_at_the_same_time() -> None:
-    turns.disable()
+    run_token.disable()
     holder = Holder()
-    with turns.turn():
+    with run_token.turn():
         holder.end.set()
     holder.thread.join()
 
@@ -131,9 +132,9 @@ def test_a_thread_that_wakes_after_its_turn_has_come_and_gone_goes_on(monkeypatc
             holders.append(Holder())
             return False
 
-    monkeypatch.setattr(turns, "PATIENCE", 0.0)
-    monkeypatch.setattr(turns, "_Turn", SlowToWake)
-    with turns.turn():
+    monkeypatch.setattr(run_token, "PATIENCE", 0.0)
+    monkeypatch.setattr(run_token, "_Turn", SlowToWake)
+    with run_token.turn():
         assert len(holders) == 2
     holders[1].end.set()
     holders[1].thread.join()

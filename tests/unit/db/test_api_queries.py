@@ -8,7 +8,7 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.core import clock, ids
-from kilonova.core.request_spec import FlavorSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.core.server import ServerExtra
 from kilonova.db.api_schema import instance_mappings
 from kilonova.db.queries import (

@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from kilonova.core import ids
-from kilonova.core.decision import Decision, Outcome
+from kilonova.core.scheduling.decision import Decision, Outcome
 from kilonova.db.queries import decisions
 from kilonova.db.queries.decisions import DecisionFilter
 from kilonova.sql.engine import Database

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 import sqlalchemy as sa
 
-from kilonova.core.request_spec import FlavorSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.core.server import ServerExtra
 from kilonova.db.api_schema import instance_mappings, quota_usages
 from kilonova.db.prepare import API_REVISIONS

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from kilonova.http.server import HttpServer
-from kilonova.http.server_settings import ServerSettings
+from kilonova.http.server.server import HttpServer
+from kilonova.http.server.settings import ServerSettings
 
 
 @contextmanager

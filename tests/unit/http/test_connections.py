@@ -13,7 +13,7 @@ import pytest
 
 from kilonova.cmd.support.certificate_generation import make
 from kilonova.core import clock
-from kilonova.http.server_settings import ServerSettings, tls_context
+from kilonova.http.server.settings import ServerSettings, tls_context
 from tests.unit.http.listening import ask, client, listening, until_closed
 
 GET = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.http.server_settings import ServerSettings
+from kilonova.http.server.settings import ServerSettings
 from tests.unit.http.listening import ask, client, listening, until_closed
 
 CHUNKED = b"POST / HTTP/1.1\r\nHost: x\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n"

@@ -13,7 +13,7 @@ import pytest
 from kilonova.core import json
 from kilonova.http.op import Op
 from kilonova.http.router import Router
-from kilonova.http.server_settings import ServerSettings
+from kilonova.http.server.settings import ServerSettings
 from tests.support.waiting import until
 from tests.unit.http.listening import ask, client, listening, until_closed
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from kilonova.core import clock
-from kilonova.http.server import HttpServer
+from kilonova.http.server.server import HttpServer
 from tests.support.waiting import until
 
 

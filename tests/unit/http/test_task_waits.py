@@ -15,7 +15,7 @@ from kilonova.core.errors import NotFound
 from kilonova.http.app import App, HttpService
 from kilonova.http.error_format import ComputeErrorFormat
 from kilonova.http.op import SAID, AnyOp, Op, Request
-from kilonova.http.server_settings import ServerSettings
+from kilonova.http.server.settings import ServerSettings
 from kilonova.http.task_waits import TaskWaits
 from tests.support.waiting import until
 from tests.unit.http.listening import client, listening, until_closed

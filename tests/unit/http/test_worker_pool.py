@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from kilonova.core import clock
-from kilonova.http.worker_pool import WorkerPool
+from kilonova.http.server.worker_pool import WorkerPool
 
 LONG = 0.05
 

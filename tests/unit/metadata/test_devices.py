@@ -11,13 +11,13 @@ from kilonova.bus.bus import NoBroker
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest import DeviceAddress
 from kilonova.compute.servers import host_agent
-from kilonova.compute.servers.guest_data import GuestData
+from kilonova.compute.servers.instance_metadata import GuestData
 from kilonova.core import json
 from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.core.numa.wire import guest_text
 from kilonova.core.server import BlockDevice, ServerExtra, ServerShare
 from kilonova.metadata import bus_addresses, openstack
-from kilonova.metadata.reading import Reading
+from kilonova.metadata.server_data import Reading
 from kilonova.metadata.settings import MetadataSettings
 from tests.unit.db.rows import server
 

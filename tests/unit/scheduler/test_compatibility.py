@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from kilonova.core.request_spec import GroupSpec
+from kilonova.core.scheduling.request_spec import GroupSpec
 from kilonova.scheduler import aggregate_values, host_state, registry
 from kilonova.scheduler import request as requests
 from kilonova.scheduler.host_lists import HostLists

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.core.request_spec import ImageSpec
-from kilonova.core.scheduling import NoValidHost, PluginBroken, UnknownPlugin
+from kilonova.core.scheduling.errors import NoValidHost, PluginBroken, UnknownPlugin
+from kilonova.core.scheduling.request_spec import ImageSpec
 from kilonova.scheduler import registry
 from kilonova.scheduler.plugins import Additions
 from kilonova.scheduler.settings import ALL_WEIGHERS, SchedulerSettings

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.core.request_spec import GroupSpec
+from kilonova.core.scheduling.request_spec import GroupSpec
 from kilonova.scheduler import attributes
 from kilonova.scheduler.filters import (
     affinity_filter,

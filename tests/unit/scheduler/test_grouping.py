@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kilonova.core.decision import Reason
-from kilonova.scheduler.grouping import GROUPS, LONGEST, grouped, nearest
+from kilonova.core.scheduling.decision import Reason
+from kilonova.scheduler.explain.grouping import GROUPS, LONGEST, grouped, nearest
 from kilonova.scheduler.verdict import Verdict, fail
 
 

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from kilonova.clients.placement import ProviderUsage
-from kilonova.core.request_spec import FlavorSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.scheduler.host_state import (
     Aggregates,
     HostActivity,

@@ -8,14 +8,14 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from kilonova.core.host_fit import HardwareRequest
 from kilonova.core.numa.cpus import of
 from kilonova.core.numa.topology import HostCell, HostTopology, Pages
 from kilonova.core.numa.wire import host_text
 from kilonova.core.pci.devices import Offered, PciDevice
 from kilonova.core.pci.pools import pools_of, to_text
 from kilonova.core.pci.requests import PciRequest
-from kilonova.core.request_spec import FlavorSpec
+from kilonova.core.scheduling.host_fit import HardwareRequest
+from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.scheduler.filters import numa_topology_filter, pci_passthrough_filter
 from kilonova.scheduler.host_state import (
     Aggregates,

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from kilonova.core.request_spec import ImageSpec
-from kilonova.core.scheduling import RequestFilterFailed
+from kilonova.core.scheduling.errors import RequestFilterFailed
+from kilonova.core.scheduling.request_spec import ImageSpec
 from kilonova.scheduler.plugins import Additions, RequestFilter
 from kilonova.scheduler.registry import REQUEST_FILTERS
 from kilonova.scheduler.request import SchedulingContext

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kilonova.core.request_spec import FlavorSpec, ImageSpec, RequestSpec, ResourceGroup
+from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec, ResourceGroup
 from kilonova.scheduler.plugins import Additions
 from kilonova.scheduler.resource_request import requested_traits, to_query
 

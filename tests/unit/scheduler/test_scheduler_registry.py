@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from kilonova.conf import load
-from kilonova.core.scheduling import UnknownPlugin
+from kilonova.core.scheduling.errors import UnknownPlugin
 from kilonova.scheduler import registry, settings
 from kilonova.scheduler.settings import SchedulerSettings
 from tests.scheduler.states import request, state

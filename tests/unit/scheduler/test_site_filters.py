@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from kilonova.core import json
-from kilonova.core.request_spec import Destination, ImageSpec
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.scheduling.request_spec import Destination, ImageSpec
 from kilonova.scheduler.host_state import Aggregates
 from kilonova.scheduler.registry import FILTERS, WEIGHERS
 from kilonova.scheduler.request import SchedulingContext

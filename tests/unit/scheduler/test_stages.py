@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from kilonova.core.request_spec import Destination
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.scheduling.request_spec import Destination
 from kilonova.scheduler.filters import compute_filter
 from kilonova.scheduler.host_state import HostState
 from kilonova.scheduler.plugins import Filter

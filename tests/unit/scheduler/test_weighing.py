@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kilonova.core.request_spec import GroupSpec
+from kilonova.core.scheduling.request_spec import GroupSpec
 from kilonova.scheduler import registry
 from kilonova.scheduler.host_state import Aggregates, HostState, consume
 from kilonova.scheduler.plugins import Weigher

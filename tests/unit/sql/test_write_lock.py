@@ -14,7 +14,7 @@ import sqlalchemy as sa
 
 from kilonova.core.errors import TryAgain
 from kilonova.sql.engine import Database
-from kilonova.sql.shortage import shortage
+from kilonova.sql.transient_errors import shortage
 from kilonova.sql.write_lock import LOCK_TIMEOUT, DatabaseLocked
 
 

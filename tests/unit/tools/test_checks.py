@@ -15,7 +15,7 @@ SAMPLES = """
 import logging, threading, time, warnings
 import pytest
 from kilonova.core import threads
-from kilonova.core.pool import Pool
+from kilonova.core.concurrency.pool import Pool
 
 def in_pool(function):
     pool = Pool("sample", 1)

@@ -9,7 +9,7 @@ import pytest
 
 from kilonova.compute.servers.interfaces import AttachInterface
 from kilonova.compute.servers.ports import MADE_FOR
-from kilonova.core.port_resources import groups_of, with_allocation
+from kilonova.core.scheduling.port_resources import groups_of, with_allocation
 from kilonova.workflows import interfaces
 from kilonova.workflows.steps import ports
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kilonova.core.scheduling import NoValidHost
+from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.scheduler.host_state import HostState
 from kilonova.scheduler.plugins import Additions, Check, Filter, RequestFilter, Weigher
 from kilonova.scheduler.request import Request

@@ -11,7 +11,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, Generic, TypeVar
 
-from kilonova.core import clock, threads
+from kilonova.core import clock
+from kilonova.core.concurrency import threads
 
 LOG = logging.getLogger(__name__)
 K = TypeVar("K", bound=Hashable)

@@ -13,7 +13,7 @@ from functools import partial
 from itertools import zip_longest
 from typing import Final
 
-from kilonova.core import threads
+from kilonova.core.concurrency import threads
 from kilonova.embedded.network.wires import forward_list
 from kilonova.embedded.network.wires.edge import HOST
 from kilonova.embedded.network.wires.forward_list import Forward

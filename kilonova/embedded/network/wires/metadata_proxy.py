@@ -13,13 +13,14 @@ from typing import Any, Final, NamedTuple
 
 import httptools
 
-from kilonova.core import clock, turns
+from kilonova.core import clock
+from kilonova.core.concurrency import run_token
 from kilonova.embedded.network.wires import names
 from kilonova.embedded.network.wires.listeners import Listeners
 from kilonova.embedded.network.wires.model import Network, Port
 from kilonova.embedded.network.wires.network_namespace import own_addresses
 from kilonova.embedded.network.wires.reconciler import Result
-from kilonova.http.environ import of_scope
+from kilonova.http.server.environ import of_scope
 from kilonova.yard.client import Yard
 
 _MOST_CONNECTIONS: Final = 8  # of one port
@@ -114,7 +115,7 @@ class MetadataProxy:
         def start_response(status: str, headers: list[tuple[str, str]], _error: Any = None) -> None:
             head[:] = f"HTTP/1.1 {status}", *(f"{name}: {value}" for name, value in headers), "Connection: close"
 
-        with turns.turn():
+        with run_token.turn():
             body = b"".join(self._app(environ, start_response))
         return "\r\n".join((*head, "", "")).encode("latin-1") + body
 

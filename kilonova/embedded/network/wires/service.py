@@ -10,7 +10,8 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 
-from kilonova.core import clock, threads
+from kilonova.core import clock
+from kilonova.core.concurrency import threads
 from kilonova.embedded.network.conventions import NetworkContext
 from kilonova.embedded.network.wires import edge, loopback, port_status, wanted
 from kilonova.embedded.network.wires.metadata_proxy import MetadataProxy

@@ -12,7 +12,8 @@ from contextlib import suppress
 from functools import cache
 from typing import Any, Final
 
-from kilonova.core import clock, threads
+from kilonova.core import clock
+from kilonova.core.concurrency import threads
 from kilonova.virt.driver import HypervisorSilent
 from kilonova.virt.libvirt.host.binding import libvirt
 

@@ -13,7 +13,8 @@ from contextlib import suppress
 from typing import Any, Final, TypeVar
 
 from kilonova.bus.calls import CHANGED_UNSEEN
-from kilonova.core import clock, states, threads
+from kilonova.core import clock, states
+from kilonova.core.concurrency import threads
 from kilonova.virt.driver import Changed, GuestState, HypervisorSilent
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import consoles, domains

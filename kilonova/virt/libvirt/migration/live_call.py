@@ -9,7 +9,7 @@ import logging
 from concurrent.futures import Future
 from typing import Any
 
-from kilonova.core import threads
+from kilonova.core.concurrency import threads
 from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.binding import Domain, libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor

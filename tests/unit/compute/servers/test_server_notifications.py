@@ -14,7 +14,7 @@ from kilonova.compute.servers.actions import ACTIONS, CREATE
 from kilonova.compute.servers.notifications import NOTIFICATIONS, Occasion, made
 from kilonova.core import json
 from kilonova.core.context import Context
-from kilonova.core.request_spec import FlavorSpec
+from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.core.server import Server, ServerExtra
 from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.state_machine import flatten

@@ -1,0 +1,159 @@
+"""A scheduling decision as a JSON document: its eight stages with their results, and the reason for the choice.
+
+`kilonova explain` prints this document, so its texts are written here.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import msgspec
+
+from kilonova.api.scheduler.summary import answer, owner_answer, why
+from kilonova.core import clock
+from kilonova.core.scheduling.decision import Decision, Filtered, Round
+
+Doc = dict[str, Any]
+
+STAGES: Final = (
+    "request", "request filters", "query", "candidates", "host states", "filters", "weighers", "claim",
+)  # fmt: skip
+"""The stages in their order, numbered from 1. Alternates are chosen in the last one."""
+
+
+def story(decision: Decision, server: str | None = None) -> Doc:
+    """Return the document of a decision. server: the one that the answer is about, of a request for several."""
+    spec = decision.spec
+    contents: dict[str, Doc] = {
+        "request": {"spec": None if spec is None else msgspec.to_builtins(spec)},
+        "request filters": {"added": [{"name": row.name, "text": row.text} for row in decision.additions]},
+        "query": {"query": decision.query},
+        "candidates": {
+            "all_hosts": decision.all_hosts,
+            "candidates": decision.candidates,
+            "shortage": None if decision.shortage is None else _filter(decision.shortage),
+        },
+        "host states": {
+            "hosts": decision.known_hosts,
+            "listed_at": clock.iso_z(decision.listed_at),
+            "looked_at": decision.looked_at if decision.listed_at is not None else decision.known_hosts,
+        },
+        "filters": {"rounds": [_round(row) for row in decision.rounds]},
+        "weighers": {"ranking": _ranking(decision), "why": why(decision)},
+        "claim": {
+            "tries": [msgspec.to_builtins(row) for row in decision.tries],
+            "try_count": decision.try_count,
+            "winners": decision.winners,
+            "released": list(decision.released),
+            "alternates": list(decision.alternates),
+        },
+    }
+    return {
+        "at": clock.iso_z(decision.at),
+        "outcome": decision.outcome,
+        "answer": answer(decision, server),
+        "owner_answer": owner_answer(decision),
+        "request_id": decision.request_id,
+        "scheduler": decision.scheduler or None,
+        "project_id": decision.project_id,
+        "servers": list(decision.servers),
+        "server_count": decision.server_count,
+        "flavor": spec.flavor.name if spec is not None else None,
+        "image": (spec.image.name or spec.image.id) if spec is not None else None,
+        "failure": decision.failure or None,
+        "explanation": decision.explanation or None,
+        "milliseconds": round(sum(decision.milliseconds.values()), 3),
+        "stages": [
+            {"number": number, "name": name, "milliseconds": _spent(decision, name), **contents[name]}
+            for number, name in enumerate(STAGES, 1)
+        ],
+    }
+
+
+def _spent(decision: Decision, stage: str) -> float | None:
+    spent = decision.milliseconds
+    if stage == "claim" and "alternates" in spent:
+        return round(spent.get("claim", 0.0) + spent["alternates"], 3)
+    return spent.get(stage)
+
+
+def _round(row: Round) -> Doc:
+    return {"server": row.server, "filters": [_filter(each) for each in row.filters]}
+
+
+def _filter(row: Filtered) -> Doc:
+    return {
+        "name": row.name,
+        "before": row.before,
+        "after": row.after,
+        "reasons": [{"hosts": reason.hosts, "text": reason.text} for reason in row.reasons],
+        "first": [{"host": refusal.host, "text": refusal.text} for refusal in row.first],
+    }
+
+
+def _ranking(decision: Decision) -> list[Doc]:
+    return [
+        {"host": row.host, "total": row.total, "shares": dict(zip(decision.weighers, row.shares, strict=False))}
+        for row in decision.scores
+    ]
+
+
+def host_names(decision: Decision) -> Doc:
+    """Return the hosts that entered the filters, and for each round those that each filter dropped."""
+    dropped = [
+        {
+            each.name: [host for host, by in zip(decision.hosts, row.dropped_by, strict=False) if by == number]
+            for number, each in enumerate(row.filters, 1)
+        }
+        for row in decision.rounds
+    ]
+    return {"candidates": decision.hosts, "dropped": dropped}
+
+
+def fate(decision: Decision, host: str) -> Doc:
+    """Return the result for one host: chosen, alternate, dropped by a filter, or no candidate."""
+    what, text = _fate(decision, host)
+    return {"host": host, "what": what, "text": text}
+
+
+def _fate(decision: Decision, host: str) -> tuple[str, str]:
+    won = [server for server, winner in decision.winners.items() if winner == host]
+    if won:
+        return "winner", f"It won {len(won)} of {decision.server_count} servers: {', '.join(won[:5])}."
+    if host in decision.released:
+        return "released", "It was chosen for a server, and released when the request failed as a whole."
+    if decision.shortage is not None:
+        own = next((row.text for row in decision.shortage.first if row.host == host), None)
+        groups = "; ".join(f"{row.hosts} hosts: {row.text}" for row in decision.shortage.reasons[:3])
+        return "no candidate", f"Placement has no candidate on it: {own or f'as on all others, of which {groups}'}."
+    if host not in decision.hosts:
+        return "unknown", _absent(decision)
+    if dropped := _dropped(decision, host):
+        return "dropped", dropped
+    if any(row.host == host and not row.taken for row in decision.tries):
+        return "refused", "It passed every filter; Placement refused the claim, because its room was taken meanwhile."
+    place = next((place for place, row in enumerate(decision.scores, 1) if row.host == host), None)
+    ranked = f"number {place} of the ranking" if place else f"behind the first {len(decision.scores)} of the ranking"
+    if host in decision.alternates:
+        return "alternate", f"It passed every filter, was {ranked}, and is an alternate."
+    return "passed", f"It passed every filter and was {ranked}."
+
+
+def _absent(decision: Decision) -> str:
+    if decision.known_hosts > len(decision.hosts):
+        kept = f"{len(decision.hosts)} of {decision.known_hosts}"
+        return f"It was not a candidate, or is not among the {kept} hosts in the record."
+    return "Placement had no candidate on it: it has no room or lacks a trait, is in another aggregate, or unknown."
+
+
+def _dropped(decision: Decision, host: str) -> str:
+    index = decision.hosts.index(host)
+    for row in decision.rounds:
+        number = row.dropped_by[index] if index < len(row.dropped_by) else 0
+        if not 0 < number <= len(row.filters):
+            continue
+        filtered = row.filters[number - 1]
+        own = next((refusal.text for refusal in filtered.first if refusal.host == host), None)
+        text = own or "; ".join(reason.text for reason in filtered.reasons[:3])
+        return f"{filtered.name} dropped it for server {row.server}: {text}."
+    return ""

@@ -1,0 +1,48 @@
+"""/board, /filters: which flavors, images and projects may land in which aggregates, and the filters that decide it."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import msgspec
+
+from kilonova.api.scheduler.dry_runs import SWITCHES
+from kilonova.api.scheduler.policy import BOARD, FILTERS
+from kilonova.api.scheduler.requests import SchedulerRequest
+from kilonova.compute import eligibility
+from kilonova.core.scheduling.eligibility import MOST_COLUMNS, MOST_ROWS
+from kilonova.http.fields import Arr, Field, Obj, Str, wrap
+from kilonova.http.op import Op
+
+_TEXT = Str(1, 255)
+_BODY = wrap(
+    "board",
+    Obj(
+        *(Field(name, Arr(_TEXT, max=MOST_ROWS)) for name in ("flavors", "images", "projects")),
+        Field("aggregates", Arr(_TEXT, max=MOST_COLUMNS)),
+        *(Field(name, _TEXT) for name in ("flavor", "image", "project_id")),
+        SWITCHES,
+    ),
+)
+
+
+def compute(req: SchedulerRequest) -> dict[str, Any]:
+    """Show which flavors, images and projects may land in which aggregates, with the reasons."""
+    spec, found = eligibility.board(req.api, req.ctx, eligibility.BoardRequest(**req.body["board"]))
+    base = {
+        "flavor": spec.flavor.name,
+        "image": spec.image.name or spec.image.id or None,
+        "project_id": spec.project_id,
+    }
+    return {"board": {"base": base, **msgspec.to_builtins(found)}}
+
+
+def filters(req: SchedulerRequest) -> dict[str, Any]:
+    """List the filters and request filters that a dry run can switch on and off."""
+    return {"filters": msgspec.to_builtins(eligibility.filters(req.api, req.ctx))}
+
+
+OPS: Final = (
+    Op("POST", "/board", compute, policy=BOARD, body=_BODY, errors=(400, 503)),
+    Op("GET", "/filters", filters, policy=FILTERS, errors=(503,)),
+)

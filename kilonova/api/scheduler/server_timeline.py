@@ -1,0 +1,182 @@
+"""An action on a server as a JSON document: entries on a time axis, and a summary that names failures and delays.
+
+`kilonova story` and the page show this document, so its texts are written here. Without `internals` it has no names of
+hosts, and no texts of errors that are the cloud's fault.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import asdict, dataclass, replace
+from datetime import UTC, datetime
+from itertools import pairwise
+from typing import Any, Final
+
+from kilonova.api.scheduler.summary import answer, owner_answer
+from kilonova.core import clock
+from kilonova.core.scheduling.decision import Decision, Outcome
+from kilonova.workflows.engine.state_machine import CANCELLED
+from kilonova.workflows.engine.step import COMMAND, ENDED
+from kilonova.workflows.engine.timeline import POLLING, Activity, Period
+from kilonova.workflows.server_timeline import RUNNING, ActionStory, milliseconds
+
+_AWAITED: Final = {
+    COMMAND: "the host",
+    ENDED: "another action",
+    POLLING: "a service",
+    "network-vif-plugged": "the network",
+    "volume-reimaged": "the volume",
+    "accelerator-request-bound": "accelerators",
+}
+_NOTICEABLE_S: Final = 0.1
+"""Shorter waits get no entry."""
+_SLOW_S: Final = 1.0
+"""The summary names the longest entry if it took at least so long."""
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """One bar on the time axis. start: seconds since the action began.
+
+    kind: "step", "undo", "pause" (between steps), or a part of the step before it: "decision", "wait", "phase".
+    text: an error, or the result of a decision. decision: its number.
+    """
+
+    kind: str
+    name: str
+    start: float
+    seconds: float
+    result: str = "done"
+    attempt: int = 1
+    host: str | None = None
+    text: str | None = None
+    decision: int | None = None
+
+
+def document(story: ActionStory, server: str, *, internals: bool) -> dict[str, Any]:
+    """Return the document of one action on the server with this uuid."""
+    decisions = [_decision(story, number, server, internals) for number in story.decisions]
+    entries = list(_steps(story, internals))
+    for decision in decisions:
+        entries.insert(_place_of(decision, entries), decision)
+    return {
+        "action": story.name,
+        "request_id": story.request_id,
+        "started_at": clock.iso_z(datetime.fromtimestamp(story.start / 1000, UTC).replace(tzinfo=None)),
+        "seconds": max(0, story.end - story.start) / 1000,
+        "result": story.result,
+        "summary": " ".join((*_failures(story, entries, internals), *_delays(entries))),
+        "entries": [asdict(entry) for entry in entries],
+    }
+
+
+def _steps(story: ActionStory, internals: bool) -> Iterator[Entry]:
+    """Yield the steps with their parts, and the pauses between them."""
+    end, reason = story.start, "queued"
+    for period in story.periods:
+        if (pause := (min(period.start, story.end) - end) / 1000) >= _NOTICEABLE_S:
+            yield Entry("pause", reason, (end - story.start) / 1000, pause, attempt=period.attempt)
+        if period.start <= story.end:  # else its next try has not begun
+            yield from _step(period, story.start, internals)
+        end = period.start + period.milliseconds
+        reason = "wait to retry" if period.result == "retried" else "queued"
+
+
+def _step(period: Period, origin: int, internals: bool) -> Iterator[Entry]:
+    activity = period.activity or Activity()
+    step = Entry(
+        kind="undo" if period.undo else "step",
+        name=("undo " if period.undo else "") + period.step.replace("_", " "),
+        start=max(0, period.start - origin) / 1000,
+        seconds=period.milliseconds / 1000,
+        result=period.result,
+        attempt=period.attempt,
+        host=(activity.host or None) if internals else None,
+        text=_error(period, internals),
+    )
+    yield step
+    part = replace(step, result="done", text=None)
+    for (event, since), (following, until) in pairwise((*activity.waits, ("", period.start + period.milliseconds))):
+        if (seconds := (until - since) / 1000) >= _NOTICEABLE_S:
+            name, start = f"wait for {_AWAITED.get(event, event)}", (since - origin) / 1000
+            result = RUNNING if period.result == RUNNING and not following else "done"
+            yield replace(part, kind="wait", name=name, start=start, seconds=seconds, result=result)
+    for name, spent in activity.phases.items():  # agents report how long a phase took, not when it began
+        yield replace(part, kind="phase", name=name, seconds=spent / 1000)
+
+
+def _error(period: Period, internals: bool) -> str | None:
+    failure = period.failure
+    if failure is None:
+        return None
+    if internals or failure.code == CANCELLED or failure.status in (403, 413):  # quotas and permissions
+        return failure.text
+    culprit = "The host" if period.activity and period.activity.host else "A service of the cloud"
+    return f"{culprit} could not do it ({failure.code})."
+
+
+def _decision(story: ActionStory, number: int, server: str, internals: bool) -> Entry:
+    decision = story.decisions[number]
+    spent = int(sum(decision.milliseconds.values()))
+    results: dict[str, str] = {Outcome.PLACED: "done", Outcome.OUTDATED: "retried"}
+    return Entry(
+        kind="decision",
+        name="decision",
+        start=max(0, milliseconds(decision.at) - spent - story.start) / 1000,
+        seconds=spent / 1000,
+        result=results.get(decision.outcome, "failed"),
+        host=decision.winners.get(server) if internals else None,
+        text=_refusal(decision, internals),
+        decision=number,
+    )
+
+
+def _refusal(decision: Decision, internals: bool) -> str | None:
+    if decision.outcome == Outcome.PLACED:
+        return None
+    return answer(decision) if internals else owner_answer(decision)
+
+
+def _place_of(decision: Entry, entries: list[Entry]) -> int:
+    """Return the index after the step that asked for the decision; the end if there is no such step."""
+    asking = [
+        index for index, entry in enumerate(entries, 1) if entry.name == "schedule" and entry.start <= decision.start
+    ]
+    return max(asking, default=len(entries))
+
+
+def _failures(story: ActionStory, entries: list[Entry], internals: bool) -> Iterator[str]:
+    """Sentences on the last failure, and on the attempt that succeeded after it."""
+    failed = [entry for entry in entries if entry.text]
+    if story.result == "cancelled":
+        yield "A later action cancelled it."
+    elif failed:
+        last = next((entry for entry in reversed(failed) if entry.result == "failed"), failed[-1])
+        alike = [entry for entry in failed if entry.name == last.name]
+        times = f" {len(alike)} times" if len(alike) > 1 else ""
+        if last.kind != "decision":
+            yield f"The step '{last.name}' failed{times}{_on_hosts(alike)}:"
+        yield f"{str(last.text).rstrip('.')}."
+        if story.result == "done":
+            later = [entry for entry in entries if entry.attempt > last.attempt]
+            yield f"It then succeeded{_on_hosts(later) or (' on another host' if later else '')}."
+    elif story.result == "failed":
+        yield story.error if internals and story.error else "The action failed."
+
+
+def _delays(entries: list[Entry]) -> Iterator[str]:
+    """Yield a sentence on the entry that still runs, or else on the one that took longest."""
+    if running := [entry for entry in entries if entry.result == RUNNING]:
+        names = ", ".join(entry.name for entry in running)
+        yield f"In progress for {running[-1].seconds:.1f} s{_on_hosts(running)}: {names}."
+        return
+    longest = max(entries, key=lambda entry: entry.seconds, default=None)
+    if longest is not None and longest.seconds >= _SLOW_S:
+        phases = (entry for entry in entries if entry.kind == "phase" and entry.seconds > longest.seconds / 2)
+        cause = next(phases, longest)
+        yield f"The longest part was '{cause.name}'{_on_hosts([cause])}: {cause.seconds:.1f} s."
+
+
+def _on_hosts(entries: list[Entry]) -> str:
+    hosts = dict.fromkeys(entry.host for entry in entries if entry.host)
+    return f" on {', '.join(hosts)}" if hosts else ""

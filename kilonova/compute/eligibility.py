@@ -1,0 +1,113 @@
+"""The eligibility matrix, which shows the hosts that each flavor, image and project can be scheduled to.
+
+Builds one request spec for each flavor, image and project, and has the scheduler evaluate them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from msgspec.structs import replace
+
+from kilonova.bus.calls import ComputeBoard, ListFilters, compute_board, list_filters
+from kilonova.compute import dry_run, flavors, images
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.flavors import FlavorFilter, ProjectUnknown
+from kilonova.core.context import Context
+from kilonova.core.errors import Forbidden, Invalid
+from kilonova.core.scheduling.eligibility import MOST_ROWS, Board, FilterSwitch, Subject
+from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BoardRequest:
+    """A request for the eligibility matrix.
+
+    flavors, images, projects: the rows, by id or name. aggregates: the columns. None selects the first available
+    entries. flavor, image, project_id: the base request, of which each row replaces one part. filters: scheduler
+    filters to enable or disable.
+    """
+
+    flavors: Sequence[str] | None = None
+    images: Sequence[str] | None = None
+    projects: Sequence[str] | None = None
+    aggregates: list[str] | None = None
+    flavor: str | None = None
+    image: str | None = None
+    project_id: str | None = None
+    filters: dict[str, bool] = field(default_factory=dict)
+
+
+def filters(api: ApiContext, ctx: Context) -> tuple[FilterSwitch, ...]:
+    """Return the scheduler's filters and request filters that a dry run can enable or disable."""
+    return api.bus.call(list_filters, ListFilters(), ctx=ctx).filters
+
+
+def board(api: ApiContext, ctx: Context, request: BoardRequest) -> tuple[RequestSpec, Board]:
+    """Compute the eligibility matrix, and return it with the base request spec.
+
+    Raises Invalid for an unknown name, and BoardBusy.
+    """
+    flavor = request.flavor or _plainest(_flavors(api, ctx, None))
+    base_request = dry_run.DryRunRequest(flavor=flavor, image=request.image, project_id=request.project_id)
+    base = dry_run.spec_of(api, ctx, base_request)
+
+    def build_subject(kind: str, id: str, name: str | None, **part: Any) -> Subject:
+        try:
+            return Subject(kind, id, name or id, dry_run.with_devices(api, ctx, replace(base, **part)))
+        except (Invalid, Forbidden) as error:
+            return Subject(kind, id, name or id, refusal=error.text)
+
+    by_flavor, by_image = _flavors(api, ctx, request.flavors), _images(api, ctx, request.images)
+    by_project = _projects(api, ctx, request.projects)
+    subjects = (
+        *(build_subject("flavor", row.flavorid, row.name, flavor=row) for row in by_flavor[:MOST_ROWS]),
+        *(build_subject("image", row.id or "", row.name, image=row) for row in by_image[:MOST_ROWS]),
+        *(build_subject("project", row["id"], row.get("name"), project_id=row["id"]) for row in by_project[:MOST_ROWS]),
+    )
+    matrix = api.bus.call(compute_board, ComputeBoard(subjects, request.aggregates, request.filters), ctx=ctx)
+    missing = len(by_flavor) + len(by_image) + len(by_project) - len(matrix.rows)
+    return base, replace(matrix, omitted=replace(matrix.omitted, rows=missing))
+
+
+def _plainest(choices: Sequence[FlavorSpec]) -> str | None:
+    """Return the id of the smallest flavor among those with the fewest extra specs."""
+    return min(choices, key=lambda row: (len(row.extra_specs), row.memory_mb)).flavorid if choices else None
+
+
+def _flavors(api: ApiContext, ctx: Context, references: Sequence[str] | None) -> list[FlavorSpec]:
+    if references is not None:
+        return [dry_run.find_flavor(api, ctx, reference) for reference in references]
+    flavor_filter = FlavorFilter(public=None, disabled=False, sort="memory_mb")
+    return [
+        row
+        for row in flavors.page(api, ctx, flavor_filter, api.settings.max_limit, None)
+        if flavors.visible(api, ctx, row)
+    ]
+
+
+def _images(api: ApiContext, ctx: Context, references: Sequence[str] | None) -> list[ImageSpec]:
+    if references is not None:
+        return [dry_run.find_image(api, ctx, reference) for reference in references]
+    records = api.images.as_user(ctx).list_images(status="active", limit=api.settings.max_limit)
+    return [images.to_spec(record) for record in records]
+
+
+def _projects(api: ApiContext, ctx: Context, references: Sequence[str] | None) -> list[dict[str, Any]]:
+    if references is not None:
+        return [_project(api, reference) for reference in references]
+    try:
+        return api.identity.list_projects()
+    except Forbidden:  # Keystone's policy may not let the service user list projects
+        return [{"id": ctx.project_id}]
+
+
+def _project(api: ApiContext, reference: str) -> dict[str, Any]:
+    if (project := api.identity.project(reference)) is not None:
+        return project
+    matches = api.identity.list_projects(reference)
+    if len(matches) != 1:
+        raise ProjectUnknown(project=reference)
+    return matches[0]

@@ -1,0 +1,1 @@
+"""Supervised threads, thread pools and queues."""

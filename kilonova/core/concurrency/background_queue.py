@@ -1,0 +1,106 @@
+"""A bounded queue whose items a background thread processes in batches. Items that do not fit are dropped and counted.
+
+For reports about the work, such as notifications and decision records: they must not slow it down, and may be lost.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections import deque
+from collections.abc import Callable
+from typing import Final, Generic, TypeVar
+
+from kilonova.core import clock
+from kilonova.core.concurrency import run_token, threads
+
+LOG = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+_WARN_EVERY: Final = 60.0  # seconds
+_STOP_TIMEOUT: Final = 5.0  # seconds
+
+
+class BackgroundQueue(Generic[T]):
+    """Accepts items from any thread; a thread of its own processes them between `start` and `stop`.
+
+    work: processes a batch of at most `batch_size` items and returns how many succeeded. max_queued: further items are
+    dropped. pause: seconds between batches, which limits the load. drop_warning: logged at most once a minute, with %d
+    for the number of items that were dropped or failed. on_stop: called last, in the thread. dropped, done: numbers of
+    items since the start.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        work: Callable[[list[T]], int],
+        *,
+        max_queued: int,
+        batch_size: int,
+        drop_warning: str,
+        pause: float = 0.0,
+        on_stop: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._name, self._work, self._on_stop, self._drop_warning = name, work, on_stop, drop_warning
+        self._max_queued, self._batch_size, self._pause = max_queued, batch_size, pause
+        self._queue: deque[T] = deque()
+        self._changed = threading.Condition()
+        self._stopping = False
+        self._thread: threading.Thread | None = None
+        self._warned_at, self._unreported = float("-inf"), 0
+        self.dropped = self.done = 0
+
+    def add(self, item: T) -> None:
+        """Queue an item, or drop it when the queue is full. Does not block or raise."""
+        with self._changed:
+            if len(self._queue) < self._max_queued and not self._stopping:
+                self._queue.append(item)
+                self._changed.notify()
+                return
+            self._drop(1)
+
+    def start(self) -> None:
+        """Start the thread."""
+        self._stopping = False
+        self._thread = threads.start(self._name, self._run)
+
+    def stop(self) -> None:
+        """Let the thread process the queued items and end; waits a few seconds at most."""
+        with self._changed:
+            self._stopping = True
+            self._changed.notify()
+        if self._thread is not None:
+            self._thread.join(_STOP_TIMEOUT)
+
+    def _run(self) -> None:
+        while batch := self._next_batch():
+            count, done = len(batch), 0
+            try:
+                with run_token.turn():
+                    done = self._work(batch)
+            except Exception as error:  # of any kind: the next batches must still be processed
+                LOG.debug("The thread %s failed", self._name, exc_info=error)
+            del batch  # frees the items' memory during the pause
+            self.done += done
+            if done < count:
+                with self._changed:
+                    self._drop(count - done)
+            with self._changed:
+                self._changed.wait_for(lambda: self._stopping, self._pause)
+        self._on_stop()
+
+    def _next_batch(self) -> list[T]:
+        """Wait for items; empty when the queue is stopping and has none left."""
+        with self._changed:
+            while not self._queue and not self._stopping:
+                self._changed.wait()
+            return [self._queue.popleft() for _ in range(min(len(self._queue), self._batch_size))]
+
+    def _drop(self, count: int) -> None:
+        self.dropped += count
+        self._unreported += count
+        now = clock.monotonic()
+        if now - self._warned_at >= _WARN_EVERY:
+            LOG.warning(self._drop_warning, self._unreported)
+            self._warned_at, self._unreported = now, 0

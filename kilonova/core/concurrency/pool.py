@@ -1,0 +1,115 @@
+"""A thread pool that starts its threads on demand."""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections import Counter
+from collections.abc import Callable
+from queue import SimpleQueue
+from typing import Any, Final, Protocol
+
+from kilonova.core import log
+from kilonova.core.concurrency import run_token, threads
+from kilonova.core.context import preserved
+from kilonova.core.errors import Unavailable
+
+LOG = logging.getLogger(__name__)
+
+_Task = tuple[Callable[..., object], tuple[Any, ...]]
+
+failures: Final[Counter[str]] = Counter()
+"""Number of tasks that ended with an exception, by pool name, since the start of the process."""
+
+
+class PoolClosed(Unavailable, RuntimeError):
+    """Work has arrived during a shutdown. It is no defect: the journal has the work, and the next start repeats it."""
+
+    code, message = "pool_closed", "The service is stopping: pool {name} is closed."
+
+
+class Executor(Protocol):
+    """Runs functions asynchronously. A simulation has an implementation that controls when each one runs."""
+
+    def submit(self, function: Callable[..., object], *arguments: Any) -> None: ...
+
+    def close(self, seconds: float = 5.0) -> None: ...
+
+
+class Pool:
+    """Up to `size` daemon threads with a common queue. Exceptions of the functions are logged and counted.
+
+    service: name of the service in the threads' log lines; by default the process's.
+    """
+
+    def __init__(self, name: str, size: int = 8, *, service: str | None = None) -> None:
+        self._name, self._size, self._service = name, size, service
+        self._queue: SimpleQueue[_Task | None] = SimpleQueue()
+        self._lock = threading.Lock()
+        self._threads: list[threading.Thread] = []
+        self._idle = 0
+        self._closed = False
+
+    def submit(self, function: Callable[..., object], *arguments: Any) -> None:
+        """Run `function(*arguments)` in one of the threads. Raises PoolClosed."""
+        with self._lock:
+            if self._closed:
+                raise PoolClosed(name=self._name)
+            if self._idle > 0 or len(self._threads) >= self._size or not self._grow():
+                self._idle -= 1
+            self._queue.put((function, arguments))
+
+    def _grow(self) -> bool:
+        """Start one more thread. If the system allows none: False when the pool has others, RuntimeError when not."""
+        try:
+            self._threads.append(threads.start(f"{self._name}-{len(self._threads)}", self._work))
+        except RuntimeError:
+            if not self._threads:
+                raise
+            return False
+        return True
+
+    def close(self, seconds: float = 5.0) -> None:
+        """Accept no more functions; wait up to `seconds` per thread for those that are queued or running."""
+        with self._lock:
+            self._closed = True
+            running = list(self._threads)
+        for _ in running:
+            self._queue.put(None)
+        for thread in running:
+            if thread is not threading.current_thread():
+                thread.join(seconds)
+
+    def _work(self) -> None:
+        if self._service is not None:
+            log.enter(self._service)
+        while (task := self._queue.get()) is not None:
+            function, arguments = task
+            try:
+                with preserved(), run_token.turn():
+                    function(*arguments)
+            except PoolClosed as error:
+                LOG.info("Work in pool %s was left unfinished: %s", self._name, error.text)
+            except BaseException:  # a SystemExit must not end the thread either
+                failures[self._name] += 1
+                LOG.exception("work in pool %s failed", self._name)
+            finally:
+                with self._lock:
+                    self._idle += 1
+
+
+class Borrowed:
+    """An `Executor` that uses a pool with one thread, which its owner closes later."""
+
+    def __init__(self, pool: Pool) -> None:
+        self._pool = pool
+
+    def submit(self, function: Callable[..., object], *arguments: Any) -> None:
+        """As `Pool.submit`."""
+        self._pool.submit(function, *arguments)
+
+    def close(self, seconds: float = 5.0) -> None:
+        """Wait up to `seconds` for the functions that are queued or running."""
+        done = threading.Event()
+        self._pool.submit(done.set)
+        done.wait(seconds)

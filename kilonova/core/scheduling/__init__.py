@@ -1,0 +1,1 @@
+"""Types and rules of scheduling that the API, the conductor, the scheduler and agents share."""

@@ -1,0 +1,201 @@
+"""The record of a scheduling decision: request, filter results, scores, claims and the chosen hosts.
+
+The same structs are used in the database, on the bus and by the API. New fields must be optional, so that decisions
+stored by the previous release stay readable.
+"""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Callable
+from datetime import datetime
+from enum import StrEnum
+from typing import Final
+
+import msgspec
+
+from kilonova.core.scheduling.request_spec import RequestSpec
+
+MOST_BYTES = 32 * 1024
+"""Maximum size of a compressed decision."""
+
+
+class Outcome(StrEnum):
+    """The result of a decision. `Decision.outcome` is a plain string, because later releases may add values.
+
+    outdated: the decision was repeated, because other members of the server group got hosts meanwhile. no_alternate:
+    the build failed on the chosen host, and the server group's policy forbade an alternate.
+    """
+
+    PLACED = "placed"
+    NO_VALID_HOST = "no_valid_host"
+    FAILED = "failed"
+    OUTDATED = "outdated"
+    NO_ALTERNATE = "no_alternate"
+
+
+SECONDARY: Final = frozenset((Outcome.OUTDATED.value, Outcome.NO_ALTERNATE.value))
+"""Outcomes of decisions that belong to another decision about the same request."""
+
+
+class Reason(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Number of hosts that were refused for one reason. text: the reason, with the range of the hosts' values."""
+
+    hosts: int
+    text: str
+
+
+class Refusal(msgspec.Struct, frozen=True):
+    """One refused host, with the reason and its own values."""
+
+    host: str
+    text: str
+
+
+class Filtered(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The result of one filter. before, after: numbers of hosts. first: the first refused hosts."""
+
+    name: str
+    before: int
+    after: int
+    reasons: tuple[Reason, ...] = ()
+    first: tuple[Refusal, ...] = ()
+
+
+class Round(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The filter results for one server of the request.
+
+    dropped_by: a byte for each host in `Decision.hosts`: 0 if it passed, else the number (from 1) of the filter that
+    dropped it.
+    """
+
+    server: str
+    filters: tuple[Filtered, ...] = ()
+    dropped_by: bytes = b""
+
+
+class Score(msgspec.Struct, frozen=True):
+    """The weight of a host. shares: the part of each weigher in it."""
+
+    host: str
+    total: float
+    shares: tuple[float, ...]
+
+
+class Try(msgspec.Struct, frozen=True):
+    """One try to claim a host in Placement. taken: whether it succeeded."""
+
+    server: str
+    host: str
+    taken: bool
+
+
+class Added(msgspec.Struct, frozen=True):
+    """The traits and aggregates that a request filter added to the Placement query, as text."""
+
+    name: str
+    text: str
+
+
+class Decision(msgspec.Struct, frozen=True, omit_defaults=True):
+    """One decision.
+
+    known_hosts: number of hosts that entered the filters. hosts: their names, fewer if the record was cut. candidates:
+    number of Placement's allocation candidates. rounds: filter results for the first server, and for the last one if it
+    found no host. winners: server to host. milliseconds: duration by stage. shortage: the missing resources by host,
+    when Placement had no candidates. explanation: short reason of a failure. listed_at: when all hosts were filtered
+    and weighed, if that was for an earlier, equal request; then only `looked_at` hosts, which have changed, were
+    filtered and weighed again. all_hosts: number of hosts in the cloud. released: the first hosts that were chosen for
+    a request which then failed as a whole. cause, owner_cause: why no host was found (`scheduler.explain.causes`).
+    """
+
+    at: datetime
+    outcome: str
+    project_id: str = ""
+    request_id: str | None = None
+    scheduler: str = ""
+    servers: tuple[str, ...] = ()
+    server_count: int = 0
+    spec: RequestSpec | None = None
+    additions: tuple[Added, ...] = ()
+    query: str = ""
+    candidates: int = 0
+    shortage: Filtered | None = None
+    known_hosts: int = 0
+    hosts: tuple[str, ...] = ()
+    rounds: tuple[Round, ...] = ()
+    weighers: tuple[str, ...] = ()
+    scores: tuple[Score, ...] = ()
+    tries: tuple[Try, ...] = ()
+    try_count: int = 0
+    winners: dict[str, str] = {}
+    alternates: tuple[str, ...] = ()
+    failure: str = ""
+    explanation: str = ""
+    milliseconds: dict[str, float] = {}
+    listed_at: datetime | None = None
+    looked_at: int = 0
+    all_hosts: int | None = None
+    released: tuple[str, ...] = ()
+    cause: str = ""
+    owner_cause: str = ""
+
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode = msgspec.msgpack.Decoder(Decision).decode
+
+
+def packed(decision: Decision) -> bytes:
+    """Return the decision as compressed bytes.
+
+    Long parts are cut, one after the other, until it has at most `MOST_BYTES`.
+    """
+    for cut in (_whole, _fewer_names, _few_servers, _no_hosts, _bare):
+        decision = cut(decision)
+        data = zlib.compress(_encode(decision), 3)
+        while len(data) > MOST_BYTES and cut is _fewer_names and len(decision.hosts) > 1:
+            decision = _first_hosts(decision, len(decision.hosts) // 2)
+            data = zlib.compress(_encode(decision), 3)
+        if len(data) <= MOST_BYTES:
+            break
+    return data
+
+
+def unpacked(data: bytes) -> Decision:
+    """Return the decision from the bytes of `packed`."""
+    return _decode(zlib.decompress(data))
+
+
+def _whole(decision: Decision) -> Decision:
+    return decision
+
+
+def _fewer_names(decision: Decision) -> Decision:
+    """Keep five refused hosts per filter. If that is not enough, `packed` also halves the number of hosts."""
+    return _with_rounds(decision, lambda row: msgspec.structs.replace(row, first=row.first[:5]))
+
+
+def _first_hosts(decision: Decision, count: int) -> Decision:
+    rounds = tuple(msgspec.structs.replace(row, dropped_by=row.dropped_by[:count]) for row in decision.rounds)
+    return msgspec.structs.replace(decision, hosts=decision.hosts[:count], rounds=rounds)
+
+
+def _few_servers(decision: Decision) -> Decision:
+    kept = decision.servers[:100]
+    winners = {server: host for server, host in decision.winners.items() if server in kept}
+    return msgspec.structs.replace(decision, servers=kept, winners=winners)
+
+
+def _no_hosts(decision: Decision) -> Decision:
+    return msgspec.structs.replace(_first_hosts(decision, 0), spec=None, tries=decision.tries[-5:], query="")
+
+
+def _bare(decision: Decision) -> Decision:
+    """Return the minimal record, which always fits."""
+    few = msgspec.structs.replace(decision, scores=(), weighers=(), additions=(), alternates=(), shortage=None)
+    return _with_rounds(few, lambda row: msgspec.structs.replace(row, first=(), reasons=row.reasons[:1]))
+
+
+def _with_rounds(decision: Decision, change: Callable[[Filtered], Filtered]) -> Decision:
+    rounds = tuple(msgspec.structs.replace(row, filters=tuple(map(change, row.filters))) for row in decision.rounds)
+    return msgspec.structs.replace(decision, rounds=rounds)

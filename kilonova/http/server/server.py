@@ -1,0 +1,133 @@
+"""The HTTP server of a process: uvicorn, whose event loop has a thread of its own, and worker threads for applications.
+
+The services are WSGI applications and do not depend on uvicorn; gunicorn and uWSGI can serve them too.
+"""
+
+from __future__ import annotations
+
+import logging
+import socket
+import sys
+import threading
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from kilonova.core.concurrency import threads
+from kilonova.http.router import Router
+from kilonova.http.server.settings import ServerSettings
+from kilonova.http.server.sockets import BACKLOG, handed_over, listen
+from kilonova.http.task_waits import TaskWaits
+
+if TYPE_CHECKING:
+    from uvicorn import Server
+
+    from kilonova.http.server.gateway import Gateway
+
+WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
+AsgiApp = Callable[[Any, Any, Any], Awaitable[None]]
+
+_DEFAULTS = ServerSettings()
+_ENDS_WITHIN = 5  # seconds that running requests have to end when the server stops
+_TURN = 0.0005
+"""Seconds after which a computing thread yields to another one, in the whole process. A response passes through three
+threads; with Python's default of 5 ms they wait too long while another request builds a large list."""
+
+
+class HttpServer:
+    """Serves applications over HTTP. `start` binds the address, `stop` lets running requests end.
+
+    sockets: listen already, in the place of host and port. streamed: operations that read their body themselves, by
+    their whole path. mounted: ASGI applications by the prefix of their paths. waits: the requests that wait for the end
+    of a task; None if none may. waits_for_others: see `Gateway`.
+    """
+
+    def __init__(
+        self,
+        app: WsgiApp,
+        host: str,
+        port: int,
+        settings: ServerSettings = _DEFAULTS,
+        *,
+        sockets: Sequence[socket.socket] = (),
+        streamed: Router | None = None,
+        mounted: Mapping[str, AsgiApp] | None = None,
+        waits: TaskWaits | None = None,
+        waits_for_others: Callable[[str], bool] = lambda path: False,
+    ) -> None:
+        self.app, self._host, self._port, self._settings = app, host, port, settings
+        self._sockets, self._streamed, self.mounted = list(sockets), streamed or Router(()), dict(mounted or {})
+        self._waits, self._waits_for_others = waits, waits_for_others
+        self._server: Server | None = None
+        self._thread: threading.Thread | None = None
+
+    def start(self) -> None:
+        """Bind the address and serve. Raises OSError if it is taken or not local."""
+        from kilonova.http.server.gateway import (
+            Gateway,  # imported here, because processes without a port do not need it
+        )
+
+        sockets = self._sockets or handed_over() or listen(self._host, self._port)
+        for one in sockets:
+            if one.family != socket.AF_UNIX:  # connections inherit this; a response is sent in two parts
+                one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        gateway = Gateway(self.app, self._settings, self._streamed, self.mounted, self._waits, self._waits_for_others)
+        self._server = _uvicorn(gateway, self._settings, websockets=bool(self.mounted))
+        self._thread = threads.start("http", partial(_run, self._server, sockets, gateway))
+
+    def stop(self) -> None:
+        """Accept no more requests, let the running ones end, and close idle connections."""
+        if self._server is not None and self._thread is not None:
+            self._server.should_exit = True
+            self._thread.join(_ENDS_WITHIN + 2)
+        self._server = self._thread = None
+
+
+def _run(server: Server, sockets: list[socket.socket], gateway: Gateway) -> None:
+    sys.setswitchinterval(_TURN)
+    gateway.is_stopping = lambda: server.should_exit
+    try:
+        server.run(sockets)
+    except Exception as error:
+        raise threads.ProcessMustEnd(reason=f"its HTTP server has failed, {type(error).__name__}: {error}") from error
+    finally:
+        gateway.close()
+
+
+def _websocket(**more: Any) -> Any:
+    """Return the protocol of a websocket. Its module is imported when the first client asks for one."""
+    from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
+
+    return WebSocketsSansIOProtocol(**more)
+
+
+def _uvicorn(gateway: Gateway, settings: ServerSettings, *, websockets: bool) -> Server:
+    from uvicorn import Config, Server
+
+    from kilonova.http.server.connections import Connection, ConnectionTable
+
+    logging.getLogger("uvicorn.error").setLevel(logging.ERROR)  # uvicorn warns of each malformed request
+    table = ConnectionTable(settings)
+    connection: Any = partial(Connection, table=table)
+    websocket: Any = _websocket if websockets else "none"
+    return Server(
+        Config(
+            gateway,
+            loop="asyncio",
+            http=connection,
+            ws=websocket,
+            interface="asgi3",
+            lifespan="off",
+            log_config=None,
+            access_log=False,
+            proxy_headers=False,
+            server_header=False,
+            backlog=BACKLOG,
+            timeout_keep_alive=settings.idle_seconds,
+            timeout_graceful_shutdown=_ENDS_WITHIN,
+            callback_notify=table.close_slow,
+            timeout_notify=0,
+            ws_max_size=settings.max_body,
+            ws_per_message_deflate=False,
+        )
+    )

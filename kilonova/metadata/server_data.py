@@ -1,0 +1,94 @@
+"""The data of a server, with values that both metadata trees use."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any
+
+from kilonova.bus.guest import DeviceAddress
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.servers import instance_metadata
+from kilonova.compute.servers.instance_metadata import GuestData
+from kilonova.core.server import Server
+from kilonova.metadata import bus_addresses
+from kilonova.metadata.settings import MetadataSettings
+
+LATEST = "latest"
+
+
+@dataclass(frozen=True)
+class Reading:
+    """The argument of functions that compute metadata. The service keeps it while the server's data are cached.
+
+    given_addresses: of the devices, for a config drive. Without them, the server's host is asked.
+    """
+
+    api: ApiContext
+    settings: MetadataSettings
+    data: GuestData
+    admin_password: str | None = None
+    given_addresses: tuple[DeviceAddress, ...] | None = None
+    _answers: dict[str, dict[str, Any]] = field(default_factory=dict, repr=False)
+    _lock: threading.Lock = field(default_factory=threading.Lock, repr=False)
+
+    @property
+    def subnets(self) -> dict[str, dict[str, Any]]:
+        """The subnets of the server's addresses by id, asked for once."""
+        return self._once("subnets", lambda: instance_metadata.subnets_of(self.api, self.data))
+
+    @property
+    def device_addresses(self) -> dict[str, DeviceAddress]:
+        """The bus addresses by port id and by device name, asked for once."""
+
+        def ask() -> dict[str, DeviceAddress]:
+            given = self.given_addresses
+            return {one.device: one for one in (bus_addresses.ask(self.api, self.server) if given is None else given)}
+
+        return self._once("addresses", ask)
+
+    @property
+    def vendor_data(self) -> dict[str, Any]:
+        """The answers of the vendor data services by their names, asked for once. Raises VendorServiceFailed."""
+        server = self.server
+        about = {
+            "project-id": server.project_id,
+            "instance-id": server.uuid,
+            "image-id": server.image_ref,
+            "user-data": self.data.extra.user_data,
+            "hostname": server.hostname,
+            "metadata": server.metadata,
+            "boot-roles": server.system_metadata.get("boot_roles"),
+        }
+        return self._once("vendor_data", lambda: self.settings.vendor_services.ask(about))
+
+    def _once(self, name: str, ask: Callable[[], dict[str, Any]]) -> dict[str, Any]:
+        """Return the answer of another service, asked for once.
+
+        A `cached_property` would let all guests wait for one.
+        """
+        with self._lock:
+            if name not in self._answers:
+                self._answers[name] = ask()
+            return self._answers[name]
+
+    @property
+    def server(self) -> Server:
+        """The server whose metadata is read."""
+        return self.data.server
+
+    @property
+    def hostname(self) -> str:
+        """The host name, with the configured domain if there is one."""
+        domain = self.settings.dhcp_domain
+        return f"{self.server.hostname}.{domain}" if domain else self.server.hostname
+
+    def addresses(self, kind: str) -> list[dict[str, Any]]:
+        """Return the `fixed_ips` or the `floating_ips` of all interfaces."""
+        return [entry for vif in self.server.network_info for entry in vif[kind]]
+
+
+def listing(names: list[str]) -> bytes:
+    """Return a directory as text: one name per line."""
+    return "\n".join(names).encode()

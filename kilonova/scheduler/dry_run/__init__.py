@@ -1,0 +1,1 @@
+"""Scheduling without claims: simulated requests, remaining capacity and host eligibility."""

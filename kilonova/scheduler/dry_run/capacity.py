@@ -1,0 +1,150 @@
+"""Remaining capacity: how many more servers like a request's fit. Each host is filled in memory until it is full.
+
+Free amounts come from Placement's allocation candidates. Filters that depend on a host's load (`once=False`) run again
+before each simulated server. The number of I/O operations stays as it is, because building and resizing servers are a
+passing load. Hosts that share a resource provider are filled one after the other: the total is right, but the first of
+these hosts gets all that is shared.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from msgspec.structs import replace as changed
+
+from kilonova.core import json
+from kilonova.core.scheduling.capacity import Capacity, Limit, Share
+from kilonova.core.scheduling.errors import NoValidHost
+from kilonova.core.scheduling.group_policy import AFFINITY, ANTI_AFFINITY
+from kilonova.core.wording import counted
+from kilonova.scheduler.candidate_hosts import candidate_hosts
+from kilonova.scheduler.dry_run.simulation import DryRunPlacement, amounts
+from kilonova.scheduler.host_state import HostActivity, HostState, consume
+from kilonova.scheduler.parts import Pipeline
+from kilonova.scheduler.plugins import Filter
+from kilonova.scheduler.request import Request
+from kilonova.scheduler.stages import no_valid_host, restrict_to_named_hosts, run_filters
+from kilonova.scheduler.topology import requested_hardware
+from kilonova.scheduler.trace import Trace
+
+_CANDIDATES: Final = 1_000_000  # in the place of max_placement_results: every host counts
+_SERVER: Final = "a server to come"  # its name in log lines, in the place of a uuid
+
+
+@dataclass(frozen=True, slots=True)
+class _HostCapacity:
+    """How many servers fit on a host, and the resource class or filter that keeps out one more."""
+
+    state: HostState
+    fits: int
+    limit: str
+
+
+def with_all_hosts(request: Request) -> Request:
+    """Return the request for an imagined server, without a limit on the number of allocation candidates."""
+    return replace(request, settings=replace(request.settings, max_placement_results=_CANDIDATES), server=_SERVER)
+
+
+def measure(live: Pipeline, request: Request, activity: HostActivity) -> Capacity:
+    """Return the capacity for servers like the request's. Nothing is claimed."""
+    placement = DryRunPlacement(live.client)
+    request = with_all_hosts(request)
+    trace = Trace(None, (_SERVER,), request.spec)
+    try:
+        request, _, states = candidate_hosts(replace(live, client=placement), request, activity, trace)
+        alive, forced = restrict_to_named_hosts(request, states, list(range(len(states))), trace)
+        filters: Sequence[Filter] = () if forced else live.filters
+        alive = run_filters(filters, request, states, alive, trace)
+        if not alive:
+            raise no_valid_host(trace, 1, 0)
+    except NoValidHost as error:
+        cause = str(error.details.get("cause") or error.details["reason"]).rstrip(".")
+        explanation = str(error.details.get("explanation") or error.text)
+        return Capacity(0, 0, explanation=explanation, answer=f"None fits: {cause}.")
+    requests = _requests_by_root(placement)
+    load_filters = [row for row in filters if not row.once]
+    hosts = [
+        _fill(states[index], requests.get(states[index].uuid, ()), placement, load_filters, request) for index in alive
+    ]
+    if request.group is not None and request.group.policy == AFFINITY:  # all members share one host
+        hosts = [max(hosts, key=lambda row: row.fits)]
+    return _total(hosts, request.settings.default_availability_zone)
+
+
+def _requests_by_root(placement: DryRunPlacement) -> Mapping[str, list[dict[str, Any]]]:
+    found: dict[str, list[dict[str, Any]]] = {}
+    for answer in placement.answers:
+        for raw in answer.allocation_requests:
+            request = json.loads(bytes(raw))
+            summaries = answer.provider_summaries
+            roots = {summaries[uuid].root_provider_uuid or uuid for uuid in request["allocations"]}
+            for root in roots:
+                found.setdefault(root, []).append(request)
+    return found
+
+
+def _fill(
+    state: HostState,
+    requests: Sequence[dict[str, Any]],
+    placement: DryRunPlacement,
+    filters: Sequence[Filter],
+    request: Request,
+) -> _HostCapacity:
+    """Subtract one server after the other from the host, with each allocation request of the host in turn."""
+    fits, limit, io_ops, hardware = 0, "", state.num_io_ops, requested_hardware(request.spec)
+    checks = [(row.name, check) for row in filters if (check := row.prepare(request)) is not None]
+    members = _room_in_group(request, state.host)
+    for allocation_request in requests:
+        wanted = amounts(allocation_request)
+        if not checks and members is None:  # only resources count, so one division gives the answer
+            fits += placement.take_all(wanted)
+        while not (exhausted := placement.exhausted(wanted)):
+            refusing = next((name for name, check in checks if not check(state).passed), "")
+            if refusing or fits == members:
+                return _HostCapacity(state, fits, refusing or ANTI_AFFINITY)
+            placement.take(wanted)
+            state = changed(consume(state, request.spec.flavor, hardware), num_io_ops=io_ops)
+            fits += 1
+        limit = exhausted[0]
+    return _HostCapacity(state, fits, limit)
+
+
+def _room_in_group(request: Request, host: str) -> int | None:
+    """How many more members anti-affinity allows on a host; None without that policy."""
+    group = request.group
+    if group is None or group.policy != ANTI_AFFINITY:
+        return None
+    return max(0, group.max_server_per_host - group.count.get(host, 0))
+
+
+def _total(hosts: Sequence[_HostCapacity], default_zone: str) -> Capacity:
+    zones: dict[str, list[_HostCapacity]] = {}
+    aggregates: dict[str, list[_HostCapacity]] = {}
+    for row in hosts:
+        zone = min(row.state.metadata("availability_zone"), default=default_zone)
+        zones.setdefault(zone, []).append(row)
+        for aggregate in row.state.aggregates:
+            aggregates.setdefault(aggregate.name, []).append(row)
+    limits = Counter(row.limit for row in hosts)
+    fits, with_room = sum(row.fits for row in hosts), sum(row.fits > 0 for row in hosts)
+    room = f"There is room for {counted(fits, 'more server')} on {counted(with_room, 'host')}."
+    return Capacity(
+        fits=fits,
+        hosts=with_room,
+        answer=room if fits else f"None fits: the limit is {', '.join(limits)}.",
+        zones=_shares(zones),
+        aggregates=_shares(aggregates),
+        limits=tuple(Limit(name, count) for name, count in limits.most_common()),
+    )
+
+
+def _shares(parts: Mapping[str, Iterable[_HostCapacity]]) -> tuple[Share, ...]:
+    found = []
+    for name, rows in sorted(parts.items()):
+        rows = list(rows)
+        commonest = Counter(row.limit for row in rows).most_common(1)[0][0]
+        found.append(Share(name, sum(row.fits > 0 for row in rows), sum(row.fits for row in rows), commonest))
+    return tuple(found)

@@ -1,0 +1,1 @@
+"""Explains and records scheduling decisions."""

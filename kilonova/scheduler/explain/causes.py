@@ -1,0 +1,119 @@
+"""Says in one clause why a request found no host: once for administrators, and once for the server's owner.
+
+The owner's text is made of fixed words and the request's own values. It never quotes a verdict, because verdicts
+contain the names of hosts, their free resources and the notes of operators.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from kilonova.core.scheduling.group_policy import AFFINITY
+from kilonova.core.scheduling.request_spec import RequestSpec
+from kilonova.core.wording import counted
+from kilonova.scheduler.explain import no_candidates
+from kilonova.scheduler.explain.grouping import sentence
+from kilonova.scheduler.trace import FilterResult, Trace
+from kilonova.scheduler.verdict import Verdict
+
+_MOST_CLAUSES: Final = 3
+_NO_ROOM: Final = "no suitable host has room for it"
+_BOUND_TO_HOST: Final = "its affinity group is on a host that cannot take it"
+_RESERVED: Final = "the hosts with room for it are not available for this {}"
+
+_GROUP_FILTERS: Final = {
+    "ServerGroupAntiAffinityFilter": "its anti-affinity group already uses every suitable host",
+    "ServerGroupAffinityFilter": _BOUND_TO_HOST,
+}
+_FOR_OWNERS: Final = {
+    **_GROUP_FILTERS,
+    "AggregateImagePropertiesIsolation": _RESERVED.format("image"),
+    "AggregateInstanceExtraSpecsFilter": "no host with room matches the extra specs of its flavor",
+    "AggregateMultiTenancyIsolation": _RESERVED.format("project"),
+    "AggregateTypeAffinityFilter": _RESERVED.format("flavor"),
+    "ComputeCapabilitiesFilter": "no host with room has the capabilities that its flavor requires",
+    "ComputeFilter": "the hosts with room for it are down or disabled",
+    "DifferentHostFilter": "no host with room satisfies the hint different_host",
+    "ImagePropertiesFilter": "no host with room can run its image",
+    "NUMATopologyFilter": "no host has room for its NUMA topology, pinned CPUs or huge pages",
+    "PciPassthroughFilter": "no host has enough free PCI devices for it",
+    "SameHostFilter": "no host with room satisfies the hint same_host",
+    "ignore_hosts": "no other host can take it",
+}
+"""By the filter that rejected the last host. Other filters are only named."""
+
+
+class Cause(NamedTuple):
+    """Two clauses in which "it" is the server."""
+
+    for_admin: str
+    for_owner: str
+
+
+def cause_of(trace: Trace, wanted: int, got: int) -> Cause:
+    """Why the decision failed. wanted, got: how many servers were requested, and how many had found a host."""
+    cause = _cause(trace)
+    if not got:
+        return cause
+    whole = f"only {got} of {wanted} servers fit, so none was placed. Server {got + 1}: "
+    return Cause(whole + cause.for_admin, whole + cause.for_owner)
+
+
+def _cause(trace: Trace) -> Cause:
+    if trace.shortage is not None and trace.shortage.before:
+        return _of_shortage(trace.shortage)
+    if not trace.candidates and trace.shortage is None:
+        return Cause("Placement rejected the query; see the scheduler's log", "the search for hosts failed")
+    if not trace.hosts:
+        return Cause("the scheduler knows no compute service that could take it", "no host is in service")
+    last = next((row for row in trace.filters if row.before and not row.after), None)
+    if last is None:  # the hosts that passed are full
+        group = trace.spec.group if isinstance(trace.spec, RequestSpec) else None
+        text = _BOUND_TO_HOST if group and group.policy == AFFINITY else _NO_ROOM
+        return Cause(text, text)
+    if trace.winners and last.name in _GROUP_FILTERS:  # its numbers lack the hosts that earlier servers ruled out
+        return Cause(_GROUP_FILTERS[last.name], _GROUP_FILTERS[last.name])
+    reasons = "; ".join(_text(group) for group in _by_reason(last))
+    rejected = f"{last.name} rejected {counted(last.before, 'remaining host')} ({reasons})"
+    for_owner = _FOR_OWNERS.get(last.name, f"no host with room passes the scheduler's check {last.name}")
+    return Cause(f"{for_owner}. {rejected}" if last.name in _GROUP_FILTERS else rejected, for_owner)
+
+
+def _of_shortage(result: FilterResult) -> Cause:
+    groups = sorted(_by_reason(result), key=lambda group: not no_candidates.lacks_room(group[0]))
+    for_admin = "; ".join(map(_lack, groups))
+    reasons = {group[0].reason for group in groups}
+    amounts = [group[0] for group in groups if group[0].reason in no_candidates.AMOUNTS]
+    if no_candidates.TRAITS in reasons:
+        return Cause(for_admin, "no host with room has the traits or resource classes that it requires")
+    if amounts:
+        needs = " and ".join(dict.fromkeys(map(_needed, amounts)))
+        return Cause(for_admin, f"it needs {needs}, and no suitable host has that much free")
+    if no_candidates.CLAIMED in reasons:
+        return Cause(for_admin, _NO_ROOM)
+    return Cause(for_admin, "no host is in service for this zone, project and flavor")
+
+
+def _lack(group: Sequence[Verdict]) -> str:
+    hosts = counted(len(group), "host")
+    if group[0].reason not in no_candidates.AMOUNTS:
+        return f"Placement does not offer {hosts} ({_text(group)})"
+    largest = f"the largest of {hosts}" if len(group) > 1 else hosts
+    most, measure = max(verdict.numbers[1] for verdict in group), no_candidates.AMOUNTS[group[0].reason][1]
+    return f"it needs {_needed(group[0])}, {largest} has {most:,} {measure}"
+
+
+def _needed(verdict: Verdict) -> str:
+    return f"{verdict.numbers[0]:,} {no_candidates.AMOUNTS[verdict.reason][0]}"
+
+
+def _by_reason(result: FilterResult) -> list[list[Verdict]]:
+    groups: dict[str, list[Verdict]] = {}
+    for _, verdict in result.verdicts:
+        groups.setdefault(verdict.reason, []).append(verdict)
+    return sorted(groups.values(), key=len, reverse=True)[:_MOST_CLAUSES]
+
+
+def _text(group: Sequence[Verdict]) -> str:
+    return sentence(group[0].reason, [verdict.numbers for verdict in group])

@@ -1,0 +1,120 @@
+"""Turns the trace of a decision into the `Decision` that is stored and shown: verdicts are grouped and formatted.
+
+The recorder's thread does this after the caller has its answer. Only the short explanation of a failure is made before.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from kilonova.core.scheduling.decision import Added, Decision, Filtered, Reason, Refusal, Round, Score, Try
+from kilonova.core.scheduling.request_spec import RequestSpec
+from kilonova.scheduler.claim import Attempt
+from kilonova.scheduler.explain.grouping import grouped, nearest, shortened
+from kilonova.scheduler.trace import FilterResult, Trace
+
+TRIES = 100
+_MAX_QUERY, _MAX_TEXT = 4000, 1000  # characters
+
+
+def decision_of(trace: Trace, at: datetime, scheduler: str = "") -> Decision:
+    """Return the decision of a trace. scheduler: name of the scheduler that decided."""
+    spec = trace.spec if isinstance(trace.spec, RequestSpec) else None
+    return Decision(
+        at=at,
+        outcome=trace.outcome.value,
+        scheduler=scheduler,
+        project_id=spec.project_id if spec is not None else "",
+        request_id=trace.request_id,
+        servers=trace.servers,
+        server_count=len(trace.servers),
+        spec=spec,
+        additions=tuple(Added(name, shortened(str(added), _MAX_TEXT)) for name, added in trace.additions),
+        query=shortened(trace.query, _MAX_QUERY),
+        candidates=trace.candidates,
+        shortage=filtered(trace.shortage) if trace.shortage is not None else None,
+        known_hosts=len(trace.hosts),
+        hosts=trace.hosts,
+        rounds=_rounds(trace),
+        weighers=trace.weighers,
+        scores=tuple(
+            Score(host, round(total, 6), tuple(round(part, 6) + 0.0 for part in parts))
+            for host, total, parts in trace.scores
+        ),
+        tries=_tries(trace.attempts),
+        try_count=len(trace.attempts),
+        winners={} if trace.failure else dict(trace.winners),
+        released=tuple(dict.fromkeys(trace.winners.values()))[:TRIES] if trace.failure else (),
+        alternates=trace.alternates,
+        failure=shortened(trace.failure, _MAX_TEXT),
+        explanation=shortened(trace.explanation, _MAX_TEXT),
+        milliseconds={stage: round(seconds * 1000, 3) for stage, seconds in trace.seconds.items()},
+        listed_at=trace.listed_at,
+        looked_at=trace.looked_at,
+        all_hosts=None if trace.all_hosts is None else max(trace.all_hosts, len(trace.hosts)),
+        cause=shortened(trace.cause, _MAX_TEXT),
+        owner_cause=trace.owner_cause,
+    )
+
+
+def filtered(result: FilterResult) -> Filtered:
+    """Return one filter's numbers of hosts, with the reasons of its refusals."""
+    first = tuple(Refusal(host, shortened(str(verdict))) for host, verdict in result.reasons)
+    return Filtered(result.name, result.before, result.after, reasons_of(result), first)
+
+
+def reasons_of(result: FilterResult) -> tuple[Reason, ...]:
+    """Return the refusals of a filter, grouped by reason."""
+    return grouped(verdict for _, verdict in result.verdicts)
+
+
+def _rounds(trace: Trace) -> tuple[Round, ...]:
+    """Return the filter results of the first server, and of the last one if the decision failed at it."""
+    last = Round(trace.server, tuple(map(filtered, trace.filters)), bytes(trace.dropped_by))
+    if trace.first is None:
+        return (last,)
+    first = Round(trace.first.server, tuple(map(filtered, trace.first.filters)), bytes(trace.first.dropped_by))
+    return (first, last) if trace.failure else (first,)
+
+
+def _tries(attempts: Sequence[Attempt]) -> tuple[Try, ...]:
+    return tuple(Try(row.server, row.host, row.taken) for row in attempts[-TRIES:])
+
+
+def explanation(trace: Trace, wanted: int, got: int) -> str:
+    """Why no host was found, in short: the stage or filter that left none, its reasons, and the nearest miss.
+
+    wanted, got: how many servers were requested, and how many of them have a host.
+    """
+    found = f"{got} of {wanted} servers found a host. " if wanted > 1 else ""
+    if not trace.candidates:
+        return found + _no_candidates(trace)
+    if not trace.hosts:
+        return f"{found}Host states: no compute service is known for the {trace.candidates} candidates of Placement."
+    decisive = next((row for row in trace.filters if row.after == 0 and row.before), None)
+    if decisive is not None:
+        return f"{found}Filters: {decisive.name} left none of {_hosts(decisive.before)}. {_reasons(decisive)}"
+    if got:
+        return f"{found}Claim: none of {_hosts(len(trace.hosts))} has room for one more."
+    tried = len({row.host for row in trace.attempts if not row.taken})
+    return f"{found}Claim: every host that passed was taken by somebody else in the meantime ({_hosts(tried)} tried)."
+
+
+def _no_candidates(trace: Trace) -> str:
+    shortage = trace.shortage
+    if shortage is None:
+        return "Candidates: Placement could not answer the query; the scheduler's log says what it answered."
+    if not shortage.before:
+        return "Candidates: Placement has none, and no host has reported itself to the scheduler."
+    return f"Candidates: Placement has none of {_hosts(shortage.before)} for the request. {_reasons(shortage)}"
+
+
+def _reasons(result: FilterResult) -> str:
+    groups = "; ".join(f"{_hosts(row.hosts)}: {row.text}" for row in reasons_of(result)[:3]) + "."
+    close = nearest(result.verdicts) if len(result.verdicts) > 1 else None
+    return groups if close is None else f"{groups} The nearest miss is {close[0]}: {close[1]}."
+
+
+def _hosts(count: int) -> str:
+    return "1 host" if count == 1 else f"{count} hosts"

@@ -1,0 +1,77 @@
+"""Groups the verdicts of a filter by reason, and merges the numbers of each group into ranges.
+
+112 refusals become "112 hosts: it has 50 to 63 servers, the limit is 50".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from datetime import datetime
+from typing import Any
+
+from kilonova.core.scheduling.decision import Reason
+from kilonova.scheduler.verdict import Verdict
+
+GROUPS = 20
+_MAX_WORDS = 3  # distinct texts that a sentence lists
+LONGEST = 300
+"""Maximum characters of one sentence, which may contain text of users and operators."""
+_PLAIN = frozenset({int, str, datetime, type(None)})
+"""Types whose values can be deduplicated before they are formatted: equal values have equal text."""
+
+
+def grouped(verdicts: Iterable[Verdict]) -> tuple[Reason, ...]:
+    """Return the groups, largest first; the last one sums up all groups after the first `GROUPS`."""
+    numbers: dict[str, list[tuple[Any, ...]]] = {}
+    for verdict in verdicts:
+        numbers.setdefault(verdict.reason, []).append(verdict.numbers)
+    groups = sorted(numbers.items(), key=lambda entry: -len(entry[1]))
+    found = [Reason(len(rows), sentence(template, rows)) for template, rows in groups[:GROUPS]]
+    if rest := sum(len(rows) for _, rows in groups[GROUPS:]):
+        found.append(Reason(rest, "other reasons"))
+    return tuple(found)
+
+
+def sentence(template: str, rows: Sequence[tuple[Any, ...]]) -> str:
+    """The template filled with the values of all rows: equal values once, numbers as a range, texts as a list."""
+    shown = [_spread(column) for column in zip(*rows, strict=False)]
+    return shortened((template or "it does not pass").format(*shown))
+
+
+def shortened(text: str, longest: int = LONGEST) -> str:
+    """Return the text, cut to `longest` characters."""
+    return text if len(text) <= longest else f"{text[: longest - 1]}…"
+
+
+def nearest(refused: Sequence[tuple[str, Verdict]]) -> tuple[str, str] | None:
+    """Return the refused host that came nearest to passing, with its reason; None without refusals.
+
+    It is the one whose verdict has two numbers with the least relative difference, else the first host.
+    """
+    if not refused:
+        return None
+    host, verdict = min(refused, key=lambda row: _distance(row[1].numbers))
+    return host, shortened(str(verdict))
+
+
+def _distance(numbers: tuple[Any, ...]) -> float:
+    values = [value for value in numbers if _is_number(value)]
+    if len(values) != 2:
+        return float("inf")
+    return float(abs(values[0] - values[1])) / (max(abs(values[0]), abs(values[1])) or 1)
+
+
+def _is_number(value: object) -> bool:
+    return isinstance(value, (int, float)) and not isinstance(value, bool)
+
+
+def _spread(column: Sequence[Any]) -> str:
+    if set(map(type, column)) <= _PLAIN:
+        column = list(dict.fromkeys(column))  # thousands of hosts have few distinct values: format only those
+    distinct = list(dict.fromkeys(value if _is_number(value) else str(value) for value in column))
+    if len(distinct) == 1:
+        return str(distinct[0])
+    if all(map(_is_number, distinct)):
+        return f"{min(distinct)} to {max(distinct)}"
+    more = len(distinct) - _MAX_WORDS
+    return ", ".join(map(str, distinct[:_MAX_WORDS])) + (f" and {more} more" if more > 0 else "")

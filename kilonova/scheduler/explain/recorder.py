@@ -1,0 +1,88 @@
+"""Writes scheduling decisions to the database in a background thread, so that requests do not wait for it.
+
+The queue is bounded: decisions are dropped and counted when it is full or the database cannot be reached.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any, Final
+
+from kilonova.core import clock
+from kilonova.core.concurrency.background_queue import BackgroundQueue
+from kilonova.db.queries import decisions
+from kilonova.scheduler.explain.decision_report import decision_of
+from kilonova.scheduler.trace import Trace
+from kilonova.sql.engine import Database
+
+LOG = logging.getLogger(__name__)
+
+QUEUED: Final = 200
+_BATCH: Final = 20
+_PAUSE: Final = 0.1  # seconds between batches, so that the thread leaves most of the CPU to running decisions
+_PRUNE_AFTER: Final = 200  # decisions written
+_PRUNE_EVERY: Final = 60.0  # seconds
+
+
+@dataclass(frozen=True, slots=True)
+class Retention:
+    """How many decisions are kept, and for how many seconds (0: without limit)."""
+
+    number: int = 10000
+    seconds: int = 604800
+
+    @classmethod
+    def from_conf(cls, conf: Any) -> Retention:
+        """From `[scheduler]`."""
+        return cls(conf.scheduler.decisions_kept, conf.scheduler.decisions_kept_seconds)
+
+
+class Recorder:
+    """Accepts traces from any thread and writes them in its own, between `start` and `stop`."""
+
+    def __init__(self, database: Database, retention: Retention, scheduler: str = "", queued: int = QUEUED) -> None:
+        self._database, self._retention, self._scheduler = database, retention, scheduler
+        self._since_pruning, self._pruned = 0, float("-inf")
+        self._queue: BackgroundQueue[tuple[Trace, datetime]] = BackgroundQueue(
+            "decisions",
+            self._write,
+            max_queued=queued,
+            batch_size=_BATCH,
+            pause=_PAUSE,
+            drop_warning="%d scheduling decisions could not be kept: the database is away or too slow",
+        )
+        self.start, self.stop = self._queue.start, self._queue.stop
+
+    @property
+    def dropped(self) -> int:
+        """Number of decisions that did not fit into the queue or could not be written."""
+        return self._queue.dropped
+
+    @property
+    def written(self) -> int:
+        """Number of decisions written."""
+        return self._queue.done
+
+    def add(self, trace: Trace) -> None:
+        """Queue the decision. Does not block or raise."""
+        self._queue.add((trace, clock.utcnow()))
+
+    def _write(self, batch: Sequence[tuple[Trace, datetime]]) -> int:
+        decisions.insert(self._database, [decision_of(trace, at, self._scheduler) for trace, at in batch])
+        self._since_pruning += len(batch)
+        self._prune()
+        return len(batch)
+
+    def _prune(self) -> None:
+        now = clock.monotonic()
+        if self._since_pruning < _PRUNE_AFTER and now - self._pruned < _PRUNE_EVERY:
+            return
+        self._since_pruning, self._pruned = 0, now
+        oldest = clock.utcnow() - timedelta(seconds=self._retention.seconds) if self._retention.seconds else None
+        try:
+            decisions.prune(self._database, self._retention.number, oldest)
+        except Exception as error:  # not raised: the batch itself has been written
+            LOG.debug("Old decisions could not be deleted", exc_info=error)

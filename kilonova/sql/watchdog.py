@@ -1,0 +1,151 @@
+"""Stops the wait for a database server that hangs.
+
+A driver waits for an answer without a limit, and a server that stands still keeps its connections open. Requests that
+need it would take one thread after the other. So a thread looks for connections that are in use for long, and opens a
+new one to see whether the server still answers. A slow statement alone is never interrupted.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import socket
+import threading
+from contextlib import suppress
+from typing import Any, Final
+
+import sqlalchemy as sa
+from sqlalchemy import event
+from sqlalchemy.engine import URL
+from sqlalchemy.pool import NullPool
+
+from kilonova.core import clock
+from kilonova.core.concurrency import threads
+from kilonova.sql.address import make_engine, masked
+
+LOG = logging.getLogger(__name__)
+
+PATIENCE: Final = 2.0
+"""Seconds for which a connection is in use before the server is checked."""
+CONNECT_TIMEOUT: Final = 5
+"""Seconds that the server has to accept a new connection. After a refusal it counts as answering."""
+_INTERVAL: Final = 1.0  # seconds
+
+_TIMEOUTS: Final = {
+    "psycopg": ("connect_timeout",),
+    "pymysql": ("connect_timeout", "read_timeout", "write_timeout"),  # the last two hold for the handshake
+}
+"""Options of the drivers that limit how long it takes to connect."""
+
+
+def connect_timeouts(url: URL) -> dict[str, int]:
+    """Arguments for the driver's `connect`. Time limits in the URL have precedence."""
+    return {name: CONNECT_TIMEOUT for name in _TIMEOUTS.get(url.get_driver_name(), ()) if name not in url.query}
+
+
+class ServerWatch:
+    """Watches the connections of one database, and refuses new ones while its server hangs."""
+
+    def __init__(self, url: URL) -> None:
+        self.hangs = False
+        self._name, self._timeouts = masked(url), connect_timeouts(url)
+        self._probe = make_engine(url, poolclass=NullPool, connect_args=self._timeouts)
+        self._in_use: dict[int, tuple[float, Any]] = {}  # id() of the pool's record → since when, driver's connection
+        self._lock = threading.Lock()
+        self._stopped: threading.Event | None = None
+
+    def attach(self, engine: sa.Engine) -> None:
+        """Watch an engine. Call this before other listeners use its connections."""
+        event.listen(engine, "do_connect", self._connect)
+        event.listen(engine, "connect", self._lift_timeouts)
+        event.listen(engine, "checkout", self._begin)
+        event.listen(engine, "checkin", self._end)
+
+    def stop(self) -> None:
+        """End the thread, until a connection is used again."""
+        with self._lock:
+            if self._stopped is not None:
+                self._stopped.set()
+                self._stopped = None
+
+    # -- events of the pool ------------------------------------------------------------------------------------
+
+    def _refuse(self) -> None:
+        if self.hangs:
+            raise sa.exc.TimeoutError(f"The server of {self._name} does not answer.")
+
+    def _connect(self, dialect: sa.Dialect, _record: Any, arguments: Any, options: dict[str, Any]) -> Any:
+        self._refuse()
+        began = clock.monotonic()
+        try:
+            return dialect.connect(*arguments, **options)
+        except dialect.loaded_dbapi.Error:
+            if _timed_out(began):
+                self._note(hangs=True)
+                self._start()
+            raise
+
+    def _lift_timeouts(self, connection: Any, _record: Any) -> None:
+        """PyMySQL has one limit for the handshake and for all later answers, and no function to change it."""
+        for name in self._timeouts.keys() & {"read_timeout", "write_timeout"}:
+            setattr(connection, f"_{name}", None)
+
+    def _begin(self, connection: Any, record: Any, _proxy: Any) -> None:
+        self._refuse()
+        self._in_use[id(record)] = clock.monotonic(), connection
+        if self._stopped is None:
+            self._start()
+
+    def _end(self, _connection: Any, record: Any) -> None:
+        self._in_use.pop(id(record), None)
+
+    # -- the thread --------------------------------------------------------------------------------------------
+
+    def _start(self) -> None:
+        with self._lock:
+            if self._stopped is None:
+                self._stopped = stopped = threading.Event()
+                threads.start("database-watch", lambda: self._run(stopped))
+
+    def _run(self, stopped: threading.Event) -> None:
+        while not stopped.wait(_INTERVAL):
+            oldest = min((since for since, _ in list(self._in_use.values())), default=None)
+            if self.hangs or (oldest is not None and clock.monotonic() - oldest > PATIENCE):
+                self._check()
+
+    def _check(self) -> None:
+        self._note(hangs=not self._accepts_connection())
+        if self.hangs:
+            for _, connection in list(self._in_use.values()):
+                _disconnect(connection)
+
+    def _note(self, *, hangs: bool) -> None:
+        hung, self.hangs = self.hangs, hangs
+        if hangs and not hung:
+            LOG.error("The server of %s does not answer; requests that need it are refused.", self._name)
+        elif hung and not hangs:
+            LOG.warning("The server of %s answers again.", self._name)
+
+    def _accepts_connection(self) -> bool:
+        began = clock.monotonic()
+        try:
+            self._probe.connect().close()
+        except sa.exc.SQLAlchemyError:
+            return not _timed_out(began)
+        return True
+
+
+def _timed_out(began: float) -> bool:
+    """Return whether an attempt to connect failed because there was no answer. A refusal comes earlier."""
+    return clock.monotonic() - began > 0.9 * CONNECT_TIMEOUT
+
+
+def _disconnect(connection: Any) -> None:
+    """Close the connection for the thread that waits for its answer, which then gets the driver's error."""
+    with suppress(OSError, AttributeError):
+        own = getattr(connection, "_sock", None)  # PyMySQL's; the other drivers have fileno()
+        if own is not None:
+            own.shutdown(socket.SHUT_RDWR)
+        else:
+            with socket.socket(fileno=os.dup(connection.fileno())) as duplicate:
+                duplicate.shutdown(socket.SHUT_RDWR)
