@@ -12,9 +12,9 @@ from kilonova.conf.all_in_one import AllInOne
 from kilonova.http import middleware
 from kilonova.http.client_address import IN_PROCESS
 from kilonova.http.transport import WsgiTransport, socket_transport
-from kilonova.page import keys
-from kilonova.page.app import make_app
-from kilonova.page.sign_in import Owner, PageContext
+from kilonova.webui import keys
+from kilonova.webui.app import make_app
+from kilonova.webui.sign_in import Owner, PageContext
 from kilonova.wiring.parts import WsgiApp
 from kilonova.wiring.service_users import CREDENTIALS
 

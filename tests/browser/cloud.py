@@ -13,7 +13,7 @@ from typing import Any
 
 import requests
 
-from kilonova.page import keys
+from kilonova.webui import keys
 
 SECONDS = 60  # a busy machine is slow
 

@@ -10,14 +10,14 @@ import msgspec
 
 from kilonova.bus.guest import Disk, GuestSpec, Image, Vif, VifNetwork
 from kilonova.core import ids
+from kilonova.rootless.client import Yard
+from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.driver import ImageData
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.network import interfaces
 from kilonova.virt.libvirt.settings import LibvirtSettings
-from kilonova.yard.client import Yard
-from kilonova.yard.libvirtd import Libvirtd
 from tests.guests import boot_sector
 
 BRIDGE = "bench0"

@@ -9,10 +9,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from kilonova.embedded.network.wires import names
+from kilonova.embedded.network.dataplane import names
+from kilonova.rootless import libvirtd
 from kilonova.virt.libvirt.host.binding import libvirt
 from kilonova.virt.libvirt.host.connection import Connection
-from kilonova.yard import libvirtd
 from tests.guests.cloud import GuestCloud
 from tests.scenario.stage import NETWORK
 

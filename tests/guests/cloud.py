@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from kilonova.http.transport import SocketTransport
-from kilonova.yard.client import Yard
+from kilonova.rootless.client import Yard
 from tests.http.compute.cloud import BASE, Client, login
 from tests.scenario import stage
 from tests.scenario.stage import NETWORK

@@ -12,10 +12,10 @@ from typing import Any
 
 from kilonova.embedded.network import topology
 from kilonova.embedded.network.app import make_app
-from kilonova.embedded.network.wires.metadata_proxy import MetadataProxy
-from kilonova.embedded.network.wires.service import Wires
+from kilonova.embedded.network.dataplane.metadata_proxy import MetadataProxy
+from kilonova.embedded.network.dataplane.service import Wires
+from kilonova.rootless.client import Yard
 from kilonova.sql.engine import Database
-from kilonova.yard.client import Yard
 from tests.http.network.conftest import Client, Remembered
 from tests.support.waiting import until
 

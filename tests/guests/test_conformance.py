@@ -10,12 +10,12 @@ from contextlib import closing, suppress
 import pytest
 
 from kilonova.core.errors import KilonovaError
+from kilonova.rootless.client import Yard
+from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.conformance import rules
 from kilonova.virt.conformance.rules import Rule
 from kilonova.virt.driver import Shares
 from kilonova.virt.libvirt.driver import LibvirtDriver
-from kilonova.yard.client import Yard
-from kilonova.yard.libvirtd import Libvirtd
 from tests.guests.benches import Hosts
 from tests.guests.conformance_bench import NEED_LINUX, bench_for
 

@@ -15,6 +15,8 @@ from kilonova.bus.guest import GuestSpec, Image
 from kilonova.core import states
 from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.core.numa.wire import guest_text
+from kilonova.rootless.client import Yard
+from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.libvirt.domain_xml import properties
 from kilonova.virt.libvirt.domain_xml.domain import domain_xml
 from kilonova.virt.libvirt.driver import LibvirtDriver
@@ -23,8 +25,6 @@ from kilonova.virt.libvirt.guest.record import Record
 from kilonova.virt.libvirt.host.binding import libvirt
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from kilonova.virt.libvirt.storage.drives import Drive
-from kilonova.yard.client import Yard
-from kilonova.yard.libvirtd import Libvirtd
 from tests.guests import boot_sector
 from tests.guests.benches import Hosts
 from tests.guests.cloud import KILONOVA, eventually, output

@@ -15,13 +15,13 @@ from msgspec.structs import replace
 
 from kilonova.bus.calls import CHANGED_UNSEEN
 from kilonova.core import states
+from kilonova.rootless.client import Yard
+from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.driver import GuestFailed, GuestUnharmed, HypervisorSilent
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.guest import consoles, domains
 from kilonova.virt.libvirt.host import processes
 from kilonova.virt.libvirt.network import interfaces
-from kilonova.yard.client import Yard
-from kilonova.yard.libvirtd import Libvirtd
 from tests.guests import boot_sector
 from tests.guests.benches import Hosts
 from tests.guests.cloud import PATIENCE, eventually

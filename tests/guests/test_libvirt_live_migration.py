@@ -13,12 +13,12 @@ from kilonova.bus.guest import Disk
 from kilonova.core import states
 from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.core.numa.wire import guest_text
+from kilonova.rootless.client import Yard
+from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.driver import GuestFailed
 from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.binding import libvirt
 from kilonova.virt.live_migration import CannotMigrate, MigrationAborted
-from kilonova.yard.client import Yard
-from kilonova.yard.libvirtd import Libvirtd
 from tests.guests import boot_sector
 from tests.guests.benches import Hosts
 from tests.guests.cloud import eventually

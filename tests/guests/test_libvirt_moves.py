@@ -17,10 +17,10 @@ from kilonova.bus.guest import GuestSpec, Image
 from kilonova.clients.images import ImageNotFound
 from kilonova.core import ids, states
 from kilonova.disk_images import qemu_img
+from kilonova.rootless.client import Yard
+from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.driver import GuestFailed
 from kilonova.virt.libvirt.migration import tpm
-from kilonova.yard.client import Yard
-from kilonova.yard.libvirtd import Libvirtd
 from tests.guests import boot_sector
 from tests.guests.benches import Hosts
 from tests.guests.pairs import LiveMove, Pair, long, paired

@@ -19,13 +19,13 @@ from kilonova.bus.guest import Disk, Image
 from kilonova.disk_images import files, programs, qemu_img
 from kilonova.disk_images.checks import ImageRefused
 from kilonova.disk_images.files import GIB, MIB
+from kilonova.rootless.client import Yard
+from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.driver import GuestAborted, GuestUnharmed, ImageData
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.guest import consoles, domains, lifecycle
 from kilonova.virt.libvirt.storage import disks, image_cache
 from kilonova.virt.libvirt.storage.attached_volume import changing
-from kilonova.yard.client import Yard
-from kilonova.yard.libvirtd import Libvirtd
 from tests.guests.benches import Hosts
 
 HOST = "one"

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from kilonova.yard import libvirtd, processes
+from kilonova.rootless import libvirtd, processes
 from tests.guests import boot_sector
 from tests.guests.cloud import Guest, GuestCloud, eventually
 from tests.scenario import stage

@@ -11,9 +11,9 @@ from functools import partial
 
 import pytest
 
-from kilonova.embedded.network.wires import forward_list, names
-from kilonova.yard import uplink
-from kilonova.yard.client import Yard
+from kilonova.embedded.network.dataplane import forward_list, names
+from kilonova.rootless import uplink
+from kilonova.rootless.client import Yard
 from tests.guests.outside import MACHINE, OTHER_METADATA
 from tests.guests.stand_ins import METADATA, SILENCE, Site, StandIn
 from tests.http.network.conftest import Client

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.yard import machine, processes, uplink
-from kilonova.yard.client import NEW_NAMESPACES, Yard, YardError
-from kilonova.yard.layout import search_path
+from kilonova.rootless import machine, processes, uplink
+from kilonova.rootless.client import NEW_NAMESPACES, Yard, YardError
+from kilonova.rootless.layout import search_path
 from tests.guests.cloud import eventually, output
 
 

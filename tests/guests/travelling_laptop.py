@@ -7,8 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from kilonova.yard import uplink
-from kilonova.yard.client import Yard
+from kilonova.rootless import uplink
+from kilonova.rootless.client import Yard
 
 
 def _visit(yard: Yard, resolver: Path, address: str) -> None:

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from kilonova.yard import libvirtd as daemons
-from kilonova.yard.client import Yard
+from kilonova.rootless import libvirtd as daemons
+from kilonova.rootless.client import Yard
 
 
 @pytest.fixture(scope="module")

@@ -10,7 +10,7 @@ from html import escape
 from pathlib import Path
 
 from kilonova.cmd.support import state_dir
-from kilonova.page import keys
+from kilonova.webui import keys
 
 
 def configure(parser: argparse.ArgumentParser) -> None:

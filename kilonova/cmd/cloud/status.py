@@ -44,7 +44,7 @@ def run(arguments: argparse.Namespace) -> int:
 def _forwards(path: Path) -> list[dict[str, Any]]:
     """Return the ports of floating IPs that the control plane offers on this machine."""
 
-    from kilonova.embedded.network.wires import forward_list
+    from kilonova.embedded.network.dataplane import forward_list
 
     with qemu_guests.yard_of(path) as yard:
         forwards = [forward._asdict() for forward in forward_list.read(yard.directory)]

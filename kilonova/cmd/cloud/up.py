@@ -152,7 +152,7 @@ def _check_guests(arguments: argparse.Namespace, path: Path) -> None:
     if guests != QEMU:
         return
     from kilonova.cmd.support import guest_checks
-    from kilonova.yard import uplink
+    from kilonova.rootless import uplink
 
     if (arguments.hosts or 1) > MAX_REAL_HOSTS:
         raise UnfitForRealGuests(reason=f"--hosts can be at most {MAX_REAL_HOSTS}")

@@ -13,7 +13,7 @@ from typing import Final, NoReturn
 
 from kilonova.cmd.support import qemu_guests, state_dir
 from kilonova.core.errors import NotFound
-from kilonova.yard import uplink
+from kilonova.rootless import uplink
 
 # The machine's name server is often on its loopback. And root's files seem to be nobody's in a user namespace, for
 # which ssh refuses the included parts of its configuration: it gets copies.

@@ -24,8 +24,8 @@ from kilonova.cmd.support import qemu_guests, scheduler_api, server_names, state
 from kilonova.conf.all_in_one import KEY_PAIR, SSH_KEY
 from kilonova.core import clock, ids
 from kilonova.core.errors import Conflict, NotFound
-from kilonova.embedded.network.wires.names import namespace_of
-from kilonova.yard.client import Yard, YardError
+from kilonova.embedded.network.dataplane.names import namespace_of
+from kilonova.rootless.client import Yard, YardError
 
 _USERS: Final = ("ubuntu", "debian", "cirros", "fedora", "rocky", "almalinux", "alpine", "freebsd", "arch")
 """Distributions whose cloud images have a user of the same name."""
@@ -73,7 +73,7 @@ def run(arguments: argparse.Namespace) -> NoReturn:
             sys.exit(128 + signal.SIGINT)
         if not server["key_name"] and not arguments.keys:
             _note(f"{name} has no key pair. If the login fails, create it with --key-name {KEY_PAIR}.")
-        proxy = shlex.join([sys.executable, "-Pm", "kilonova.yard.ssh_proxy", str(yard.directory), netns, address])
+        proxy = shlex.join([sys.executable, "-Pm", "kilonova.rootless.ssh_proxy", str(yard.directory), netns, address])
         options = [*arguments.options, *_OPTIONS, f"ProxyCommand={proxy.replace('%', '%%')} %p", *_identities(path)]
         options += [f"Port={arguments.port}", f"User={user or arguments.user or user_of(_image(arguments, server))}"]
         flags = [*(f"-i{key}" for key in arguments.keys), *(f"-o{option}" for option in options)]

@@ -16,7 +16,7 @@ from kilonova.cmd.support.client_files import FIRST_SERVER
 from kilonova.cmd.support.state_dir import CLIENT, option_for
 from kilonova.conf.all_in_one import KEY_PAIR, AllInOne
 from kilonova.core.wording import counted
-from kilonova.page import keys
+from kilonova.webui import keys
 
 
 def greeting(settings: AllInOne, base_url: str, seconds: float, *, detached: bool) -> list[str]:
@@ -51,7 +51,7 @@ def _guests(settings: AllInOne) -> list[str]:
     """What runs in a server."""
     if not settings.real_guests:
         return ["Its servers have states, addresses and consoles, but run no operating system."]
-    from kilonova.yard import machine
+    from kilonova.rootless import machine
 
     with qemu_guests.yard_of(settings.state_dir) as yard:
         kvm = machine.has_kvm(yard)

@@ -15,10 +15,10 @@ from pathlib import Path
 from typing import Final
 
 from kilonova.core.errors import Unavailable
+from kilonova.rootless.client import NEW_NAMESPACES
+from kilonova.rootless.layout import search_path
+from kilonova.rootless.libvirtd import AS_USER, EMULATOR
 from kilonova.virt.libvirt.host import binding
-from kilonova.yard.client import NEW_NAMESPACES
-from kilonova.yard.layout import search_path
-from kilonova.yard.libvirtd import AS_USER, EMULATOR
 
 _INSTALLERS: Final = {
     "apt-get": "apt-get install --no-install-recommends",

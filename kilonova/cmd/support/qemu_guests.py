@@ -13,7 +13,7 @@ from kilonova.core.errors import Conflict, Unavailable
 from kilonova.core.wording import counted
 
 if TYPE_CHECKING:
-    from kilonova.yard.client import Yard
+    from kilonova.rootless.client import Yard
 
 
 class GuestsAreSimulated(Conflict):
@@ -35,7 +35,7 @@ def yard_of(path: Path) -> Iterator[Yard]:
     """The namespace of the guests. Raises GuestsAreSimulated, and GuestsUnreachable in the place of an OSError."""
     if not are_in(path):
         raise GuestsAreSimulated(path=str(path))
-    from kilonova.yard.client import Yard
+    from kilonova.rootless.client import Yard
 
     try:
         yield Yard(path / YARD_DIR)
@@ -45,7 +45,7 @@ def yard_of(path: Path) -> Iterator[Yard]:
 
 def running(path: Path) -> int:
     """How many guests run or are paused."""
-    from kilonova.yard import libvirtd
+    from kilonova.rootless import libvirtd
 
     with yard_of(path) as yard:
         return libvirtd.guests(yard)

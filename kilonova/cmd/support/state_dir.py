@@ -100,7 +100,7 @@ class StateDir:
     def clear(self) -> None:
         """End the cloud's real guests, and delete all its files."""
         if (self.path / YARD_DIR).exists():
-            from kilonova.yard.client import Yard
+            from kilonova.rootless.client import Yard
 
             Yard(self.path / YARD_DIR).destroy()
         _empty(self.path)

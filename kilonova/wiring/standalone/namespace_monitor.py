@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from kilonova.conf.all_in_one import YARD_DIR, AllInOne
 from kilonova.core.concurrency import threads
 from kilonova.http.server.server import HttpServer
-from kilonova.yard.client import Yard
+from kilonova.rootless.client import Yard
 
 LOG = logging.getLogger(__name__)
 

@@ -1,6 +1,6 @@
 """The hosts of `kilonova up --guests qemu`: the libvirt driver, with a libvirt daemon in the yard for each host.
 
-The yard is the user namespace of the guests (`kilonova.yard`). Only clouds with real guests import this module.
+The yard is the user namespace of the guests (`kilonova.rootless`). Only clouds with real guests import this module.
 """
 
 from __future__ import annotations
@@ -15,9 +15,11 @@ from typing import Any
 
 from kilonova.conf.all_in_one import HOSTS_DIR, MAX_REAL_HOSTS, YARD_DIR, AllInOne
 from kilonova.conf.load import ConfigError
-from kilonova.embedded.network.wires.metadata_proxy import MetadataProxy
-from kilonova.embedded.network.wires.service import Wires
+from kilonova.embedded.network.dataplane.metadata_proxy import MetadataProxy
+from kilonova.embedded.network.dataplane.service import Wires
 from kilonova.metadata.lookup import sign
+from kilonova.rootless import libvirtd, machine
+from kilonova.rootless.client import KeeperDied, Yard
 from kilonova.virt.driver import HypervisorSilent, Sources
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.host import all_guests
@@ -26,8 +28,6 @@ from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from kilonova.wiring.embedded import Embedded
 from kilonova.wiring.parts import Part, WsgiApp
-from kilonova.yard import libvirtd, machine
-from kilonova.yard.client import KeeperDied, Yard
 
 
 class RealHosts:

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from kilonova.embedded.network.app import make_app
-from kilonova.embedded.network.wires import group_rules, loopback, model, port_status, wanted
+from kilonova.embedded.network.dataplane import desired_state, group_rules, loopback, model, port_status
 from kilonova.sql.engine import Database
 from tests.http.network.conftest import Client, Remembered
 
@@ -22,9 +22,9 @@ def test_a_port_is_not_reported_active_for_a_host_that_it_has_left(database: Dat
     network = client.make("network")["id"]
     key = client.make("port", network_id=network, device_id=str(uuid.uuid4()), binding__host_id="one")["id"]
     assert client.get(f"/ports/{key}/bindings/one")["binding"]["vif_details"]["bridge_name"] == f"brq{network[:11]}"
-    earlier = wanted.read(database)
+    earlier = desired_state.read(database)
     client.put("port", key, binding__host_id="two")
-    for rows, status in ((earlier, "DOWN"), (wanted.read(database), "ACTIVE")):
+    for rows, status in ((earlier, "DOWN"), (desired_state.read(database), "ACTIVE")):
         port_status.report(app.api, rows.ports, {key})
         assert client.get(f"/ports/{key}")["port"]["status"] == status
 
@@ -76,7 +76,7 @@ def test_an_older_router_of_another_project_gets_no_floating_ips(demo: Client, o
 def test_the_members_of_a_group_are_not_repeated_for_each_rule(demo: Client, database: Database) -> None:
     member = server_port(demo, range(0))
     server_port(demo, range(1, 11), remote_group_id=member["security_groups"][0])
-    ports = [port for one in wanted.topology(wanted.read(database)).networks for port in one.ports]
+    ports = [port for one in desired_state.topology(desired_state.read(database)).networks for port in one.ports]
     rules = str(group_rules.chains(ports, tracked=True))
     assert rules.count(member["fixed_ips"][0]["ip_address"]) == 2  # as source and as destination
 
@@ -88,10 +88,10 @@ def test_one_project_cannot_take_all_ports_on_the_loopback(
     for client, numbers in ((other, range(1, 6)), (demo, range(22, 23))):
         port = server_port(client, numbers)
         client.make("floatingip", floating_network_id=network(client, "public"), port_id=port["id"])
-    forwards = loopback.wanted(wanted.topology(wanted.read(database)))
+    forwards = loopback.wanted(desired_state.topology(desired_state.read(database)))
     assert {forward.port for forward in forwards[:2]} == {5, 22}
 
 
 def test_a_simulated_cloud_does_not_import_the_wires() -> None:
-    program = "import sys, kilonova.cmd.cloud.up, kilonova.wiring.standalone.up; sys.exit('kilonova.embedded.network.wires' in sys.modules)"
+    program = "import sys, kilonova.cmd.cloud.up, kilonova.wiring.standalone.up; sys.exit('kilonova.embedded.network.dataplane' in sys.modules)"
     subprocess.run([sys.executable, "-c", program], check=True)

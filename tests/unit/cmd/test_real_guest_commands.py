@@ -14,7 +14,7 @@ import pytest
 from kilonova.cmd.guests import ssh
 from kilonova.cmd.main import main
 from kilonova.cmd.support import guest_checks, server_names, state_dir
-from kilonova.yard.client import Yard
+from kilonova.rootless.client import Yard
 
 REAL, SIMULATED = {"hosts": 1, "guests": "qemu"}, {"hosts": 4}
 REFUSALS = {
@@ -97,4 +97,4 @@ def test_the_user_follows_from_the_image(image: dict[str, str], user: str) -> No
 def test_a_simulated_cloud_imports_nothing_for_real_guests() -> None:
     code = "import sys, kilonova.cmd.cloud.up, kilonova.wiring.standalone.up; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()
-    assert [name for name in loaded if name.startswith(("kilonova.yard", "kilonova.virt.libvirt"))] == []
+    assert [name for name in loaded if name.startswith(("kilonova.rootless", "kilonova.virt.libvirt"))] == []

@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from typing import Final
 
 from kilonova.embedded.network.addresses import AUTOMATIC_MODES
-from kilonova.embedded.network.wires.model import Network, Port, Subnet
-from kilonova.embedded.network.wires.names import SERVICE_DEVICE, SERVICE_IPV4
-from kilonova.yard import uplink
+from kilonova.embedded.network.dataplane.model import Network, Port, Subnet
+from kilonova.embedded.network.dataplane.names import SERVICE_DEVICE, SERVICE_IPV4
+from kilonova.rootless import uplink
 
 _ALWAYS: Final = (
     "dnsmasq",

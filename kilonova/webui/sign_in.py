@@ -15,7 +15,7 @@ from typing import Any, Final
 from kilonova.clients.rest import Doc, NoAnswer, RemoteUnavailable, Response, Transport, explain, failure
 from kilonova.core import json
 from kilonova.core.errors import TryAgain, Unauthenticated
-from kilonova.page import keys
+from kilonova.webui import keys
 
 _AT_ONCE: Final = 2
 """Requests that may wait for the identity service. Anybody can send them, so they must not take all workers."""

@@ -9,8 +9,8 @@ from __future__ import annotations
 import os
 import select
 
-from kilonova.yard import processes
-from kilonova.yard.layout import Layout, search_path
+from kilonova.rootless import processes
+from kilonova.rootless.layout import Layout, search_path
 
 DEVICE = "uplink0"
 NETWORK = "198.19.255.0/24"

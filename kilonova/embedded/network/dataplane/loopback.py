@@ -14,12 +14,12 @@ from itertools import zip_longest
 from typing import Final
 
 from kilonova.core.concurrency import threads
-from kilonova.embedded.network.wires import forward_list
-from kilonova.embedded.network.wires.edge import HOST
-from kilonova.embedded.network.wires.forward_list import Forward
-from kilonova.embedded.network.wires.listeners import Listeners, hang_up
-from kilonova.embedded.network.wires.model import LOOPBACK, Port, Topology
-from kilonova.yard.client import Yard
+from kilonova.embedded.network.dataplane import forward_list
+from kilonova.embedded.network.dataplane.external_gateway import HOST
+from kilonova.embedded.network.dataplane.forward_list import Forward
+from kilonova.embedded.network.dataplane.listeners import Listeners, hang_up
+from kilonova.embedded.network.dataplane.model import LOOPBACK, Port, Topology
+from kilonova.rootless.client import Yard
 
 _STEP: Final = 20_000  # is added to a port that is privileged or taken
 _MOST_LISTENERS: Final = 500

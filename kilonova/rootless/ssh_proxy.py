@@ -7,7 +7,7 @@ import socket
 import sys
 from pathlib import Path
 
-from kilonova.yard.client import Yard
+from kilonova.rootless.client import Yard
 
 
 def main(directory: str, netns: str, address: str, port: str) -> None:

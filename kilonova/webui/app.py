@@ -13,8 +13,8 @@ from kilonova.http.client_address import client_address
 from kilonova.http.error_format import ComputeErrorFormat
 from kilonova.http.fields import Field, Obj, Str
 from kilonova.http.op import Answer, Op, Request
-from kilonova.page import files, sign_in
-from kilonova.page.sign_in import PageContext
+from kilonova.webui import files, sign_in
+from kilonova.webui.sign_in import PageContext
 
 WsgiApp = Callable[[dict[str, Any], StartResponse], Iterable[bytes]]
 PageRequest = Request[PageContext, None]

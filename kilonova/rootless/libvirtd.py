@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from kilonova.yard import processes, uplink
-from kilonova.yard.client import Yard
-from kilonova.yard.layout import PRIVATE, search_path
+from kilonova.rootless import processes, uplink
+from kilonova.rootless.client import Yard
+from kilonova.rootless.layout import PRIVATE, search_path
 
 EMULATOR: Final = "qemu-system-x86_64"
 MIGRATION_ADDRESS: Final = "127.0.0.1"

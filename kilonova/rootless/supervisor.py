@@ -24,9 +24,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from kilonova.core import stack_dump
-from kilonova.yard import processes, uplink
-from kilonova.yard.daemons import Daemons, namespace_file
-from kilonova.yard.layout import MOUNTS, OUTER_NETWORK, PRIVATE, READY, Layout
+from kilonova.rootless import processes, uplink
+from kilonova.rootless.daemons import Daemons, namespace_file
+from kilonova.rootless.layout import MOUNTS, OUTER_NETWORK, PRIVATE, READY, Layout
 
 _CLONE_NEWNET = 0x40000000
 _RTMGRP_LINK = 1

@@ -10,10 +10,10 @@ from __future__ import annotations
 from ipaddress import ip_interface
 from typing import Final
 
-from kilonova.embedded.network.wires import group_rules, links, mark_routes, names, nft
-from kilonova.embedded.network.wires.links import Link, Namespace
-from kilonova.embedded.network.wires.model import IPV6_MIN_MTU, Interface, Network
-from kilonova.embedded.network.wires.names import SERVICE_DEVICE, SERVICE_MAC
+from kilonova.embedded.network.dataplane import group_rules, links, mark_routes, names, nft
+from kilonova.embedded.network.dataplane.links import Link, Namespace
+from kilonova.embedded.network.dataplane.model import IPV6_MIN_MTU, Interface, Network
+from kilonova.embedded.network.dataplane.names import SERVICE_DEVICE, SERVICE_MAC
 
 _NEW_CONNECTIONS: Final = "ct status & confirmed == 0 limit rate over 1000/second burst 5000 packets drop"
 _SYSCTLS: Final = {

@@ -8,8 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from kilonova.yard import processes
-from kilonova.yard.processes import Process
+from kilonova.rootless import processes
+from kilonova.rootless.processes import Process
 
 PRIVATE = Path("/run/yard")
 """Exists only inside, on a file system in memory that lives as long as any process of the yard."""

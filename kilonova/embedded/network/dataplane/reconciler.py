@@ -9,20 +9,20 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from kilonova.core import json
-from kilonova.embedded.network.wires import (
+from kilonova.embedded.network.dataplane import (
     bridge_rules,
     dhcp,
-    edge,
+    external_gateway,
     links,
     mark_routes,
     names,
     network_namespace,
     router_namespace,
 )
-from kilonova.embedded.network.wires.links import Link, Namespace, Seen
-from kilonova.embedded.network.wires.model import Network, Topology
-from kilonova.embedded.network.wires.ruleset import Ruleset
-from kilonova.yard.client import Yard
+from kilonova.embedded.network.dataplane.links import Link, Namespace, Seen
+from kilonova.embedded.network.dataplane.model import Network, Topology
+from kilonova.embedded.network.dataplane.ruleset import Ruleset
+from kilonova.rootless.client import Yard
 
 LOG = logging.getLogger(__name__)
 
@@ -71,7 +71,10 @@ class Reconciler:
             self._built.clear()
             self._outer.look()
             self._sysctls(None, links.PLAIN_BRIDGES)
-        guards = {"bridge guard": bridge_rules.GUARD, "inet edge": edge.table(topology.networks, edge.host_addresses())}
+        guards = {
+            "bridge guard": bridge_rules.GUARD,
+            "inet edge": external_gateway.table(topology.networks, external_gateway.host_addresses()),
+        }
         self._outer.write(guards)
         spaces = {network.id: network_namespace.describe(network) for network in topology.networks if network.ports}
         spaces |= {router.id: router_namespace.describe(router) for router in topology.routers}
@@ -96,7 +99,7 @@ class Reconciler:
         working = (existing - self._half_made(existing - self._built.keys())) & {space.name for space in spaces}
         new = [space for space in spaces if space.name not in working]
         wanted = [Link(network.bridge, links.BRIDGE) for network in networks]
-        wanted += [link for network in networks for link in edge.links_of(network)]
+        wanted += [link for network in networks for link in external_gateway.links_of(network)]
         wanted += [cable for space in spaces for cable in space.cables]
         kept = {link.name for link in wanted} - {cable.name for space in new for cable in space.cables}
         stale = [name for name in seen if names.OUR_LINKS.fullmatch(name) and name not in kept]

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from kilonova.embedded.network.dataplane import nft
+from kilonova.embedded.network.dataplane.model import Group, Port, Prefix, Rule
 from kilonova.embedded.network.groups import ICMP
-from kilonova.embedded.network.wires import nft
-from kilonova.embedded.network.wires.model import Group, Port, Prefix, Rule
 
 _MOST_RANGES: Final = 200
 _ICMP_OF: Final = {4: ("icmp", 1), 6: ("icmpv6", 58)}

@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from kilonova.embedded.network.wires import group_rules, names, nft
-from kilonova.embedded.network.wires.model import Leg, Network, Port, Prefix
-from kilonova.embedded.network.wires.network_namespace import own_addresses
+from kilonova.embedded.network.dataplane import group_rules, names, nft
+from kilonova.embedded.network.dataplane.model import Leg, Network, Port, Prefix
+from kilonova.embedded.network.dataplane.network_namespace import own_addresses
 
 _ROUTED: Final = 1  # goes to the network's namespace only
 _CHECKED: Final = 2  # goes to its destination

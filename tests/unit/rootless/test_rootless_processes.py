@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.yard import processes
+from kilonova.rootless import processes
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 

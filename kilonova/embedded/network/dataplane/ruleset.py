@@ -11,8 +11,8 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
-from kilonova.embedded.network.wires.nft import Chain, Table
-from kilonova.yard.client import Yard
+from kilonova.embedded.network.dataplane.nft import Chain, Table
+from kilonova.rootless.client import Yard
 
 _TABLE: Final = re.compile(r"^table (\S+ \S+) \{$(.*?)^\}$", re.MULTILINE | re.DOTALL)
 _OTHER: Final = ".b"

@@ -5,10 +5,10 @@ from __future__ import annotations
 from ipaddress import ip_interface
 from typing import Final
 
-from kilonova.embedded.network.wires import links, names, nft
-from kilonova.embedded.network.wires.edge import HOST
-from kilonova.embedded.network.wires.links import Link, Namespace
-from kilonova.embedded.network.wires.model import LOOPBACK, Leg, Router
+from kilonova.embedded.network.dataplane import links, names, nft
+from kilonova.embedded.network.dataplane.external_gateway import HOST
+from kilonova.embedded.network.dataplane.links import Link, Namespace
+from kilonova.embedded.network.dataplane.model import LOOPBACK, Leg, Router
 
 _SYSCTLS: Final = {
     **links.ROUTING,

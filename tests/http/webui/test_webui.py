@@ -14,7 +14,7 @@ import pytest
 from kilonova.cmd.main import main
 from kilonova.compute import host_map
 from kilonova.http.transport import WsgiTransport
-from kilonova.page import files, keys
+from kilonova.webui import files, keys
 from kilonova.wiring import all_in_one
 from tests.http.compute.cloud import BASE, PASSWORD, Answer, Client, boot, login, remove
 from tests.scenario.stage import settings

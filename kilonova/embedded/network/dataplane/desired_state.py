@@ -8,11 +8,9 @@ from dataclasses import dataclass, fields, replace
 from ipaddress import IPv4Address, ip_address, ip_interface, ip_network
 
 from kilonova.embedded.network import addresses, tables
-from kilonova.embedded.network.groups import protocol_number
-from kilonova.embedded.network.ports import ROUTER_GATEWAY, ROUTER_INTERFACE, bridge_name, plugged, serves_server
-from kilonova.embedded.network.wires import names
-from kilonova.embedded.network.wires.edge import HOST
-from kilonova.embedded.network.wires.model import (
+from kilonova.embedded.network.dataplane import names
+from kilonova.embedded.network.dataplane.external_gateway import HOST
+from kilonova.embedded.network.dataplane.model import (
     IPV6_MIN_MTU,
     LOOPBACK,
     Address,
@@ -29,6 +27,8 @@ from kilonova.embedded.network.wires.model import (
     Subnet,
     Topology,
 )
+from kilonova.embedded.network.groups import protocol_number
+from kilonova.embedded.network.ports import ROUTER_GATEWAY, ROUTER_INTERFACE, bridge_name, plugged, serves_server
 from kilonova.embedded.store import Row
 from kilonova.sql.engine import Database
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_interface, ip_network
 from typing import Any, Final
 
-from kilonova.embedded.network.wires.model import Interface, Route
-from kilonova.embedded.network.wires.nft import Table
+from kilonova.embedded.network.dataplane.model import Interface, Route
+from kilonova.embedded.network.dataplane.nft import Table
 
 Seen = dict[str, Any]
 """A link or a route as `ip -json` shows it."""

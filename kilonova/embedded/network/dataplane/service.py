@@ -13,10 +13,10 @@ from typing import Final
 from kilonova.core import clock
 from kilonova.core.concurrency import threads
 from kilonova.embedded.network.conventions import NetworkContext
-from kilonova.embedded.network.wires import edge, loopback, port_status, wanted
-from kilonova.embedded.network.wires.metadata_proxy import MetadataProxy
-from kilonova.embedded.network.wires.reconciler import Reconciler, Result
-from kilonova.yard.client import Yard
+from kilonova.embedded.network.dataplane import desired_state, external_gateway, loopback, port_status
+from kilonova.embedded.network.dataplane.metadata_proxy import MetadataProxy
+from kilonova.embedded.network.dataplane.reconciler import Reconciler, Result
+from kilonova.rootless.client import Yard
 
 LOG = logging.getLogger(__name__)
 
@@ -78,8 +78,8 @@ class Wires:
         if (identity := self._yard.identity()) != self._identity:
             self._identity, self._reconciler, thorough = identity, Reconciler(self._yard), True
             self._metadata.update((), Result())
-        rows = wanted.read(self._api.database)
-        topology = wanted.topology(rows)
+        rows = desired_state.read(self._api.database)
+        topology = desired_state.topology(rows)
         self._metadata.forget_former_owners(topology.networks)
         result = self._reconciler.mend(topology, thorough=thorough)
         if thorough:
@@ -119,11 +119,11 @@ class Wires:
                     selector.select(_WATCH_EACH)
 
     def _follow_links(self, selector: selectors.BaseSelector) -> None:
-        surroundings = self._yard.identity(), edge.host_addresses()
+        surroundings = self._yard.identity(), external_gateway.host_addresses()
         with self._yard.link_events() as events:
             selector.register(events, selectors.EVENT_READ)
             self._api.changed.set()
-            while not self._stopping and surroundings == (self._yard.identity(), edge.host_addresses()):
+            while not self._stopping and surroundings == (self._yard.identity(), external_gateway.host_addresses()):
                 if selector.select(_WATCH_EACH):
                     with suppress(BlockingIOError):
                         while events.recv(1, socket.MSG_DONTWAIT):

@@ -14,8 +14,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
-from kilonova.yard import processes, uplink
-from kilonova.yard.layout import MOUNTS, OUTER_NETWORK, READY, Layout, search_path, seen_by
+from kilonova.rootless import processes, uplink
+from kilonova.rootless.layout import MOUNTS, OUTER_NETWORK, READY, Layout, search_path, seen_by
 
 NEW_NAMESPACES: Final = ("unshare", "--user", "--map-root-user", "--net", "--mount", "--propagation=slave")
 _NS_GET_USERNS: Final = 0xB701  # ioctl_ns(2): the user namespace that owns a namespace
@@ -192,7 +192,13 @@ class Yard:
             else:
                 processes.end([self._process("uplink"), *self.layout.members()])
                 argv = list(NEW_NAMESPACES)
-            argv += [sys.executable, "-S", "-m", "kilonova.yard.keeper", *map(str, (*self.layout, listener.fileno()))]
+            argv += [
+                sys.executable,
+                "-S",
+                "-m",
+                "kilonova.rootless.supervisor",
+                *map(str, (*self.layout, listener.fileno())),
+            ]
             env = {"PATH": search_path(), "PYTHONPATH": str(Path(__file__).parents[2]), "LC_ALL": "C.UTF-8"}
             fds = [listener.fileno(), *namespaces.values()]
             processes.start(argv, self.layout.record("keeper"), self.layout.log("keeper"), env, fds)

@@ -15,13 +15,13 @@ import httptools
 
 from kilonova.core import clock
 from kilonova.core.concurrency import run_token
-from kilonova.embedded.network.wires import names
-from kilonova.embedded.network.wires.listeners import Listeners
-from kilonova.embedded.network.wires.model import Network, Port
-from kilonova.embedded.network.wires.network_namespace import own_addresses
-from kilonova.embedded.network.wires.reconciler import Result
+from kilonova.embedded.network.dataplane import names
+from kilonova.embedded.network.dataplane.listeners import Listeners
+from kilonova.embedded.network.dataplane.model import Network, Port
+from kilonova.embedded.network.dataplane.network_namespace import own_addresses
+from kilonova.embedded.network.dataplane.reconciler import Result
 from kilonova.http.server.environ import of_scope
-from kilonova.yard.client import Yard
+from kilonova.rootless.client import Yard
 
 _MOST_CONNECTIONS: Final = 8  # of one port
 _MOST_BYTES: Final = 16 * 1024  # of a request

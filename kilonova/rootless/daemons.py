@@ -8,8 +8,8 @@ import threading
 from contextlib import suppress
 from pathlib import Path
 
-from kilonova.yard import processes
-from kilonova.yard.layout import OUTER_NETWORK, PRIVATE, Layout
+from kilonova.rootless import processes
+from kilonova.rootless.layout import OUTER_NETWORK, PRIVATE, Layout
 
 _RECORDS = PRIVATE / "daemons"
 _RESTART_INTERVAL = 1.0  # seconds from one start of a daemon to the next, at least

@@ -10,9 +10,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from kilonova.yard.client import Yard
-from kilonova.yard.layout import seen_by
-from kilonova.yard.libvirtd import EMULATOR
+from kilonova.rootless.client import Yard
+from kilonova.rootless.layout import seen_by
+from kilonova.rootless.libvirtd import EMULATOR
 
 KVM: Final = Path("/dev/kvm")
 _PROBE_TIMEOUT: Final = 10  # seconds

@@ -8,10 +8,10 @@ from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import Final
 
-from kilonova.embedded.network.wires import names, nft
-from kilonova.embedded.network.wires.links import Link
-from kilonova.embedded.network.wires.model import LOOPBACK, Network
-from kilonova.yard import uplink
+from kilonova.embedded.network.dataplane import names, nft
+from kilonova.embedded.network.dataplane.links import Link
+from kilonova.embedded.network.dataplane.model import LOOPBACK, Network
+from kilonova.rootless import uplink
 
 HOST: Final = IPv4Address(uplink.GATEWAY)
 """The address from which guests see connections of the host's loopback. They would drop packets from 127.0.0.0/8."""
