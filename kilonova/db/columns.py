@@ -1,4 +1,4 @@
-"""Columns that many tables have."""
+"""Column definitions shared by many tables."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from kilonova.sql.types import Timestamp
 
 
 def stamps() -> tuple[sa.Column[Any], sa.Column[Any]]:
-    """created_at and updated_at; the latter is NULL until the first change."""
+    """Return the columns created_at and updated_at. updated_at is NULL until the first update."""
     return (
         sa.Column("created_at", Timestamp, nullable=False, default=clock.utcnow),
         sa.Column("updated_at", Timestamp, onupdate=clock.utcnow),

@@ -1,4 +1,4 @@
-"""Creates, upgrades and checks the schemas of the API database and cell databases."""
+"""Creation, upgrade and version check of the API and cell database schemas."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Scheduling decisions, with the servers that each concerns. Old ones are deleted by number and age."""
+"""Tables of scheduling decisions and the servers they placed. Old decisions are pruned by count and age."""
 
 import sqlalchemy as sa
 
@@ -12,11 +12,11 @@ scheduler_decisions = sa.Table(
     sa.Column("created_at", Timestamp, nullable=False, index=True),
     sa.Column("request_id", sa.String(64), index=True),
     sa.Column("project_id", sa.String(255), nullable=False),
-    sa.Column("scheduler", sa.String(255), nullable=False),  # name of the scheduler that decided
+    sa.Column("scheduler", sa.String(255), nullable=False),  # name of the scheduler that made the decision
     sa.Column("outcome", sa.String(20), nullable=False),
     sa.Column("flavor", sa.String(255), nullable=False),
     sa.Column("server_count", sa.Integer, nullable=False),
-    sa.Column("host", sa.String(255), nullable=False),  # of the first server; empty if no host was found
+    sa.Column("host", sa.String(255), nullable=False),  # host of the first server; empty if none was found
     sa.Column("milliseconds", sa.Float, nullable=False),
     sa.Column("decision", sa.LargeBinary, nullable=False),  # a packed core.decision.Decision of at most 32 KiB
 )

@@ -1,4 +1,4 @@
-"""Server groups: policy, members, and the hosts of the members, which the policy takes into account."""
+"""Tables of server groups: their policy, their members, and the members' hosts (for affinity checks)."""
 
 import sqlalchemy as sa
 

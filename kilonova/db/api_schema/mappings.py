@@ -1,4 +1,4 @@
-"""Cells, and the cell of each host and server."""
+"""Tables of cell mappings, host mappings and instance mappings."""
 
 import sqlalchemy as sa
 
@@ -36,11 +36,11 @@ instance_mappings = sa.Table(
     sa.Column("project_id", sa.String(255), nullable=False),
     sa.Column("user_id", sa.String(255), nullable=False),
     sa.Column("queued_for_delete", sa.Boolean, nullable=False, default=False),
-    # what the server adds to `quota_usages`, unless it is queued for deletion
+    # the server's contribution to `quota_usages`, unless it is queued for deletion
     sa.Column("vcpus", sa.Integer, nullable=False, default=0),
     sa.Column("memory_mb", sa.Integer, nullable=False, default=0),
     *stamps(),
     sa.Index("instance_mappings_project", "project_id", "queued_for_delete"),
-    # For reconcilers. SQLite uses it for `= false` and not for `IS false`, so queries with a better index say that.
+    # For reconcilers. SQLite uses this index for `= false` only, so queries with a better index write `IS false`.
     sa.Index("instance_mappings_living", "queued_for_delete", "id", sqlite_where=sa.text("queued_for_delete = 0")),
 )

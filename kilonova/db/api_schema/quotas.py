@@ -1,4 +1,4 @@
-"""Quota limits that override the configured defaults, and the usage of servers."""
+"""Tables of quota limits that override the configured defaults, and of instance, core and RAM usage."""
 
 import sqlalchemy as sa
 
@@ -50,7 +50,7 @@ quota_usages = sa.Table(
     "quota_usages",
     metadata,
     sa.Column("project_id", sa.String(255), primary_key=True),
-    sa.Column("user_id", sa.String(255), primary_key=True),  # empty in the row that has the usage of all users
+    sa.Column("user_id", sa.String(255), primary_key=True),  # empty in the row with the project's total
     sa.Column("instances", sa.Integer, nullable=False),
     sa.Column("cores", sa.Integer, nullable=False),
     sa.Column("ram", sa.BigInteger, nullable=False),  # MiB

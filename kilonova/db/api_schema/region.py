@@ -1,4 +1,4 @@
-"""Settings that the processes of the region publish for those of its cells."""
+"""The single-row table in which top-level (API) services publish their transport URL to the cells."""
 
 import sqlalchemy as sa
 

@@ -1,4 +1,4 @@
-"""Request specs, which are kept, and build requests, which exist until a server has a cell."""
+"""Tables of request specs (permanent) and build requests (deleted once the server has a cell)."""
 
 import sqlalchemy as sa
 

@@ -1,4 +1,4 @@
-"""The archive of deleted servers. Nothing but the commands that fill and empty it uses this table."""
+"""The archive table for rows of deleted servers. Only the archive and purge commands use it."""
 
 import sqlalchemy as sa
 

@@ -1,4 +1,4 @@
-"""Batches of moves that concern one host, such as its drain. The uuid is that of the batch's workflow."""
+"""The table of batch migrations of a host's servers, such as a drain. A batch has its workflow's uuid."""
 
 import sqlalchemy as sa
 

@@ -1,11 +1,11 @@
-"""Indexes of `instances` for server lists: one for each column by which the API sorts, or finds single servers.
+"""Indexes of the `instances` table: one for each column by which the API sorts or looks up servers.
 
-An index has the servers with equal values in the order of time. So a list reads about as many rows as it returns,
-whether it is sorted by the column, or has the servers with one value of it. The project is in each index, so that
-servers of other projects are skipped without reading their rows.
+Within an index, servers with equal values are ordered by creation time. So a list query reads about as many rows as it
+returns, whether it sorts or filters by the column. Every index includes the project, so that servers of other projects
+are skipped without reading their rows.
 
-Deleted servers are not in these indexes. MariaDB and MySQL have no partial indexes: there, `deleted` is the first
-column instead. SQLite would prefer such an index to better ones, because it knows nothing about the values.
+Partial indexes exclude deleted servers. MariaDB and MySQL have no partial indexes, so there `deleted` is the first
+column instead. SQLite would prefer such an index to better ones, because it has no statistics on the values.
 """
 
 from __future__ import annotations
@@ -23,20 +23,20 @@ INDEXED: Final = (
     "launch_index", "launched_at", "locked_by", "node", "power_state", "progress", "project_id", "ramdisk_id",
     "reservation_id", "root_device_name", "task_state", "terminated_at", "updated_at", "user_id", "uuid", "vm_state",
 )  # fmt: skip
-"""Columns that have an index of the servers that are not deleted."""
+"""Columns that are indexed for non-deleted servers."""
 
 OF_DELETED: Final = ("created_at", "project_id", "updated_at")
-"""Columns that have an index of the deleted servers, too. On MariaDB and MySQL all have one."""
+"""Columns that are also indexed for deleted servers. On MariaDB and MySQL, all of INDEXED are."""
 
 _WITH_PARTIAL: Final = ("sqlite", "postgresql")
 _OTHERS: Final = ("mysql", "mariadb")
 
 
 def _add(name: str, column: str, where: sa.ColumnElement[bool] | None) -> None:
-    """Add an index for databases with partial indexes, or without a condition one for the others."""
-    own = (column, "created_at", "id", "project_id")
-    columns = dict.fromkeys(("deleted", *own) if where is None else (*own, "deleted"))
-    index = sa.Index(name, *[instances.c[one] for one in columns], sqlite_where=where, postgresql_where=where)
+    """Add a partial index (SQLite, PostgreSQL) or, if `where` is None, a full index (MySQL, MariaDB)."""
+    key_columns = (column, "created_at", "id", "project_id")
+    columns = dict.fromkeys(("deleted", *key_columns) if where is None else (*key_columns, "deleted"))
+    index = sa.Index(name, *[instances.c[key] for key in columns], sqlite_where=where, postgresql_where=where)
     only_on(index, _OTHERS if where is None else _WITH_PARTIAL)
 
 

@@ -1,4 +1,4 @@
-"""Servers. `instances` has all data of a server list; `instance_extra` has data that only a few operations need."""
+"""Tables of servers: `instances` holds everything that server lists show, `instance_extra` rarely used data."""
 
 import sqlalchemy as sa
 
@@ -61,7 +61,7 @@ instances = sa.Table(
     sa.Column("attachments", Json, nullable=False),  # [{id, delete_on_termination}] copied from block_device_mapping
     *stamps(),
 )
-"""Its indexes are in `server_indexes`."""
+"""The table of servers. Its indexes are defined in `server_indexes`."""
 
 instance_addresses = sa.Table(
     "instance_addresses",
@@ -71,7 +71,7 @@ instance_addresses = sa.Table(
     sa.Column("version", sa.Integer, nullable=False),  # 4, 6
     sa.Index("instance_addresses_address", "address", "version", "instance_uuid"),
 )
-"""The fixed addresses in `network_info` of servers that are not deleted, for searches."""
+"""Fixed IP addresses of non-deleted servers, copied from `network_info` so that they can be searched."""
 
 instance_extra = sa.Table(
     "instance_extra",

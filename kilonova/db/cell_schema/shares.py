@@ -1,4 +1,4 @@
-"""Shares of the shared file system service that are attached to servers."""
+"""The table of Manila shares that are attached to servers."""
 
 import sqlalchemy as sa
 

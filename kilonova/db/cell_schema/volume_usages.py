@@ -1,4 +1,4 @@
-"""How much servers have read from their volumes and written to them, as last notified."""
+"""The table of I/O counters of attached volumes, as of the last volume usage notification."""
 
 import sqlalchemy as sa
 

@@ -113,7 +113,7 @@ def forget(connection: Connection, server: str, action: str, request_id: str) ->
 
 
 def finished(connection: Connection, server: str, action: str, ctx: Context) -> None:
-    """Record an action that the request has already completed."""
+    """Record the start and end of an action that the API request completed synchronously."""
     now = clock.utcnow()
     _insert(
         connection,
@@ -132,7 +132,7 @@ def finished(connection: Connection, server: str, action: str, ctx: Context) -> 
 
 
 def _insert(connection: Connection, row: dict[str, Any]) -> None:
-    """Insert an action, and delete the server's oldest ones beyond KEPT."""
+    """Insert an action, and delete the server's oldest actions beyond MAX_PER_SERVER."""
     connection.execute(_INSERT, row)
     oldest = connection.execute(_OLDEST_TO_KEEP, {"b_uuid": row["instance_uuid"]}).scalar()
     if oldest is not None:
@@ -159,22 +159,25 @@ def open_event(connection: Connection, server: str, action: str, request_id: str
 def close_events(
     connection: Connection, server: str, action: str, request_id: str, *, traceback: str | None, details: str | None
 ) -> int | None:
-    """Record the end of an action's open events: Error with a traceback, else Success. Returns the action's id."""
+    """Finish an action's open events, and return the action's id (None if the action does not exist).
+
+    The events' result is Error if a traceback is given, otherwise Success.
+    """
     key = {"b_uuid": server, "b_action": action, "b_request": request_id}
-    found: int | None = connection.execute(_LATEST_ID, key).scalar()
-    if found is not None:
+    action_id: int | None = connection.execute(_LATEST_ID, key).scalar()
+    if action_id is not None:
         result = "Success" if traceback is None else "Error"
         connection.execute(
             _CLOSE_EVENTS,
             {
-                "b_id": found,
+                "b_id": action_id,
                 "b_now": clock.utcnow(),
                 "b_result": result,
                 "b_traceback": traceback,
                 "b_details": details,
             },
         )
-    return found
+    return action_id
 
 
 def close(connection: Connection, action_id: int, *, failed: bool) -> None:
@@ -199,7 +202,7 @@ def one(database: Database, server: str, request_id: str) -> tuple[Any, list[Any
 
 
 def between(rows: list[Any], since: datetime | None, before: datetime | None) -> list[Any]:
-    """Return the actions whose last change is within a period; None leaves the period open."""
+    """Return the actions last changed between `since` and `before`. None means no bound."""
 
     def changed_at(row: Any) -> datetime:
         moment: datetime = row.updated_at or row.created_at
@@ -213,6 +216,6 @@ def between(rows: list[Any], since: datetime | None, before: datetime | None) ->
 
 
 def newest(connection: Connection, server: str, actions: Sequence[str]) -> str | None:
-    """Return the newest action of a server among these; None without one."""
-    found: str | None = connection.execute(_NEWEST, {"b_uuid": server, "b_actions": list(actions)}).scalar()
-    return found
+    """Return the name of the server's most recent action that is listed in `actions`, or None."""
+    name: str | None = connection.execute(_NEWEST, {"b_uuid": server, "b_actions": list(actions)}).scalar()
+    return name

@@ -52,7 +52,7 @@ _SET_KEY = (
 _DROP_KEY = sa.delete(aggregate_metadata).where(
     _M.aggregate_id == sa.bindparam("b_id"), _M.key == sa.bindparam("b_key")
 )
-_LOCK = _ONE.with_for_update()  # SQLite has the whole file locked already, and leaves the clause out
+_LOCK = _ONE.with_for_update()  # SQLite omits the clause; it has locked the whole file already
 _LOCK_HOSTS = (
     sa.select(host_mappings.c.id)
     .where(host_mappings.c.host.in_(sa.bindparam("b_hosts", expanding=True)))
@@ -88,24 +88,24 @@ def every(database: Database) -> list[Aggregate]:
     return [_aggregate(row, hosts.get(row.id, []), metadata.get(row.id, [])) for row in rows]
 
 
-def read(connection: Connection, number: int) -> Aggregate | None:
+def read(connection: Connection, aggregate_id: int) -> Aggregate | None:
     """Read one aggregate by id; None if it does not exist."""
-    return _read(connection, number, _ONE)
+    return _read(connection, aggregate_id, _ONE)
 
 
-def _read(connection: Connection, number: int, statement: sa.Select[Any]) -> Aggregate | None:
-    row = connection.execute(statement, {"b_id": number}).first()
+def _read(connection: Connection, aggregate_id: int, statement: sa.Select[Any]) -> Aggregate | None:
+    row = connection.execute(statement, {"b_id": aggregate_id}).first()
     if row is None:
         return None
-    hosts = _by_aggregate(connection.execute(_HOSTS_OF, {"b_id": number}))
-    metadata = _by_aggregate(connection.execute(_METADATA_OF, {"b_id": number}))
-    return _aggregate(row, hosts.get(number, []), metadata.get(number, []))
+    hosts = _by_aggregate(connection.execute(_HOSTS_OF, {"b_id": aggregate_id}))
+    metadata = _by_aggregate(connection.execute(_METADATA_OF, {"b_id": aggregate_id}))
+    return _aggregate(row, hosts.get(aggregate_id, []), metadata.get(aggregate_id, []))
 
 
-def get(database: Database, number: int) -> Aggregate | None:
-    """`read` on a new connection."""
+def get(database: Database, aggregate_id: int) -> Aggregate | None:
+    """Return an aggregate by id, or None if it does not exist."""
     with database.read() as connection:
-        return read(connection, number)
+        return read(connection, aggregate_id)
 
 
 def with_host(database: Database, host: str) -> list[int]:
@@ -114,17 +114,17 @@ def with_host(database: Database, host: str) -> list[int]:
         return list(connection.execute(_WITH_HOST, {"b_host": host}).scalars())
 
 
-def zones_by_other_aggregates(connection: Connection, hosts: Sequence[str], number: int) -> dict[str, str]:
-    """Return the availability zones of hosts that aggregates other than `number` define, by host."""
+def zones_by_other_aggregates(connection: Connection, hosts: Sequence[str], aggregate_id: int) -> dict[str, str]:
+    """Map each host to the availability zone that an aggregate other than `aggregate_id` gives it."""
     rows = connection.execute(_ZONES, {"b_hosts": list(hosts)})
-    return {row.host: row.value for row in rows if row.aggregate_id != number}
+    return {row.host: row.value for row in rows if row.aggregate_id != aggregate_id}
 
 
 def _by_aggregate(rows: Any) -> dict[int, list[Any]]:
-    found: dict[int, list[Any]] = {}
-    for number, *rest in rows:
-        found.setdefault(number, []).append(rest[0] if len(rest) == 1 else tuple(rest))
-    return found
+    grouped: dict[int, list[Any]] = {}
+    for aggregate_id, *rest in rows:
+        grouped.setdefault(aggregate_id, []).append(rest[0] if len(rest) == 1 else tuple(rest))
+    return grouped
 
 
 def _aggregate(row: Any, hosts: Sequence[str], metadata: Sequence[tuple[str, str]]) -> Aggregate:
@@ -134,9 +134,9 @@ def _aggregate(row: Any, hosts: Sequence[str], metadata: Sequence[tuple[str, str
 # -- changes
 
 
-def locked(connection: Connection, number: int) -> Aggregate | None:
+def locked(connection: Connection, aggregate_id: int) -> Aggregate | None:
     """Lock an aggregate until the transaction ends, and read it; None if it does not exist."""
-    return _read(connection, number, _LOCK)
+    return _read(connection, aggregate_id, _LOCK)
 
 
 def lock_hosts(connection: Connection, hosts: Sequence[str]) -> None:
@@ -156,33 +156,33 @@ def taken(error: Exception) -> bool:
     return isinstance(error, sa.exc.IntegrityError)
 
 
-def rename(connection: Connection, number: int, name: str) -> None:
+def rename(connection: Connection, aggregate_id: int, name: str) -> None:
     """Rename an aggregate. Raises IntegrityError if the name exists."""
-    connection.execute(_RENAME, {"b_id": number, "b_name": name, "b_now": clock.utcnow()})
+    connection.execute(_RENAME, {"b_id": aggregate_id, "b_name": name, "b_now": clock.utcnow()})
 
 
-def delete(connection: Connection, number: int) -> bool:
-    """Delete an aggregate that has no hosts; False if it has some or does not exist."""
-    return connection.execute(_DELETE, {"b_id": number}).rowcount == 1
+def delete(connection: Connection, aggregate_id: int) -> bool:
+    """Delete an empty aggregate. Returns False if it has hosts or does not exist."""
+    return connection.execute(_DELETE, {"b_id": aggregate_id}).rowcount == 1
 
 
-def add_host(connection: Connection, number: int, host: str) -> None:
-    """Add a host. Raises IntegrityError if the aggregate already contains it."""
-    connection.execute(_ADD_HOST, {"aggregate_id": number, "host": host, "created_at": clock.utcnow()})
+def add_host(connection: Connection, aggregate_id: int, host: str) -> None:
+    """Add a host to an aggregate. Raises IntegrityError if the aggregate already contains it."""
+    connection.execute(_ADD_HOST, {"aggregate_id": aggregate_id, "host": host, "created_at": clock.utcnow()})
 
 
-def drop_host(connection: Connection, number: int, host: str) -> bool:
-    """Remove a host; False if the aggregate did not contain it."""
-    return connection.execute(_DROP_HOST, {"b_id": number, "b_host": host}).rowcount == 1
+def drop_host(connection: Connection, aggregate_id: int, host: str) -> bool:
+    """Remove a host from an aggregate. Returns False if it was not a member."""
+    return connection.execute(_DROP_HOST, {"b_id": aggregate_id, "b_host": host}).rowcount == 1
 
 
-def set_metadata(connection: Connection, number: int, changes: Mapping[str, str | None]) -> None:
+def set_metadata(connection: Connection, aggregate_id: int, changes: Mapping[str, str | None]) -> None:
     """Set or add metadata keys; the value None removes a key."""
     now = clock.utcnow()
     for key, value in sorted(changes.items()):
         if value is None:
-            connection.execute(_DROP_KEY, {"b_id": number, "b_key": key})
+            connection.execute(_DROP_KEY, {"b_id": aggregate_id, "b_key": key})
             continue
-        values = {"b_id": number, "b_key": key, "b_value": value, "b_now": now}
+        values = {"b_id": aggregate_id, "b_key": key, "b_value": value, "b_now": now}
         if connection.execute(_SET_KEY, values).rowcount == 0:
-            connection.execute(_ADD_KEY, {"aggregate_id": number, "key": key, "value": value, "created_at": now})
+            connection.execute(_ADD_KEY, {"aggregate_id": aggregate_id, "key": key, "value": value, "created_at": now})

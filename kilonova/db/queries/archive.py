@@ -1,6 +1,6 @@
-"""Moves the rows of deleted servers of a cell to its archive, and deletes them there.
+"""Queries that archive the rows of a cell's deleted servers, and purge the archive.
 
-A server stays where it is as long as a workflow works on it, or shares give it access.
+A server is not archived while it has an unfinished workflow or a share mapping.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ OWNERS: Final = {
     cell_schema.migrations: cell_schema.migrations.c.instance_uuid,
     instances: _I.uuid,
 }
-"""The tables with rows of deleted servers, and their columns with the server's uuid. Events belong to actions."""
+"""The archived tables, each with its server uuid column. Action events are found through their actions."""
 DROPPED: Final = (
     cell_schema.block_device_mapping,
     cell_schema.console_auth_tokens,
     cell_schema.instance_addresses,
     cell_schema.volume_usages,
 )
-"""Tables whose rows a deleted server does not need any more."""
+"""Tables whose rows are deleted instead of archived."""
 
 _WORKFLOWS = cell_schema.workflows.c
 _BUSY = sa.exists().where(_WORKFLOWS.subject == _I.uuid, _WORKFLOWS.state.in_((*LIVE, HELD)))
@@ -47,7 +47,7 @@ _DELETED = (
     .limit(sa.bindparam("b_limit", type_=sa.Integer))
 )
 _LOCK = sa.select(_I.uuid, _I.deleted_at).where(_I.uuid.in_(_UUIDS), _I.deleted == sa.true())
-_LOCK = _LOCK.order_by(_I.id).with_for_update()  # in the order of every other run
+_LOCK = _LOCK.order_by(_I.id).with_for_update()  # a fixed lock order avoids deadlocks between runs
 _EVENTS = (
     sa.select(instance_actions.c.instance_uuid.label("owner"), instance_actions_events)
     .join(instance_actions, instance_actions.c.id == instance_actions_events.c.action_id)
@@ -58,7 +58,7 @@ _READ = {instance_actions_events: _EVENTS} | {
 }
 _DROP = [sa.delete(table).where(table.c.instance_uuid.in_(_UUIDS)) for table in DROPPED] + [
     sa.delete(table).where(owner.in_(_UUIDS)) for table, owner in OWNERS.items()
-]  # events go with their actions
+]  # events are deleted by cascade with their actions
 _INSERT = sa.insert(archived_rows)
 _OLDEST = (
     sa.select(_A.id)
@@ -79,50 +79,54 @@ _FORGET = [
 
 
 def deleted(connection: Connection, before: datetime, limit: int) -> list[str]:
-    """Servers that were deleted before this time, the oldest first."""
+    """Return the uuids of servers that were deleted before `before` and can be archived, oldest first."""
     return list(connection.execute(_DELETED, {"b_before": before, "b_limit": limit}).scalars())
 
 
 def move(connection: Connection, uuids: Sequence[str]) -> int:
-    """Move the rows of deleted servers to the archive, in one transaction. Returns the number of servers.
+    """Move the rows of deleted servers to the archive in one transaction. Returns the number of servers.
 
-    Servers that another process has moved meanwhile are left out.
+    Servers that another process has archived concurrently are skipped.
     """
-    since = {row.uuid: row.deleted_at for row in connection.execute(_LOCK, {"b_uuids": list(uuids)})}
-    if not since:
+    deleted_at = {row.uuid: row.deleted_at for row in connection.execute(_LOCK, {"b_uuids": list(uuids)})}
+    if not deleted_at:
         return 0
-    found = {"b_uuids": list(since)}
-    rows = [_archived(table, row, since) for table, query in _READ.items() for row in connection.execute(query, found)]
+    parameters = {"b_uuids": list(deleted_at)}
+    rows = [
+        _archived(table, row, deleted_at)
+        for table, query in _READ.items()
+        for row in connection.execute(query, parameters)
+    ]
     connection.execute(_INSERT, rows)
     for statement in _DROP:
-        connection.execute(statement, found)
-    return len(since)
+        connection.execute(statement, parameters)
+    return len(deleted_at)
 
 
-def _archived(table: sa.Table, row: Any, since: dict[str, datetime]) -> dict[str, Any]:
+def _archived(table: sa.Table, row: Any, deleted_at: dict[str, datetime]) -> dict[str, Any]:
     uuid, *values = row
     record = dict(zip(map(str, table.c.keys()), values, strict=True))
     return {
         "instance_uuid": uuid,
-        "deleted_at": since[uuid],
+        "deleted_at": deleted_at[uuid],
         "table_name": table.name,
         "record": json.dump_str(record),
     }
 
 
 def purge(connection: Connection, before: datetime, limit: int) -> int:
-    """Delete archived rows of servers that were deleted before this time. Returns the number of rows."""
+    """Delete up to `limit` archived rows of servers deleted before `before`. Returns the number of rows."""
     ids = list(connection.execute(_OLDEST, {"b_before": before, "b_limit": limit}).scalars())
     return connection.execute(_PURGE, {"b_ids": ids}).rowcount if ids else 0
 
 
 def counted(connection: Connection, uuids: Sequence[str], cell: str) -> tuple[list[str], list[str]]:
-    """API database: those of the servers that belong to this cell, and those of them that still count for quotas."""
+    """Return the servers that the API database maps to `cell`, and the subset that still counts against quota."""
     rows = [row for row in connection.execute(_MAPPED, {"b_uuids": list(uuids)}) if row.cell_uuid == cell]
     return [row.instance_uuid for row in rows], [row.instance_uuid for row in rows if not row.queued_for_delete]
 
 
 def forget(connection: Connection, uuids: Sequence[str]) -> None:
-    """API database: delete all that it has about these servers."""
+    """Delete the mappings, request specs and group memberships of these servers from the API database."""
     for statement in _FORGET:
         connection.execute(statement, {"b_uuids": list(uuids)})

@@ -56,7 +56,7 @@ def of(database: Database, server: str) -> list[BlockDevice]:
 
 
 def read(connection: Connection, server: str) -> list[BlockDevice]:
-    """`of` on an existing connection."""
+    """Return the block devices of a server in the order in which they were added, on an open connection."""
     rows: Sequence[Any] = connection.execute(_OF, {"b_uuid": server}).all()
     return [BlockDevice(**dict(zip(FIELDS, row, strict=True))) for row in rows]
 

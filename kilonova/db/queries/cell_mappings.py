@@ -42,7 +42,7 @@ def every(database: Database) -> list[Any]:
 
 
 def rows(connection: Connection) -> list[Any]:
-    """`every` on an existing connection."""
+    """Return all cells, oldest first, on an open connection."""
     return list(connection.execute(_EVERY))
 
 
@@ -68,7 +68,7 @@ def remove(connection: Connection, uuid: str) -> None:
 
 
 def servers_of(connection: Connection, uuid: str) -> tuple[int, int]:
-    """Return the number of servers in a cell, and the number of deleted ones that still have a mapping."""
+    """Return the numbers of (non-deleted, deleted) servers that are mapped to a cell."""
     counts = {bool(deleted): int(count) for deleted, count in connection.execute(_SERVERS, {"b_cell": uuid})}
     return counts.get(False, 0), counts.get(True, 0)
 
@@ -79,7 +79,7 @@ def hosts(connection: Connection) -> list[tuple[str | None, str, str]]:
 
 
 def ensure(database: Database, uuid: str, name: str, transport_url: str, database_connection: str) -> None:
-    """Insert a cell, or update its name and addresses."""
+    """Insert a cell mapping, or update its name, transport URL and database URL if it exists."""
     values = {"name": name, "transport_url": transport_url, "database_connection": database_connection}
     with database.write() as connection:
         if not connection.execute(_UPDATE, {"b_cell": uuid, **values, "updated_at": clock.utcnow()}).rowcount:
@@ -89,5 +89,5 @@ def ensure(database: Database, uuid: str, name: str, transport_url: str, databas
 def cell_of_host(database: Database, host: str) -> str | None:
     """Return the uuid of the cell that contains a host, or None."""
     with database.read() as connection:
-        found: str | None = connection.execute(_HOST, {"b_host": host}).scalar()
-        return found
+        cell_uuid: str | None = connection.execute(_HOST, {"b_host": host}).scalar()
+        return cell_uuid

@@ -64,7 +64,7 @@ class ComputeNode:
     last_seen_up: datetime | None
 
     def up(self, now: datetime, down_time: float) -> bool:
-        """Return whether its service is up. down_time: see `core.liveness.down_after`."""
+        """Return whether the node's service is up. down_time: heartbeat timeout in seconds."""
         return liveness.is_up(self.last_seen_up, now, down_time, forced_down=self.forced_down)
 
 
@@ -95,13 +95,13 @@ _BY_HOSTS = _SELECT.where(compute_nodes.c.host.in_(sa.bindparam("hosts", expandi
 
 
 def list_nodes(connection: Connection, *, limit: int | None = None, after: int = 0) -> list[ComputeNode]:
-    """Up to `limit` nodes with an id above `after`, ordered by id."""
+    """Return up to `limit` nodes with an id above `after`, ordered by id."""
     values = {"after": after, "count": _NO_LIMIT if limit is None else limit}
     return [_node(row) for row in connection.execute(_PAGE, values)]
 
 
 def search_nodes(connection: Connection, pattern: str) -> list[ComputeNode]:
-    """Nodes whose hypervisor_hostname contains the text, ignoring case, ordered by id."""
+    """Return the nodes whose hypervisor_hostname contains `pattern`, ignoring case, ordered by id."""
     escaped = pattern
     for special in (_ESCAPE, "%", "_"):
         escaped = escaped.replace(special, _ESCAPE + special)
@@ -133,7 +133,7 @@ _SUMMED: Final = (
     "current_workload", "running_vms", "disk_available_least",
 )  # fmt: skip
 SUMMED: Final = ("count", *_SUMMED)
-"""The keys of `statistics`."""
+"""The keys of the result of `get_statistics`."""
 _SUMS = (
     sa.select(
         sa.func.count().label("nodes"),
@@ -207,5 +207,5 @@ _NAMED = _SELECT.where(compute_nodes.c.hypervisor_hostname == sa.bindparam("of_n
 
 
 def named(connection: Connection, hostname: str) -> list[ComputeNode]:
-    """Return the nodes whose hypervisor_hostname equals the text."""
+    """Return the nodes whose hypervisor_hostname equals `hostname`."""
     return [_node(row) for row in connection.execute(_NAMED, {"of_name": hostname})]

@@ -1,4 +1,4 @@
-"""Queries of console tokens. Each is the right to open one console of a server for some minutes."""
+"""Queries of console auth tokens. A token grants access to one console of a server for a few minutes."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from kilonova.db.cell_schema import console_auth_tokens, instances
 from kilonova.sql.connection import Connection
 
 MOST: Final = 50
-"""Tokens of a server that are kept."""
+"""The maximum number of tokens stored for one server."""
 
 
 @dataclass(frozen=True, slots=True)
 class ConsoleToken:
-    """A token's row. token_hash: SHA-256 in hex; the token itself is not stored.
+    """A stored console auth token.
 
-    host, port, tls_port, internal_access_path: where the console listened when the token was made. access_url_base: the
-    address of the proxy. expires: seconds since 1970.
+    token_hash: SHA-256 in hex; the token itself is not stored. host, port, tls_port, internal_access_path: the
+    console's address when the token was created. access_url_base: the URL of the proxy. expires: Unix time.
     """
 
     token_hash: str
@@ -52,7 +52,7 @@ _DELETE_EXPIRED = sa.delete(console_auth_tokens).where(_EXPIRED)
 
 
 def insert(connection: Connection, token: ConsoleToken) -> None:
-    """Insert a token. The server keeps its newest ones only, up to MOST."""
+    """Insert a token, and delete the server's oldest tokens beyond MAX_PER_SERVER."""
     connection.execute(_INSERT, asdict(token) | {"created_at": clock.utcnow()})
     oldest = connection.execute(_TOO_OLD, {"b_server": token.instance_uuid}).scalar()
     if oldest is not None:
@@ -66,7 +66,7 @@ def find(connection: Connection, token_hash: str, now: int) -> ConsoleToken | No
 
 
 def any_expired(connection: Connection, now: int) -> bool:
-    """Return whether a token has expired."""
+    """Return whether any stored token has expired."""
     return connection.execute(_ANY_EXPIRED, {"b_now": now}).first() is not None
 
 

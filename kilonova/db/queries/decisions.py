@@ -43,7 +43,7 @@ _OF_REQUEST = (
 
 
 class Listed(msgspec.Struct, frozen=True):
-    """The columns of a decision that lists show."""
+    """A scheduling decision as shown in lists, without its full record."""
 
     id: int
     created_at: datetime
@@ -59,7 +59,7 @@ class Listed(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class DecisionFilter:
-    """Conditions for decisions, all of which must hold. since, before: the period in which they were made."""
+    """Filters for a list of scheduling decisions; all must match. since, before: bounds of the creation time."""
 
     server: str | None = None
     request_id: str | None = None
@@ -76,8 +76,8 @@ def insert(database: Database, decisions: Iterable[Decision]) -> None:
     with database.write() as connection:
         servers = []
         for row, uuids in rows:
-            (number,) = connection.execute(_INSERT, row).inserted_primary_key or (None,)
-            servers += [{"decision_id": number, "server_uuid": uuid} for uuid in dict.fromkeys(uuids)]
+            (decision_id,) = connection.execute(_INSERT, row).inserted_primary_key or (None,)
+            servers += [{"decision_id": decision_id, "server_uuid": uuid} for uuid in dict.fromkeys(uuids)]
         if servers:
             connection.execute(_INSERT_SERVERS, servers)
 
@@ -97,20 +97,20 @@ def _row(decision: Decision) -> dict[str, Any]:
     }
 
 
-def prune(database: Database, kept: int, oldest: datetime | None) -> int:
-    """Delete all decisions except the newest `kept`, and all made before `oldest`. Returns the number of deleted ones.
+def prune(database: Database, max_count: int, oldest: datetime | None) -> int:
+    """Delete scheduling decisions beyond the newest `max_count`, and those older than `oldest`.
 
-    Ids can have gaps, so fewer than `kept` decisions may remain, but never more.
+    Returns the number deleted. Ids can have gaps, so fewer than `max_count` decisions may remain, but never more.
     """
     with database.read() as connection:
         newest = connection.execute(_NEWEST).scalar() or 0
         aged = connection.execute(_AGED, {"b_oldest": oldest}).scalar() if oldest is not None else None
-    upto, gone = max(newest - kept, aged or 0), 0
+    upto, deleted = max(newest - max_count, aged or 0), 0
     if upto <= 0:
         return 0
     while chunk := _delete_some(database, upto):
-        gone += chunk
-    return gone
+        deleted += chunk
+    return deleted
 
 
 def _delete_some(database: Database, upto: int) -> int:
@@ -122,56 +122,56 @@ def _delete_some(database: Database, upto: int) -> int:
     return len(ids)
 
 
-def every(database: Database, wanted: DecisionFilter, limit: int, below: int | None = None) -> list[Listed]:
-    """Up to `limit` matching decisions, newest first; with `below`, only those with a smaller id."""
-    statement = sa.select(*_LISTED).where(*_conditions(wanted)).order_by(_D.id.desc()).limit(limit)
+def every(database: Database, filters: DecisionFilter, limit: int, below: int | None = None) -> list[Listed]:
+    """Return up to `limit` matching decisions, newest first. below: return only decisions with a smaller id."""
+    statement = sa.select(*_LISTED).where(*_conditions(filters)).order_by(_D.id.desc()).limit(limit)
     if below is not None:
         statement = statement.where(_D.id < below)
     with database.read() as connection:
         return [Listed(**row._mapping) for row in connection.execute(statement)]
 
 
-def _conditions(wanted: DecisionFilter) -> Iterator[sa.ColumnElement[bool]]:
-    if wanted.server is not None:
-        yield _D.id.in_(sa.select(_S.decision_id).where(_S.server_uuid == wanted.server))
+def _conditions(filters: DecisionFilter) -> Iterator[sa.ColumnElement[bool]]:
+    if filters.server is not None:
+        yield _D.id.in_(sa.select(_S.decision_id).where(_S.server_uuid == filters.server))
     for column, value in (
-        (_D.request_id, wanted.request_id),
-        (_D.project_id, wanted.project_id),
-        (_D.outcome, wanted.outcome),
-        (_D.host, wanted.host),
+        (_D.request_id, filters.request_id),
+        (_D.project_id, filters.project_id),
+        (_D.outcome, filters.outcome),
+        (_D.host, filters.host),
     ):
         if value is not None:
             yield column == value
-    if wanted.since is not None:
-        yield _D.created_at >= wanted.since
-    if wanted.before is not None:
-        yield _D.created_at < wanted.before
+    if filters.since is not None:
+        yield _D.created_at >= filters.since
+    if filters.before is not None:
+        yield _D.created_at < filters.before
 
 
-def newest(database: Database, most: int) -> list[Decision]:
-    """Return the newest complete decisions, newest first."""
+def newest(database: Database, limit: int) -> list[Decision]:
+    """Return the full records of the newest `limit` decisions, newest first."""
     with database.read() as connection:
-        return [unpacked(data) for data in connection.execute(_LATEST, {"b_most": most}).scalars()]
+        return [unpacked(data) for data in connection.execute(_LATEST, {"b_most": limit}).scalars()]
 
 
-def get(database: Database, number: int) -> Decision | None:
-    """Return a complete decision by id, or None."""
+def get(database: Database, decision_id: int) -> Decision | None:
+    """Return the full record of a decision by id, or None."""
     with database.read() as connection:
-        return _read(connection, number)
+        return _read(connection, decision_id)
 
 
-def numbers_of_server(database: Database, server: str, most: int) -> Sequence[int]:
+def numbers_of_server(database: Database, server: str, limit: int) -> Sequence[int]:
     """Return the ids of the newest decisions about a server, newest first."""
     with database.read() as connection:
-        return list(connection.execute(_OF_SERVER, {"b_server": server, "b_most": most}).scalars())
+        return list(connection.execute(_OF_SERVER, {"b_server": server, "b_most": limit}).scalars())
 
 
-def numbers_of_request(database: Database, request_id: str, most: int) -> Sequence[int]:
+def numbers_of_request(database: Database, request_id: str, limit: int) -> Sequence[int]:
     """Return the ids of the newest decisions of a request, newest first."""
     with database.read() as connection:
-        return list(connection.execute(_OF_REQUEST, {"b_request": request_id, "b_most": most}).scalars())
+        return list(connection.execute(_OF_REQUEST, {"b_request": request_id, "b_most": limit}).scalars())
 
 
-def _read(connection: Connection, number: int) -> Decision | None:
-    row = connection.execute(_BY_ID, {"b_id": number}).first()
+def _read(connection: Connection, decision_id: int) -> Decision | None:
+    row = connection.execute(_BY_ID, {"b_id": decision_id}).first()
     return None if row is None else unpacked(row.decision)

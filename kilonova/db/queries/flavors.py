@@ -44,7 +44,7 @@ _REVOKE = sa.delete(flavor_projects).where(
 
 
 def spec_of(row: Any, extra_specs: dict[str, str]) -> FlavorSpec:
-    """Convert a row of `flavors`."""
+    """Convert a row of `flavors` and its extra specs to a FlavorSpec."""
     return FlavorSpec(
         id=row.id,
         flavorid=row.flavorid,
@@ -63,22 +63,22 @@ def spec_of(row: Any, extra_specs: dict[str, str]) -> FlavorSpec:
 
 
 def read(connection: Connection, flavorid: str) -> FlavorSpec | None:
-    """Return a flavor by the id that the API uses, or None."""
+    """Return a flavor by its public id (`flavorid`), or None, on an open connection."""
     row = connection.execute(_BY_FLAVORID, {"b_id": flavorid}).first()
     return None if row is None else spec_of(row, _specs(connection, [row.id]).get(row.id, {}))
 
 
 def get(database: Database, flavorid: str) -> FlavorSpec | None:
-    """`read` on a new connection."""
+    """Return a flavor by its public id (`flavorid`), or None."""
     with database.read() as connection:
         return read(connection, flavorid)
 
 
 def _specs(connection: Connection, ids: Sequence[int]) -> dict[int, dict[str, str]]:
-    found: dict[int, dict[str, str]] = {}
+    by_flavor: dict[int, dict[str, str]] = {}
     for flavor, key, value in connection.execute(_SPECS, {"b_ids": list(ids)}):
-        found.setdefault(flavor, {})[key] = value
-    return found
+        by_flavor.setdefault(flavor, {})[key] = value
+    return by_flavor
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,26 +99,26 @@ class FlavorFilter:
     descending: bool = False
 
 
-def page(database: Database, wanted: FlavorFilter, limit: int, marker: FlavorSpec | None) -> list[FlavorSpec]:
-    """Up to `limit` flavors after the marker. Equal sort values are ordered by id."""
+def page(database: Database, filters: FlavorFilter, limit: int, marker: FlavorSpec | None) -> list[FlavorSpec]:
+    """Return up to `limit` matching flavors after the marker. Ties in the sort key are ordered by id."""
     conditions: list[Any] = []
-    if wanted.public is not None:
-        public: Any = _F.is_public == (sa.true() if wanted.public else sa.false())
-        if wanted.project is not None:
-            granted = sa.exists().where(sa.and_(_P.flavor_id == _F.id, _P.project_id == wanted.project))
+    if filters.public is not None:
+        public: Any = _F.is_public == (sa.true() if filters.public else sa.false())
+        if filters.project is not None:
+            granted = sa.exists().where(sa.and_(_P.flavor_id == _F.id, _P.project_id == filters.project))
             public = sa.or_(public, granted)
         conditions.append(public)
-    if wanted.disabled is not None:
-        conditions.append(_F.disabled == (sa.true() if wanted.disabled else sa.false()))
-    if wanted.min_ram is not None:
-        conditions.append(_F.memory_mb >= wanted.min_ram)
-    if wanted.min_disk is not None:
-        conditions.append(_F.root_gb >= wanted.min_disk)
-    if wanted.name is not None:
-        conditions.append(_F.name.regexp_match(wanted.name))
-    column = flavors.c[wanted.sort]
+    if filters.disabled is not None:
+        conditions.append(_F.disabled == (sa.true() if filters.disabled else sa.false()))
+    if filters.min_ram is not None:
+        conditions.append(_F.memory_mb >= filters.min_ram)
+    if filters.min_disk is not None:
+        conditions.append(_F.root_gb >= filters.min_disk)
+    if filters.name is not None:
+        conditions.append(_F.name.regexp_match(filters.name))
+    column = flavors.c[filters.sort]
     statement = sa.select(flavors).where(*conditions)
-    statement = statement.order_by(column.desc() if wanted.descending else column.asc(), _F.id)
+    statement = statement.order_by(column.desc() if filters.descending else column.asc(), _F.id)
     with database.read() as connection:
         rows = connection.execute(statement).all()
         if marker is not None:
@@ -159,7 +159,7 @@ def lock(connection: Connection, flavor_id: int) -> bool:
 
 
 def describe(connection: Connection, flavor_id: int, text: str | None) -> None:
-    """Set the description."""
+    """Set a flavor's description."""
     connection.execute(_DESCRIBE, {"b_id": flavor_id, "b_text": text, "b_now": clock.utcnow()})
 
 

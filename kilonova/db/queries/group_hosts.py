@@ -1,4 +1,4 @@
-"""Queries of the hosts of server group members, in the API database. They change under a lock on the group's row."""
+"""Queries of the hosts of server group members (API database). Writers must lock the group's row."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ Held = tuple[str, str]
 
 
 class GroupRow(NamedTuple):
-    """A group's policy. most: max_server_per_host. recorded: whether the hosts of all members are recorded."""
+    """A server group's policy. most: max_server_per_host. recorded: the hosts of all members are recorded."""
 
     id: int
     policy: str
@@ -69,7 +69,7 @@ def group(connection: Connection, uuid: str, *, lock: bool = False) -> GroupRow 
 
 
 def held(connection: Connection, group_id: int) -> set[Held]:
-    """Return the hosts of a group's members."""
+    """Return the (server, host) pairs of a group's members."""
     return {(row[0], row[1]) for row in connection.execute(_HOSTS, {"b_id": group_id})}
 
 
@@ -79,32 +79,35 @@ def members(connection: Connection, group_id: int) -> list[str]:
 
 
 def next_members(connection: Connection, after: int) -> list[tuple[int, str, str]]:
-    """Up to 500 members with an id above `after`, as (id, server, group), without deleted servers that have no host."""
+    """Return up to 500 group members with a row id above `after`, as (row id, server, group uuid).
+
+    Deleted servers are skipped unless a host is still recorded for them.
+    """
     return [(row[0], row[1], row[2]) for row in connection.execute(_NEXT_MEMBERS, {"b_after": after})]
 
 
 def held_by(connection: Connection, servers: Collection[str]) -> set[Held]:
-    """Return the hosts of these servers."""
+    """Return the recorded (server, host) pairs of these servers."""
     return {(row[0], row[1]) for row in connection.execute(_HOSTS_OF, {"b_servers": list(servers)})}
 
 
 def add(connection: Connection, group_id: int, pairs: Iterable[Held]) -> None:
-    """Record new hosts of members."""
+    """Record (server, host) pairs for a group."""
     rows = [{"group_id": group_id, "instance_uuid": server, "host": host} for server, host in sorted(pairs)]
     if rows:
         connection.execute(_ADD, rows)
 
 
 def mark_recorded(connection: Connection, group_id: int) -> None:
-    """Mark a group whose members' hosts are all recorded."""
+    """Set the group's flag that says the hosts of all its members are recorded."""
     connection.execute(_RECORDED, {"b_id": group_id})
 
 
 def release(connection: Connection, servers: Collection[str]) -> None:
-    """Delete the hosts of these servers."""
+    """Delete the recorded (server, host) pairs of these servers."""
     connection.execute(_RELEASE, {"b_servers": list(servers)})
 
 
 def release_one(connection: Connection, pair: Held) -> None:
-    """Delete one of the hosts of a server."""
+    """Delete one recorded (server, host) pair."""
     connection.execute(_RELEASE_ONE, {"b_servers": [pair[0]], "b_host": pair[1]})

@@ -1,4 +1,4 @@
-"""Queries of the map of hosts. They read few columns, because an open web page repeats them."""
+"""Queries for the web UI's overview of hosts and their servers. They read few columns, as the page polls."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ _LAST_CHANGES = sa.select(
 
 
 class HostRow(NamedTuple):
-    """A host as it last reported itself. Totals include overcommitment."""
+    """A host's state and usage as last reported. Totals include the allocation ratios."""
 
     name: str
     servers: int
@@ -73,10 +73,10 @@ def hosts(connection: Connection) -> list[HostRow]:
 
 
 def servers(connection: Connection, names: Sequence[str], limit: int) -> list[ServerRow]:
-    """Return the servers on these hosts, by host and age."""
+    """Return up to `limit` servers on these hosts, ordered by host and creation time."""
     return list(map(ServerRow._make, connection.execute(_SERVERS, {"b_hosts": list(names), "b_limit": limit})))
 
 
 def last_changes(connection: Connection) -> list[object]:
-    """Return the newest ids and times of change of servers and hosts."""
+    """Return the highest ids and latest update times of servers and hosts, to detect changes cheaply."""
     return [value for row in connection.execute(_LAST_CHANGES) for value in row]

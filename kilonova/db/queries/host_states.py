@@ -159,7 +159,7 @@ _latest_host = sa.select(aggregate_hosts).order_by(aggregate_hosts.c.id.desc()).
 _aggregate_mark = sa.select(
     *_change_columns(aggregates),
     *_change_columns(aggregate_metadata),
-    # one row for each host of an aggregate, which is never updated: the number and the latest one show all changes
+    # rows of aggregate_hosts are never updated, so their count and the latest row reveal all changes
     sa.select(sa.func.count()).select_from(aggregate_hosts).scalar_subquery(),
     sa.select(_latest_host.c.id).scalar_subquery(),
     sa.select(_latest_host.c.created_at).scalar_subquery(),
@@ -202,7 +202,7 @@ def all_hosts(cell: Database, cell_uuid: str) -> list[HostRow]:
 
 
 def hosts_since(cell: Database, cell_uuid: str, since: datetime) -> list[HostRow]:
-    """Hypervisors whose node or service has changed at `since` or later."""
+    """Return the hypervisors whose compute node or service changed at `since` or later."""
     with cell.read() as connection:
         return [_row(cell_uuid, row) for row in connection.execute(_hosts_since, {"since": since})]
 
@@ -219,13 +219,13 @@ def hosts_named(cell: Database, cell_uuid: str, hosts: Iterable[str]) -> list[Ho
 
 
 def without_service(cell: Database) -> list[tuple[str, str]]:
-    """Hypervisors without a compute service, as (host, node). All other queries leave them out."""
+    """Return the hypervisors without a compute service, as (host, node). All other queries omit them."""
     with cell.read() as connection:
         return [(host, node) for host, node in connection.execute(_without_service)]
 
 
 def agents_seen(cell: Database) -> dict[str, datetime]:
-    """Return the time of the last heartbeat by agent."""
+    """Return the time of each agent's last heartbeat, by agent id."""
     with cell.read() as connection:
         return {row.id: row.last_seen_up for row in connection.execute(_agents)}
 
@@ -263,14 +263,14 @@ def _document(text: str | None) -> Any:
 
 
 def _mapping(text: str | None) -> dict[str, Any]:
-    found = _document(text)
-    return found if isinstance(found, dict) else {}
+    parsed = _document(text)
+    return parsed if isinstance(parsed, dict) else {}
 
 
 @lru_cache(maxsize=256)
 def _supported_instances(text: str | None) -> tuple[tuple[str, str, str], ...]:
-    found = _document(text)
-    rows = found if isinstance(found, list) else []
+    parsed = _document(text)
+    rows = parsed if isinstance(parsed, list) else []
     return tuple((str(row[0]), str(row[1]), str(row[2])) for row in rows if isinstance(row, list) and len(row) == 3)
 
 

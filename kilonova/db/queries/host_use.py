@@ -54,20 +54,20 @@ class OnHost(NamedTuple):
 
 def servers_on(connection: Connection, hosts: Sequence[str]) -> dict[str, list[OnHost]]:
     """Return the servers on these hosts, by host."""
-    found: dict[str, list[OnHost]] = {}
+    by_host: dict[str, list[OnHost]] = {}
     for row in connection.execute(_SERVERS, {"b_hosts": list(hosts)}):
-        found.setdefault(row.host, []).append(OnHost(*row))
-    return found
+        by_host.setdefault(row.host, []).append(OnHost(*row))
+    return by_host
 
 
 def by_project(connection: Connection, host: str) -> list[tuple[str, int, int, int]]:
-    """For each project with servers on the host: the sums of their CPUs, memory in MiB and disks in GiB."""
+    """Return (project, vCPUs, memory in MiB, disk in GiB) for each project with servers on the host."""
     rows = connection.execute(_BY_PROJECT, {"b_host": host})
     return [(row[0], int(row[1]), int(row[2]), int(row[3])) for row in rows]
 
 
 def busy_hosts(connection: Connection, hosts: Sequence[str]) -> set[str]:
-    """Return the hosts that have servers."""
+    """Return the subset of `hosts` that have at least one server."""
     return set(connection.execute(_HOSTS_WITH_SERVERS, {"b_hosts": list(hosts)}).scalars())
 
 
@@ -77,7 +77,7 @@ def is_moving(connection: Connection, host: str) -> bool:
 
 
 def was_evacuated(connection: Connection, host: str) -> bool:
-    """Return whether servers were evacuated from the host, and the host has not deleted its remains of them yet."""
+    """Return whether servers were evacuated from the host and it has not yet deleted their old guests."""
     return _any(connection.execute(_EVACUATED, {"b_host": host}))
 
 

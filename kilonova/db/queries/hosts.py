@@ -46,10 +46,10 @@ class Beat:
 
 @dataclass(frozen=True, slots=True)
 class Registered:
-    """The result of a registration, as lists of hosts.
+    """The result of registering an agent's hosts, as lists of host names.
 
-    refused: hosts in `others`, and those whose node is registered with another uuid, or whose uuid with another host.
-    others: (host, agent) of hosts that another live agent serves.
+    refused: the hosts in `others`, and hosts whose name or node uuid conflicts with a registered compute node. others:
+    (host, agent) for hosts that another live agent serves.
     """
 
     new: tuple[str, ...]
@@ -115,23 +115,27 @@ _DISABLE = _SWITCH.where(services.c.disabled.is_(False)).values(disabled=True, d
 _ENABLE = _SWITCH.where(services.c.disabled_reason == _SILENT).values(disabled=False, disabled_reason=None)
 
 
-def disable_silent(db: Database, agent: str, silent: Collection[str]) -> list[str]:
-    """Disable those of an agent's hosts whose hypervisor is silent, and enable them when it answers again.
+def disable_silent(db: Database, agent: str, unreachable_hosts: Collection[str]) -> list[str]:
+    """Disable the agent's hosts whose hypervisor is unreachable, and re-enable those that have recovered.
 
-    What an operator has disabled stays so. Returns the hosts that may have changed.
+    Hosts disabled by an operator stay disabled. Returns the hosts that may have changed.
     """
     with db.write() as connection:
         before = set(connection.execute(_SILENCED, {"agent": agent}).scalars())
-        for statement, hosts in ((_DISABLE, set(silent) - before), (_ENABLE, before - set(silent))):
+        for statement, hosts in (
+            (_DISABLE, set(unreachable_hosts) - before),
+            (_ENABLE, before - set(unreachable_hosts)),
+        ):
             if hosts:
                 connection.execute(statement, {"hosts": sorted(hosts), "of_agent": agent})
-    return sorted(before ^ set(silent))
+    return sorted(before ^ set(unreachable_hosts))
 
 
 def release_unless(db: Database, agent: str, count: int) -> bool:
-    """Check that the agent has exactly `count` registered hosts. If not, detach all of them, and return False.
+    """Return whether the agent has exactly `count` registered hosts; if not, detach all hosts from it.
 
-    The agent then has to register its hosts again. Others are considered down after `service_down_time`.
+    The agent must then register its hosts again. Hosts that it does not register count as down after
+    `service_down_time`.
     """
     with db.write() as connection:
         if connection.execute(_COUNT, {"agent": agent}).scalar_one() == count:
@@ -149,7 +153,10 @@ _GIVE_HOST = (
 
 
 def give_to_absent_agent(db: Database, agent: str, hosts: Collection[str], last_seen: datetime) -> None:
-    """Assign hosts to an agent that does not run, until their own reports them. Without hosts, delete that agent."""
+    """Assign hosts to a placeholder agent that is not running, until their real agent registers them.
+
+    If `hosts` is empty, the placeholder agent is deleted.
+    """
     with db.write() as connection:
         connection.execute(_FORGET_AGENT, {"agent": agent})
         if hosts:
@@ -250,18 +257,18 @@ def _register(
     _write_agent(connection, agent, epoch, version, now)
     names = [node["host"] for node in nodes]
     known = {row.host: row for row in connection.execute(_SERVICES_OF, {"hosts": names})}
-    refused, there = _check_identities(connection, nodes)
+    refused, existing = _check_identities(connection, nodes)
     others = {host: str(row.agent) for host, row in known.items() if _belongs_to_other(row, agent, now, down_time)}
     refused |= others.keys()
-    taken = [node for node in nodes if node["host"] not in refused]
-    added = _write_services(connection, agent, version, taken, known, enable)
-    fresh = [dict(node) | {"metrics": "[]"} for node in taken if node["host"] not in there]
-    old = [_update_values(node) for node in taken if node["host"] in there]
-    if fresh:
-        connection.execute(_INSERT_NODE, fresh)
-    if old:
-        connection.execute(_UPDATE_NODE, old)
-    new = tuple(node["host"] for node in taken if node["host"] not in known or node["host"] not in there)
+    accepted = [node for node in nodes if node["host"] not in refused]
+    added = _write_services(connection, agent, version, accepted, known, enable)
+    inserts = [dict(node) | {"metrics": "[]"} for node in accepted if node["host"] not in existing]
+    updates = [_update_values(node) for node in accepted if node["host"] in existing]
+    if inserts:
+        connection.execute(_INSERT_NODE, inserts)
+    if updates:
+        connection.execute(_UPDATE_NODE, updates)
+    new = tuple(node["host"] for node in accepted if node["host"] not in known or node["host"] not in existing)
     disabled = [host for host, row in known.items() if row.disabled and host not in refused]
     disabled += [] if enable else added
     return Registered(new, tuple(disabled), tuple(sorted(refused)), tuple(sorted(others.items())))
@@ -275,17 +282,17 @@ def _belongs_to_other(row: Any, agent: str, now: datetime, down_time: float | No
 
 
 def _check_identities(connection: Connection, nodes: Sequence[Mapping[str, Any]]) -> tuple[set[str], set[str]]:
-    """(hosts whose uuid or name contradicts a registered node, hosts that are registered with the same uuid)."""
+    """Return (hosts whose name or uuid conflicts with a registered node, hosts already registered as is)."""
     reported = {node["host"]: node["uuid"] for node in nodes}
     owners = {uuid: host for host, uuid in reported.items()}
-    there = {}
+    existing = {}
     refused = set()
     for row in connection.execute(_NODES_OF, {"hosts": list(reported), "uuids": list(owners)}):
         if reported.get(row.host) == row.uuid:
-            there[row.host] = row.uuid
+            existing[row.host] = row.uuid
         else:
             refused.add(row.host if row.host in reported else owners[row.uuid])
-    return refused, set(there)
+    return refused, set(existing)
 
 
 def _update_values(node: Mapping[str, Any]) -> dict[str, Any]:
@@ -300,19 +307,19 @@ def _write_services(
     known: Mapping[str, Any],
     enable: bool,
 ) -> list[str]:
-    """Insert and update services as needed. Returns the hosts of new ones."""
-    fresh, moved = [], []
+    """Insert or update the hosts' compute services. Returns the hosts whose service is new."""
+    inserts, updates = [], []
     for node in nodes:
         row = known.get(node["host"])
         if row is None:
-            fresh.append(_service(node["host"], agent, version, enable))
+            inserts.append(_service(node["host"], agent, version, enable))
         elif row.agent != agent or row.version != version:
-            moved.append({"row": row.id, "agent": agent, "version": version})
-    if fresh:
-        connection.execute(_INSERT_SERVICE, fresh)
-    if moved:
-        connection.execute(_MOVE_SERVICE, moved)
-    return [row["host"] for row in fresh]
+            updates.append({"row": row.id, "agent": agent, "version": version})
+    if inserts:
+        connection.execute(_INSERT_SERVICE, inserts)
+    if updates:
+        connection.execute(_MOVE_SERVICE, updates)
+    return [row["host"] for row in inserts]
 
 
 def _service(host: str, agent: str, version: int, enable: bool) -> dict[str, Any]:
@@ -340,7 +347,7 @@ _AGENT_OF = (
 class ServedBy(NamedTuple):
     """The agent process that serves a host: its bus address and epoch.
 
-    alive: its heartbeats are fresh. up: it is alive, and no administrator has forced the host down.
+    alive: its last heartbeat is recent. up: it is alive, and the host is not forced down.
     """
 
     agent: str
@@ -367,7 +374,7 @@ def has_agent(connection: Connection, agent: str) -> bool:
 
 
 class AgentDirectory:
-    """Looks up hosts' agents in several cells, and caches the results for some seconds. Thread-safe."""
+    """A thread-safe lookup of each host's agent across cells, cached for a few seconds."""
 
     def __init__(self, cells: Callable[[], Iterable[Database]], down_time: float) -> None:
         self._cells, self._down_time = cells, down_time
@@ -377,16 +384,16 @@ class AgentDirectory:
     def agent_of(self, host: str) -> ServedBy | None:
         """Return the agent of a host; None if it never had one."""
         now = clock.monotonic()
-        found = self._known.get(host)
-        if found is not None and found[1] > now:
-            return found[0]
-        served = self._look_up(host)
-        if served is not None:
+        cached = self._known.get(host)
+        if cached is not None and cached[1] > now:
+            return cached[0]
+        host_agent = self._look_up(host)
+        if host_agent is not None:
             with self._lock:
                 if len(self._known) >= _CACHED_HOSTS:
                     self._known.clear()
-                self._known[host] = (served, now + _CACHE_SECONDS)
-        return served
+                self._known[host] = (host_agent, now + _CACHE_SECONDS)
+        return host_agent
 
     def forget(self) -> None:
         """Clear the cache, because an agent has restarted or a message could not be delivered."""
@@ -394,20 +401,20 @@ class AgentDirectory:
             self._known.clear()
 
     def _look_up(self, host: str) -> ServedBy | None:
-        missed: Exception | None = None
+        cell_error: Exception | None = None
         for cell in self._cells():
             try:
                 with cell.read() as connection:
-                    served = agent_of(connection, host, self._down_time)
+                    host_agent = agent_of(connection, host, self._down_time)
             except Exception as error:  # the host may be in another cell than the one that is down
                 if not unreachable(error):
                     raise
-                missed = error
+                cell_error = error
                 continue
-            if served is not None:
-                return served
-        if missed is not None:
-            raise missed
+            if host_agent is not None:
+                return host_agent
+        if cell_error is not None:
+            raise cell_error
         return None
 
 
@@ -424,7 +431,7 @@ _CELL_HOSTS = (
 
 
 def cells_of(connection: Connection, hosts: Sequence[str]) -> dict[str, str]:
-    """Return the cells of mapped hosts, by host."""
+    """Return the cell uuid of each of these hosts that is mapped, by host."""
     return {row.host: row.cell_uuid for row in connection.execute(_MAPPED, {"hosts": list(hosts)})}
 
 
@@ -434,7 +441,7 @@ def list_mappings(connection: Connection) -> list[tuple[str, str]]:
 
 
 def map_hosts(api_db: Database, cell_uuid: str, hosts: Sequence[str]) -> tuple[str, ...]:
-    """Map up to 500 hosts to a cell, unless they are mapped already. Returns the newly mapped ones."""
+    """Map up to 500 hosts to a cell, unless they are already mapped. Returns the newly mapped hosts."""
     for attempt in (1, 2):
         try:
             with api_db.write() as connection:

@@ -22,15 +22,15 @@ from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
 FORMAT = 1
-"""The format of an entry's parameters, step numbers and log. The log has it as `format`; one without has format 1.
+"""The format version of a workflow's parameters, step numbers and log. Stored in the log as `format` (default 1).
 
-Raise it with a change that earlier releases would misread. They leave entries of a newer format to newer conductors.
+Increment it for changes that older releases would misread; their conductors skip workflows of a newer format.
 """
 _NEW_LOG = json.dump_str({"format": FORMAT})
 LIVE = ("running", "undoing", "parked")
 """The states of unfinished workflows, which a conductor has to run or watch."""
 HELD = "held"
-"""The state of a workflow that must not run yet: not before `release`, or the deadline set by `hold`."""
+"""The state of a workflow that must not run until `release` is called or the deadline set by `hold` passes."""
 ENDED = ("done", "undone", "failed")
 CANCEL = "cancel"
 """The event that cancels a workflow; its key is the workflow's id.
@@ -58,9 +58,9 @@ CELL = JournalTables(cell_schema.workflows, cell_schema.workflow_events, cell_sc
 
 
 class Row(NamedTuple):
-    """A workflow's row. wake_in: milliseconds until its deadline, negative if that has passed.
+    """A row of the `workflows` table.
 
-    eventful: whether events for its subject are stored.
+    wake_in: milliseconds until the deadline, negative if it has passed. eventful: events are stored for its subject.
     """
 
     id: str
@@ -79,7 +79,7 @@ class Row(NamedTuple):
 
 
 class StoredEvent(NamedTuple):
-    """A stored event. payload: JSON text."""
+    """An event stored for the workflows of a subject (usually a server). payload: JSON text."""
 
     id: int
     name: str
@@ -88,7 +88,7 @@ class StoredEvent(NamedTuple):
 
 
 class Live(NamedTuple):
-    """A workflow as `live_of` and `unfinished` return it."""
+    """A workflow's id, name, owning conductor and state."""
 
     id: str
     name: str
@@ -126,7 +126,10 @@ def insert(connection: Connection, tables: JournalTables, new: NewWorkflow, *, h
 
 
 def hold(connection: Connection, tables: JournalTables, new: NewWorkflow, seconds: float) -> None:
-    """Insert a held workflow. If it is not released or discarded within `seconds`, a conductor runs it."""
+    """Insert a workflow in the `held` state. A conductor runs it after `seconds` unless it is discarded.
+
+    `release` lets it run earlier.
+    """
     insert(connection, tables, new, held=True)
     put_off(connection, tables, new.id, seconds)
 
@@ -137,7 +140,7 @@ def put_off(connection: Connection, tables: JournalTables, workflow: str, second
 
 
 def end_holds(connection: Connection, tables: JournalTables) -> None:
-    """Make the deadlines of all held workflows expire."""
+    """Expire the deadlines of all held workflows, so that conductors run them."""
     _set_deadline(connection, tables, -1.0, _sql(connection.dialect.name, tables).end_holds)
 
 
@@ -146,12 +149,15 @@ def _set_deadline(connection: Connection, tables: JournalTables, seconds: float,
 
 
 def release(connection: Connection, tables: JournalTables, workflow: str, new: NewWorkflow | None = None) -> bool:
-    """Let a held workflow run, with the parameters of `new` where it is given; False when it is not held any more."""
-    s = _sql(connection.dialect.name, tables)
+    """Let a held workflow run. Returns False if it is no longer held.
+
+    new: if given, its parameters replace the stored ones.
+    """
+    statements = _sql(connection.dialect.name, tables)
     values = {"b_id": workflow, "at": clock.utcnow()}
     if new is None:
-        return connection.execute(s.release, values).rowcount == 1
-    return connection.execute(s.release_with, {**values, "params": json.dump_str(new.document)}).rowcount == 1
+        return connection.execute(statements.release, values).rowcount == 1
+    return connection.execute(statements.release_with, {**values, "params": json.dump_str(new.document)}).rowcount == 1
 
 
 def discard(connection: Connection, tables: JournalTables, workflow: str) -> bool:
@@ -160,15 +166,15 @@ def discard(connection: Connection, tables: JournalTables, workflow: str) -> boo
 
 
 def live_of(connection: Connection, tables: JournalTables, subject: str) -> list[Live]:
-    """Return the unfinished workflows of a subject, including held ones, oldest first."""
-    found = connection.execute(_sql(connection.dialect.name, tables).live_of, {"b_subject": subject})
-    return [Live(*row) for row in found]
+    """Return the unfinished workflows of a subject (usually a server), including held ones, oldest first."""
+    rows = connection.execute(_sql(connection.dialect.name, tables).live_of, {"b_subject": subject})
+    return [Live(*row) for row in rows]
 
 
 def add_event(
     connection: Connection, tables: JournalTables, subject: str, name: str, key: str, payload: dict[str, Any]
 ) -> bool:
-    """Store an event for the subject's unfinished workflows. Without any, nothing is stored and False returned."""
+    """Store an event for the subject's unfinished workflows. Returns False, storing nothing, if it has none."""
     values = {"b_subject": subject, "name": name, "key": key, "payload": json.dump_str(payload), "at": clock.utcnow()}
     return connection.execute(_sql(connection.dialect.name, tables).add_event, values).rowcount == 1
 
@@ -185,12 +191,12 @@ def cancelled(connection: Connection, tables: JournalTables, subject: str, workf
 
 
 def unfinished(connection: Connection, tables: JournalTables, subject: str) -> list[Live]:
-    """Return the workflows of a subject that have not succeeded, or not yet, oldest first.
+    """Return the subject's workflows that are unfinished, undone or failed, oldest first.
 
-    Old ones are deleted by `prune`.
+    Workflows that ended long ago are missing, because `prune` deletes them.
     """
-    found = connection.execute(_sql(connection.dialect.name, tables).unfinished, {"b_subject": subject})
-    return [Live(*row) for row in found]
+    rows = connection.execute(_sql(connection.dialect.name, tables).unfinished, {"b_subject": subject})
+    return [Live(*row) for row in rows]
 
 
 # -- for the engine ------------------------------------------------------------------------------------------------
@@ -198,7 +204,7 @@ def unfinished(connection: Connection, tables: JournalTables, subject: str) -> l
 
 @dataclass(frozen=True, slots=True)
 class Journal:
-    """A database's journal, as used by the conductor `me`."""
+    """The workflow journal of one database, as accessed by one conductor. me: that conductor's id."""
 
     database: Database
     tables: JournalTables
@@ -209,12 +215,12 @@ class Journal:
         return _sql(self.database.dialect, self.tables)
 
     def claim(self, connection: Connection, workflow: str) -> Row | None:
-        """Lock and read a workflow if this conductor may run it, else None.
+        """Lock and return a workflow if this conductor may run it; otherwise return None.
 
-        It may if the workflow has no owner, if it is the owner already, or if the owner's lease has expired.
+        It may run a workflow that has no owner, that it already owns, or whose owner's lease has expired.
         """
-        found = connection.execute(self._s.claim, {"b_id": workflow, "me": self.me}).first()
-        return None if found is None else Row(*found)
+        row = connection.execute(self._s.claim, {"b_id": workflow, "me": self.me}).first()
+        return None if row is None else Row(*row)
 
     def take(self, connection: Connection, row: Row, *, state: str, step: int, log: str) -> int:
         """Become the owner of a claimed workflow and write its first state. Returns its epoch. Raises LostWorkflow."""
@@ -261,8 +267,8 @@ class Journal:
 
     def load(self, connection: Connection, workflow: str) -> Row | None:
         """Read a workflow without a lock."""
-        found = connection.execute(self._s.load, {"b_id": workflow}).first()
-        return None if found is None else Row(*found)
+        row = connection.execute(self._s.load, {"b_id": workflow}).first()
+        return None if row is None else Row(*row)
 
     def events(self, connection: Connection, subject: str) -> list[StoredEvent]:
         """Return the stored events of a subject, oldest first."""
@@ -275,21 +281,21 @@ class Journal:
 
     def forget_events(self, connection: Connection, subject: str, *, keep: Iterable[str] = ()) -> None:
         """Delete the subject's events, except those whose name is in `keep`."""
-        kept = list(keep)
-        values: dict[str, Any] = {"b_subject": subject} | ({"keep": kept} if kept else {})
-        connection.execute(self._s.forget_but if kept else self._s.forget, values)
+        kept_names = list(keep)
+        values: dict[str, Any] = {"b_subject": subject} | ({"keep": kept_names} if kept_names else {})
+        connection.execute(self._s.forget_but if kept_names else self._s.forget, values)
 
     def lease(self, connection: Connection, host: str, lease_ms: int) -> int:
         """Renew or create this conductor's lease.
 
-        Returns the milliseconds that were left of it; they are negative if it had expired or did not exist.
+        Returns the milliseconds that the old lease had left: negative if it had expired or did not exist.
         """
-        left = connection.execute(self._s.lease_left, {"me": self.me}).scalar()
-        if left is None:
+        remaining_ms = connection.execute(self._s.lease_left, {"me": self.me}).scalar()
+        if remaining_ms is None:
             connection.execute(self._s.lease_make, {"me": self.me, "host": host, "lease_ms": lease_ms})
             return -1
         connection.execute(self._s.lease_renew, {"me": self.me, "lease_ms": lease_ms})
-        return int(left)
+        return int(remaining_ms)
 
     def orphans(self, connection: Connection, limit: int) -> list[str]:
         """Return the ids of workflows without a live owner, and of held ones whose deadline has passed."""
@@ -311,8 +317,8 @@ class Journal:
         """
         cutoff = clock.after(-older_s)
         connection.execute(self._s.prune_events, {"cutoff": cutoff})
-        found = connection.execute(self._s.old, {"cutoff": cutoff, "most": limit})
-        ids = [row[0] for row in found]
+        rows = connection.execute(self._s.old, {"cutoff": cutoff, "most": limit})
+        ids = [row[0] for row in rows]
         if ids:
             connection.execute(self._s.prune, {"ids": ids})
         return len(ids)
@@ -324,7 +330,7 @@ def transient(error: BaseException) -> bool:
 
 
 def tables_in(metadata: sa.MetaData) -> JournalTables:
-    """Return the journal's tables in a metadata."""
+    """Return the journal's tables from a SQLAlchemy MetaData."""
     return JournalTables(*(metadata.tables[name] for name in ("workflows", "workflow_events", "conductors")))
 
 
@@ -395,14 +401,14 @@ def _workflow_statements(dialect: str, tables: JournalTables, now: Any) -> dict[
         sa.exists().where(e.c.subject == w.c.subject).label("eventful"),
     )
     held = sa.and_(w.c.id == _bind("b_id"), w.c.state == HELD)
-    ours = sa.and_(w.c.id == _bind("b_id"), w.c.owner == _bind("me"), w.c.epoch == _bind("b_epoch"))
+    owned = sa.and_(w.c.id == _bind("b_id"), w.c.owner == _bind("me"), w.c.epoch == _bind("b_epoch"))
     overdue = sa.and_(w.c.state == HELD, w.c.wake_at < now)
     takeable = sa.or_(w.c.owner.is_(None), w.c.owner == _bind("me"), w.c.owner.in_(dead))
     claim = sa.select(*columns).where(w.c.id == _bind("b_id"), sa.or_(live, overdue), takeable)
     release = w.update().where(held).values(state="running", wake_at=None, updated_at=_bind("at"))
     deadline = {"wake_at": now + _bind("wake_ms", sa.BigInteger)}
     # params may contain a password or a token, so they are cleared when the workflow ends
-    kept = sa.case((_bind("state", sa.String).in_(ENDED), sa.literal("{}", sa.Text)), else_=w.c.params)
+    params = sa.case((_bind("state", sa.String).in_(ENDED), sa.literal("{}", sa.Text)), else_=w.c.params)
     state = {"state": _bind("state"), "step": _bind("step"), "log": _bind("log"), "updated_at": _bind("at")}
     of_subject = (
         sa.select(w.c.id, w.c.name, w.c.owner, w.c.state)
@@ -424,8 +430,8 @@ def _workflow_statements(dialect: str, tables: JournalTables, now: Any) -> dict[
         .where(w.c.id == _bind("b_id"), w.c.epoch == _bind("b_epoch"))
         .values(owner=_bind("me"), epoch=_bind("epoch"), **state),
         "write": w.update()
-        .where(ours)
-        .values(wake_at=now + _bind("wake_ms", sa.BigInteger), error=_bind("error", sa.Text), params=kept, **state),
+        .where(owned)
+        .values(wake_at=now + _bind("wake_ms", sa.BigInteger), error=_bind("error", sa.Text), params=params, **state),
         "load": sa.select(*columns).where(w.c.id == _bind("b_id")),
         "unowned": sa.select(w.c.id).where(live, w.c.owner.is_(None)).limit(_bind("most", sa.Integer)),
         "of_dead": sa.select(w.c.id).where(live, w.c.owner.in_(dead)).limit(_bind("most", sa.Integer)),
@@ -439,14 +445,14 @@ def _workflow_statements(dialect: str, tables: JournalTables, now: Any) -> dict[
 
 def _event_statements(tables: JournalTables) -> dict[str, Any]:
     w, e, _conductors = tables
-    wanted = sa.exists().where(w.c.subject == _bind("b_subject"), w.c.state.in_((*LIVE, HELD)))
+    has_workflow = sa.exists().where(w.c.subject == _bind("b_subject"), w.c.state.in_((*LIVE, HELD)))
     values = sa.select(
         _bind("b_subject", sa.String),
         _bind("name", sa.String),
         _bind("key", sa.String),
         _bind("payload", sa.Text),
         _bind("at", e.c.created_at.type),
-    ).where(wanted)
+    ).where(has_workflow)
     of_subject = e.c.subject == _bind("b_subject")
     eventful = sa.select(w.c.id).where(
         w.c.state == "parked", w.c.owner == _bind("me"), w.c.subject.in_(sa.select(e.c.subject))

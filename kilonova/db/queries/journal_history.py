@@ -1,4 +1,4 @@
-"""Reads the workflows of a server from the journal, including those that have ended, for the server's story."""
+"""The query of a server's past and current workflows, for the server's timeline."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from kilonova.sql.engine import Database
 
 
 class Stored(NamedTuple):
-    """Columns of a workflow. Its parameters are left out: they may contain a password or a token."""
+    """A journaled workflow without its parameters, which may contain a password or a token."""
 
     name: str
     context: str

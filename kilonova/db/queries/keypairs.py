@@ -32,7 +32,7 @@ def get(database: Database, user_id: str, name: str) -> Any | None:
 
 
 def page(database: Database, user_id: str, limit: int, after: str = "") -> list[Any]:
-    """Up to `limit` key pairs of a user whose name sorts after `after`, ordered by name."""
+    """Return up to `limit` key pairs of a user whose name sorts after `after`, ordered by name."""
     with database.read() as connection:
         return list(connection.execute(_PAGE, {"b_user": user_id, "b_after": after, "b_limit": limit}))
 

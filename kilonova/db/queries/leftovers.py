@@ -1,6 +1,6 @@
-"""Read-only queries for the reconcilers: servers, workflows and build requests that may be stuck or left over.
+"""Read-only queries for the reconcilers: servers, workflows and build requests that may be stuck or orphaned.
 
-A server is idle here if it has no task_state and no unfinished workflow. The reconcilers decide what needs a repair.
+A server is idle here if it has no task_state and no unfinished workflow. The reconcilers decide on repairs.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _IDLE = (_I.deleted == sa.false(), sa.func.coalesce(_I.task_state, "") == "", sa
 _IDLE_COLUMNS = (_I.id, _I.uuid, _I.host, _I.vm_state, _I.power_state, _I.version, _I.network_info, _I.compute_id)
 _ON_HOSTS = sa.select(*_IDLE_COLUMNS).where(_I.host.in_(sa.bindparam("b_hosts", expanding=True)), *_IDLE)
 _CREATED, _ID = sa.bindparam("b_created", type_=_I.created_at.type), sa.bindparam("b_id", type_=sa.Integer)
-_IDLE_PAGE = (  # in the order of an index without deleted servers; by id, all of those would be read
+_IDLE_PAGE = (  # follows a partial index; ordering by id would read all deleted servers too
     sa.select(_I.id, _I.uuid, _I.vcpus, _I.memory_mb, _I.created_at, _I.vm_state)
     .where(_I.created_at >= _CREATED, sa.or_(_I.created_at > _CREATED, _I.id > _ID), *_IDLE)
     .order_by(_I.created_at, _I.id)
@@ -140,7 +140,7 @@ class Node(NamedTuple):
 
 
 class Quiet(NamedTuple):
-    """An idle server on a host. network_info: its VIFs."""
+    """A server on a host that has no task_state and no unfinished workflow. network_info: its VIFs."""
 
     id: int
     uuid: str
@@ -153,7 +153,7 @@ class Quiet(NamedTuple):
 
 
 class Attached(NamedTuple):
-    """A volume of an idle server. id, device: of its block device mapping."""
+    """A volume attached to an idle server. id, device: the id and uuid of its block device mapping."""
 
     id: int
     device: str
@@ -171,25 +171,25 @@ class Agent(NamedTuple):
 
 
 def standing(connection: Connection, uuids: Sequence[str]) -> dict[str, Standing]:
-    """Return the states of servers, including deleted ones, by uuid. Unknown ones are left out."""
+    """Return the states of servers, including deleted ones, by uuid. Unknown uuids are omitted."""
     return {
         row.uuid: Standing(*row) for chunk in chunks(uuids) for row in connection.execute(_STANDING, {"b_uuids": chunk})
     }
 
 
 def on_hosts(connection: Connection, hosts: Sequence[str]) -> list[Quiet]:
-    """Return the idle servers on these hosts."""
+    """Return the servers on these hosts that have no task_state and no unfinished workflow."""
     return [Quiet(*row) for row in connection.execute(_ON_HOSTS, {"b_hosts": list(hosts)})]
 
 
 def page(connection: Connection, after: Sized | None) -> list[Sized]:
-    """Return the next idle servers in the order of their creation."""
+    """Return the next page of idle servers after `after`, in the order of creation."""
     created, id_ = (datetime(1970, 1, 1), 0) if after is None else (after.created_at, after.id)
     return [Sized(*row) for row in connection.execute(_IDLE_PAGE, {"b_created": created, "b_id": id_})]
 
 
 def attached(connection: Connection, after: int) -> list[Attached]:
-    """Return the next volumes of idle servers whose block device mapping has an id above `after`."""
+    """Return the next page of volumes of idle servers, from block device mappings with an id above `after`."""
     return [Attached(*row) for row in connection.execute(_VOLUMES, {"b_after": after})]
 
 
@@ -203,46 +203,49 @@ def attachments_of(connection: Connection, servers: Sequence[str]) -> set[tuple[
 
 
 def stuck(connection: Connection, before: datetime) -> list[str]:
-    """Servers that are being built or deleted, but have no unfinished workflow and have not changed since `before`."""
+    """Return servers that are building or have a task_state, but have no workflow and no update since `before`."""
     return list(connection.execute(_STUCK, {"b_before": before}).scalars())
 
 
 def reclaimable(connection: Connection, before: datetime) -> list[str]:
-    """Idle servers that were soft-deleted before this time."""
+    """Return the idle servers that were soft-deleted before `before`."""
     return list(connection.execute(_RECLAIMABLE, {"b_before": before}).scalars())
 
 
 def shelved(connection: Connection) -> list[str]:
-    """Idle servers that are shelved and still on their host, those first that have not changed for longest."""
+    """Return the idle servers that are shelved but not offloaded, least recently updated first."""
     return list(connection.execute(_SHELVED).scalars())
 
 
 Since = Callable[[Connection, datetime], list[str]]
-"""A function that returns servers for which something has lasted since a time."""
+"""A query that returns the servers that have been in some state since before a given time."""
 
 
 def building_since(connection: Connection, before: datetime) -> list[str]:
-    """Servers that are being built, and were created before this time."""
+    """Return the servers that were created before `before` and are still building."""
     return list(connection.execute(_BUILDING, {"b_before": before}).scalars())
 
 
 def rebooting_since(connection: Connection, before: datetime) -> list[str]:
-    """Servers whose soft reboot began before this time."""
+    """Return the servers that are still in a soft reboot that began before `before`."""
     return list(connection.execute(_REBOOTING, {"b_before": before}).scalars())
 
 
 def rescued_since(connection: Connection, before: datetime) -> list[str]:
-    """Servers whose rescue began before this time."""
+    """Return the servers that have been in rescue mode since before `before`."""
     return list(connection.execute(_RESCUED, {"b_before": before}).scalars())
 
 
 def held(connection: Connection, before: datetime) -> list[tuple[str, str]]:
-    """Workflows held since `before` without a deadline, as (workflow, server). The engine runs those with one."""
+    """Return (workflow, server) for workflows created before `before` and still held without a deadline.
+
+    Held workflows with a deadline are omitted, because the engine runs them when it passes.
+    """
     return [(row.id, row.subject) for row in connection.execute(_HELD, {"b_before": before})]
 
 
 def moves(connection: Connection, uuids: Sequence[str]) -> set[str]:
-    """Return the uuids that belong to migrations that have not ended."""
+    """Return the subset of `uuids` that identify unfinished migrations."""
     return {uuid for chunk in chunks(uuids) for uuid in connection.execute(_MOVES, {"b_uuids": chunk}).scalars()}
 
 
@@ -252,13 +255,13 @@ def moving(connection: Connection, uuids: Sequence[str]) -> set[str]:
 
 
 def was_sent_live_to(connection: Connection, uuid: str, host: str) -> bool:
-    """Return whether the last migration of a server, however it ended, was a live migration to this host."""
+    """Return whether the server's last migration, successful or not, was a live migration to `host`."""
     last = connection.execute(_LAST_MIGRATION, {"b_uuid": uuid}).first()
     return last is not None and tuple(last) == ("live-migration", host)
 
 
 def nodes(connection: Connection, after: int) -> list[Node]:
-    """Return the next compute nodes with an id above `after`."""
+    """Return the next page of compute nodes with an id above `after`."""
     return [Node(*row) for row in connection.execute(_NODES, {"b_after": after})]
 
 
@@ -273,22 +276,25 @@ def hosts_of(connection: Connection, agent: str) -> list[str]:
 
 
 def old_requests(connection: Connection, before: datetime) -> list[str]:
-    """API database: servers whose build request is older than `before`."""
+    """Return the servers whose build request (API database) is older than `before`."""
     return list(connection.execute(_OLD_REQUESTS, {"b_before": before}).scalars())
 
 
 def mapped(connection: Connection, after: int) -> list[tuple[int, str, str]]:
-    """API database: the next mappings with an id above `after`, as (id, server, cell), except of deleted servers."""
+    """Return the next page of instance mappings with an id above `after`, as (id, server, cell).
+
+    Reads the API database. Deleted servers and servers without a cell are omitted.
+    """
     return [(row.id, row.instance_uuid, row.cell_uuid) for row in connection.execute(_MAPPINGS, {"b_after": after})]
 
 
 def pending(connection: Connection, uuids: Sequence[str]) -> set[str]:
-    """API database: the servers that have a build request, and so no cell yet."""
+    """Return the subset of servers that still have a build request (API database), and so no cell yet."""
     return {uuid for chunk in chunks(uuids) for uuid in connection.execute(_PENDING, {"b_uuids": chunk}).scalars()}
 
 
 def booting(connection: Connection) -> set[str]:
-    """API database: the servers of all unfinished `boot` workflows."""
+    """Return the servers of all unfinished `boot` workflows in the API database."""
     return {uuid for params in connection.execute(_BOOTS).scalars() for uuid in json.loads(params)["servers"]}
 
 

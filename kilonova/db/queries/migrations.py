@@ -1,4 +1,4 @@
-"""The records of servers' migrations between hosts."""
+"""Queries of migration records: live and cold migrations, resizes and evacuations."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ _last_change = sa.func.coalesce(_M.updated_at, _M.created_at)
 IN_PROGRESS: Final = ("queued", "preparing", "running", "post-migrating")
 """The statuses of live migrations that users can watch, complete or abort."""
 UNCONFIRMED: Final = ("finished", "confirming", "reverting")
-"""The statuses of resizes and cold migrations whose server has two guests."""
+"""The statuses of resizes and cold migrations whose server has a guest on both the source and the destination."""
 UNDER_WAY: Final = ("accepted", "pre-migrating", "migrating", "running (post-copy)", *IN_PROGRESS, *UNCONFIRMED)
-"""The statuses of all migrations that have not ended. An evacuation that is "done" only waits for its old host."""
+"""The statuses of all migrations that have not ended. A "done" evacuation only awaits source cleanup."""
 
 
 class Migration(NamedTuple):
@@ -56,12 +56,12 @@ class Migration(NamedTuple):
 
     @property
     def watchable(self) -> bool:
-        """Whether it is a live migration in progress."""
+        """Whether this is a live migration in progress, which the server migrations API shows."""
         return self.migration_type == "live-migration" and self.status in IN_PROGRESS
 
     @property
     def position(self) -> tuple[datetime, int, str]:
-        """The place in lists, which begin with the greatest."""
+        """The sort key for migration lists, which are in descending order."""
         return self.created_at, self.id, self.uuid
 
 
@@ -93,7 +93,7 @@ _CONDITIONS: Final[dict[str, Callable[[Any], Any]]] = {
     "changed_since": lambda value: _last_change >= value,
     "changed_before": lambda value: _last_change <= value,
 }
-"""The filters that do not compare the column of their name."""
+"""The filters that are not a plain equality test on the column of the same name."""
 
 
 def by_uuid(connection: Connection, uuid: str) -> Migration | None:
@@ -114,22 +114,25 @@ def unconfirmed(connection: Connection, server: str) -> Migration | None:
 
 
 def hosts_with_remains(connection: Connection, server: str) -> list[str]:
-    """Return the hosts that a server has left, and that still have to delete its guest."""
+    """Return the source hosts of a server's migrations that still have to delete its old guest."""
     return [row.source_compute for row in connection.execute(_WITH_REMAINS, {"b_server": server})]
 
 
 def unfinished(connection: Connection) -> list[Migration]:
-    """Return the migrations that are under way, and the evacuations that wait for their old host."""
+    """Return the migrations in progress, and the evacuations whose source host has yet to clean up."""
     return [Migration(*row) for row in connection.execute(_UNFINISHED)]
 
 
 def evacuated_from(connection: Connection, agent: str) -> list[tuple[str, str]]:
-    """(server, host) of the guests on an agent's hosts that must not run, because their servers are evacuated."""
+    """Return (server, host) for guests on an agent's hosts that must not run because they were evacuated."""
     return [(row[0], row[1]) for row in connection.execute(_EVACUATED, {"b_agent": agent})]
 
 
 def insert(connection: Connection, row: Mapping[str, Any]) -> None:
-    """Insert a migration. Of those that have ended, a server keeps as many as of its actions. row: values by column."""
+    """Insert a migration, given as values by column, and prune the server's oldest finished migrations.
+
+    The limit is the same as for instance actions.
+    """
     server = {"b_server": row["instance_uuid"]}
     if (old := connection.execute(_NEWEST_DROPPED, server).first()) is not None:
         connection.execute(_DROP_OLD, server | {"b_id": old.id})
@@ -147,7 +150,7 @@ def _update(columns: tuple[str, ...], statuses: tuple[str, ...] | None) -> sa.Up
 def change(
     connection: Connection, uuid: str, values: Mapping[str, Any], *, statuses: tuple[str, ...] | None = None
 ) -> bool:
-    """Update columns of a migration. Returns False if it has none of the expected `statuses`."""
+    """Update columns of a migration. Returns False if its status is not in `statuses`."""
     values = {**values, "updated_at": clock.utcnow()}
     parameters = {f"v_{name}": value for name, value in values.items()} | {"b_uuid": uuid}
     return connection.execute(_update(tuple(sorted(values)), statuses), parameters).rowcount == 1
@@ -171,9 +174,9 @@ def _statement(filters: frozenset[str], paged: bool) -> sa.Select[Any]:
 
 
 def page(connection: Connection, filters: Mapping[str, Any], after: Migration | None, limit: int) -> list[Migration]:
-    """Up to `limit` migrations after another one, newest first, without hidden ones.
+    """Return up to `limit` migrations after the marker `after`, newest first, without hidden ones.
 
-    filters: values by name: a column, `host` for the source or the destination, changed_since, changed_before.
+    filters: values by name. A name is a column, `host` (source or destination), changed_since or changed_before.
     """
     values: dict[str, Any] = {f"f_{name}": value for name, value in filters.items()} | {"b_limit": limit}
     if after is not None:

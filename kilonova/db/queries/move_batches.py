@@ -1,4 +1,4 @@
-"""Queries of batches of moves."""
+"""Queries of move batches: operations that migrate all servers of a host, such as a drain."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from kilonova.db.cell_schema import move_batches
 from kilonova.sql.connection import Connection
 
 UNFINISHED: Final = ("running", "paused", "cancelling")
-"""The statuses of a batch that has a workflow. It ends as done, cancelled or failed."""
+"""The statuses of a batch whose workflow has not ended. A batch ends as done, cancelled or failed."""
 
 
 class Member(msgspec.Struct, frozen=True):
-    """A server in a batch. It is "gone" if it was deleted, or somebody else has moved it.
+    """A server in a move batch. Its status is "gone" if it was deleted or moved by someone else.
 
-    way: live or cold. destination: once it is known. reason: why it waits or stays. busy_since: from when the batch has
-    waited for another action on it.
+    way: live or cold. destination: the target host, once known. reason: why the server waits or stays. busy_since: when
+    the batch began to wait for another action on the server to finish.
     """
 
     server: str
@@ -34,7 +34,10 @@ class Member(msgspec.Struct, frozen=True):
 
 
 class Batch(msgspec.Struct, frozen=True):
-    """kind: a key of `compute.move_batches.KINDS`. parallel: how many of its moves may be under way at once."""
+    """An operation that migrates the servers of one host, such as a drain.
+
+    kind: a key of `compute.move_batches.KINDS`. parallel: the maximum number of concurrent migrations.
+    """
 
     uuid: str
     kind: str
@@ -73,7 +76,7 @@ def insert(connection: Connection, batch: Batch) -> None:
 
 
 def read(connection: Connection, uuid: str, *, lock: bool = False) -> Batch:
-    """Return a batch that exists. lock: nobody changes it until the transaction ends."""
+    """Return a batch, which must exist. lock: lock its row until the transaction ends."""
     return _batch(connection.execute(_LOCKED if lock else _BY_UUID, {"b_uuid": uuid}).first())
 
 
@@ -93,6 +96,6 @@ def set_members(connection: Connection, uuid: str, members: Sequence[Member]) ->
 
 
 def set_status(connection: Connection, uuid: str, status: str, statuses: Sequence[str] = UNFINISHED) -> bool:
-    """Change the status of a batch; False if it has none of `statuses`."""
+    """Change the status of a batch. Returns False if its current status is not in `statuses`."""
     values = {"b_uuid": uuid, "b_statuses": list(statuses), "v_status": status}
     return connection.execute(_SET_STATUS, values).rowcount == 1

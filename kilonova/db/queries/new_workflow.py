@@ -1,4 +1,4 @@
-"""A workflow as it is handed to the journal: its parameters, and the action that it carries out."""
+"""Types that describe a workflow to insert into the journal: its parameters and its server action."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ class NoParams(msgspec.Struct, frozen=True):
 
 
 class Order(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The action that a workflow carries out, journaled beside its parameters (`compute.servers.begin`).
+    """The server action that a workflow carries out, stored in the journal with the workflow's parameters.
 
-    row: name in the table of actions. action, event: names of the instance action and its event. host: the server's at
-    that moment. overrides: ids of the workflows that this one has cancelled; None in journals of release 0.1.0.
-    answered: False until the request knows the answer of a service that it calls (`compute.journaled_call`).
-    sealed_token: the user's, encrypted (`workflows.steps.user_token`).
+    row: the action's name in the table of server actions. action, event: names of the instance action and its event.
+    host: the server's host when the action began. overrides: ids of the workflows that this one cancelled; None in
+    journals of release 0.1.0. answered: False until the API request has the response of the external service that it
+    calls (`compute.journaled_call`). sealed_token: the user's encrypted token (`workflows.user_token`).
     """
 
     row: str = ""
@@ -36,9 +36,10 @@ NO_ORDER = Order()
 
 @dataclass(frozen=True, slots=True)
 class NewWorkflow:
-    """A workflow to be inserted. subject: the uuid of its server. params: the struct that the workflow declares.
+    """A workflow to be inserted into the journal.
 
-    context: from `Context.to_message`. order: the action that it carries out, if it is one's.
+    subject: the uuid of its server. params: the struct that the workflow declares. context: the result of
+    `Context.to_message`. order: the server action that it carries out, if any.
     """
 
     id: str
@@ -50,5 +51,5 @@ class NewWorkflow:
 
     @property
     def document(self) -> dict[str, Any]:
-        """Parameters and order as the journal keeps them, in one object."""
+        """The parameters and the action record merged into one JSON object, as the journal stores them."""
         return {**msgspec.to_builtins(self.params), **msgspec.to_builtins(self.order)}

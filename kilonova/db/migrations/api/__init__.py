@@ -1,1 +1,1 @@
-"""Revisions of the tables of the API database."""
+"""Alembic migrations of the API database."""

@@ -1,4 +1,4 @@
-"""Executed by alembic to run these revisions."""
+"""The Alembic environment script for the API database."""
 
 from __future__ import annotations
 

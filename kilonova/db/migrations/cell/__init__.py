@@ -1,1 +1,1 @@
-"""Revisions of the tables of a cell database (cell0 is one)."""
+"""Alembic migrations of cell databases, including cell0."""

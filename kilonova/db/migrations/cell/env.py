@@ -1,4 +1,4 @@
-"""Executed by alembic to run these revisions."""
+"""The Alembic environment script for cell databases."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""where the broker of the region is"""
+"""Add the `region` table, which stores the transport URL of the top-level message broker."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""scheduling decisions are kept"""
+"""Add the tables that record scheduling decisions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""hosts that members of server groups hold"""
+"""Add the table that records the hosts of server group members."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""usage of quotas is kept"""
+"""Add the `quota_usages` table and populate it from the instance mappings."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def upgrade() -> None:
         "SELECT project_id, user_id, COUNT(*), SUM(vcpus), SUM(memory_mb) FROM instance_mappings "
         "WHERE queued_for_delete = false GROUP BY project_id, user_id"
     )
-    op.execute(  # the rows of whole projects
+    op.execute(  # the per-project totals
         "INSERT INTO quota_usages (project_id, user_id, instances, cores, ram) "
         "SELECT project_id, '', SUM(instances), SUM(cores), SUM(ram) FROM quota_usages GROUP BY project_id"
     )

@@ -1,4 +1,4 @@
-"""mappings of living servers have an index"""
+"""Add an index of the instance mappings that are not queued for deletion."""
 
 from __future__ import annotations
 
@@ -10,5 +10,7 @@ down_revision = "0005"
 
 
 def upgrade() -> None:
-    living = sa.column("queued_for_delete", sa.Boolean) == sa.false()
-    op.create_index("instance_mappings_living", "instance_mappings", ["queued_for_delete", "id"], sqlite_where=living)
+    not_deleted = sa.column("queued_for_delete", sa.Boolean) == sa.false()
+    op.create_index(
+        "instance_mappings_living", "instance_mappings", ["queued_for_delete", "id"], sqlite_where=not_deleted
+    )

@@ -1,4 +1,4 @@
-"""initial"""
+"""Create the initial tables of a cell database."""
 
 from __future__ import annotations
 

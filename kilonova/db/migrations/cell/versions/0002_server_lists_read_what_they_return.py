@@ -1,4 +1,4 @@
-"""server lists read what they return"""
+"""Add indexes for server lists, and the `instance_addresses` table for searches by IP address."""
 
 from __future__ import annotations
 
@@ -60,17 +60,17 @@ def _columns(*first: str) -> list[str]:
 
 
 def _copy_addresses(connection: sa.Connection) -> None:
-    """Fill the table from the JSON documents of the servers that are not deleted."""
+    """Populate `instance_addresses` from the `network_info` of non-deleted servers."""
     server, last = _instances.c, 0
     page = sa.select(server.id, server.uuid, server.network_info).where(server.deleted == sa.false())
     while rows := connection.execute(page.where(server.id > last).order_by(server.id).limit(_CHUNK)).all():
         last = rows[-1].id
-        found = {
+        ip_versions = {
             (row.uuid, fixed["address"]): fixed["version"]
             for row in rows
             for vif in row.network_info
             for fixed in vif["fixed_ips"]
         }
-        if found:
-            values = [{"instance_uuid": key[0], "address": key[1], "version": found[key]} for key in found]
+        if ip_versions:
+            values = [{"instance_uuid": key[0], "address": key[1], "version": ip_versions[key]} for key in ip_versions]
             connection.execute(sa.insert(_addresses), values)

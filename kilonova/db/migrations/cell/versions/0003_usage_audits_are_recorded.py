@@ -1,4 +1,4 @@
-"""usage audits are recorded"""
+"""Add the `usage_audits` table."""
 
 from __future__ import annotations
 

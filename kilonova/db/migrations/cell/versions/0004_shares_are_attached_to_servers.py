@@ -1,4 +1,4 @@
-"""shares are attached to servers"""
+"""Add the `share_mapping` table for Manila shares attached to servers."""
 
 from __future__ import annotations
 

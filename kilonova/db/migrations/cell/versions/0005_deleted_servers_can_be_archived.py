@@ -1,4 +1,4 @@
-"""deleted servers can be archived"""
+"""Add the `archived_rows` table, the archive of deleted servers."""
 
 from __future__ import annotations
 

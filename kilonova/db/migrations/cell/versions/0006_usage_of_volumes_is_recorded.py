@@ -1,4 +1,4 @@
-"""usage of volumes is recorded"""
+"""Add the `volume_usages` table of volume I/O counters."""
 
 from __future__ import annotations
 

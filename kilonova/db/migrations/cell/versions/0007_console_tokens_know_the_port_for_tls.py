@@ -1,4 +1,4 @@
-"""console tokens know the port for TLS"""
+"""Add the `tls_port` column to console tokens."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""resizes can be reverted"""
+"""Add the parameters for reverting a resize to `migrations`, and an index on its status."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""batches of moves"""
+"""Add the `move_batches` table for batch migrations, such as the drain of a host."""
 
 from __future__ import annotations
 
