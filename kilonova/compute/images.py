@@ -1,4 +1,4 @@
-"""Images of servers: their records, their properties, and whether they fit a flavor."""
+"""Glance images as servers use them: lookup, properties, and checks against a flavor."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ FILTERS = {
     "name": "name", "status": "status", "changes-since": "updated_at", "server": "instance_uuid", "type": "image_type",
     "minRam": "min_ram", "minDisk": "min_disk",
 }  # fmt: skip
-"""Filters for images in the Compute API, and their names in the image service."""
+"""Maps the Compute API's image filters to Glance's query parameters."""
 _PROPERTY = "property-"
 
 NEVER_STORED = frozenset(("img_block_device_mapping", "img_mappings", "mappings", "block_device_mapping", "bdm_v2"))
@@ -45,7 +45,7 @@ class FlavorTooSmall(Invalid):
 
 
 def to_spec(record: dict[str, Any]) -> ImageSpec:
-    """Return the parts of an image record that are stored with a server."""
+    """Convert a Glance image record to the ImageSpec that is stored with a server."""
     return ImageSpec(
         id=record["id"],
         name=record.get("name"),
@@ -62,17 +62,17 @@ def to_spec(record: dict[str, Any]) -> ImageSpec:
 
 
 def is_attribute(key: str) -> bool:
-    """Return whether the image service itself gives this key of an image a meaning."""
+    """Return whether a key is a built-in Glance image attribute rather than a custom property."""
     return key in _FIELDS
 
 
 def properties(record: dict[str, Any]) -> dict[str, Any]:
-    """Return the custom properties of an image: all that are not fields of the image service."""
+    """Return an image's custom properties: all keys that are not built-in Glance attributes."""
     return {key: value for key, value in record.items() if key not in _FIELDS and value is not None}
 
 
 def record(api: ApiContext, ctx: Context, image_id: str) -> dict[str, Any]:
-    """Return the record of an image as the caller may see it. Raises ImageNotFound."""
+    """Fetch an image from Glance with the caller's token. Raises ImageNotFound."""
     return api.images.as_user(ctx).show(image_id)
 
 
@@ -83,15 +83,18 @@ def delete(api: ApiContext, ctx: Context, image_id: str) -> None:
 
 
 def list_records(api: ApiContext, ctx: Context, filters: Mapping[str, Any], limit: int) -> list[dict[str, Any]]:
-    """Records of images that match. filters: names in FILTERS, `property-NAME`, and `marker` for the next page."""
-    asked: dict[str, Any] = {}
+    """List the Glance images that match the filters.
+
+    filters: the names in FILTERS, `property-NAME`, and `marker` for pagination.
+    """
+    query: dict[str, Any] = {}
     for name, value in filters.items():
         if name in FILTERS:
-            asked[FILTERS[name]] = _translated(name, str(value))
+            query[FILTERS[name]] = _translated(name, str(value))
         elif name.startswith(_PROPERTY):
-            asked[name.removeprefix(_PROPERTY)] = value
-    asked |= {"limit": limit, "marker": filters.get("marker")}
-    return api.images.as_user(ctx).list_images(**asked)
+            query[name.removeprefix(_PROPERTY)] = value
+    query |= {"limit": limit, "marker": filters.get("marker")}
+    return api.images.as_user(ctx).list_images(**query)
 
 
 def _translated(name: str, value: str) -> str:
@@ -107,7 +110,7 @@ def auto_disk_config(record: dict[str, Any]) -> bool | None:
 
 
 def for_boot(api: ApiContext, ctx: Context, image_id: str) -> ImageSpec:
-    """Return the image of a new server. Raises ImageUnusable."""
+    """Return the image for a new server. Raises ImageUnusable."""
     try:
         record = api.images.as_user(ctx).show(image_id)
     except (ImageNotFound, Forbidden):
@@ -119,18 +122,23 @@ def for_boot(api: ApiContext, ctx: Context, image_id: str) -> ImageSpec:
 
 
 def check_boot_images(api: ApiContext, ctx: Context, image: dict[str, Any]) -> None:
-    """Raise ImageUnusable unless the caller sees the image's kernel and ramdisk: hosts may read every image."""
-    for role, named in boot_images(image).items():
+    """Raise ImageUnusable unless the caller can see the image's kernel and ramdisk images.
+
+    The check is needed because compute hosts can read every image.
+    """
+    for role, image_id in boot_images(image).items():
         try:
-            record(api, ctx, named)
+            record(api, ctx, image_id)
         except (ImageNotFound, Forbidden):
-            raise ImageUnusable(image=image["id"], why=f"names the {role} {named}, which could not be found") from None
+            raise ImageUnusable(
+                image=image["id"], why=f"names the {role} {image_id}, which could not be found"
+            ) from None
 
 
 def check_use(image: ImageSpec, *, is_bfv: bool, resized: bool) -> None:
-    """Check whether a new server may use its image in this way. Raises ImageUnusable.
+    """Raise ImageUnusable if the image's encryption or disk config rules out the requested boot.
 
-    is_bfv: the root disk is a volume. resized: the request wants the partition to be adapted to the disk's size.
+    is_bfv: the root disk is a volume. resized: the request has OS-DCF:diskConfig=AUTO, which resizes the partition.
     """
     if not is_bfv and image.properties.get("cinder_encryption_key_id"):
         raise ImageUnusable(
@@ -153,8 +161,11 @@ def check_fits(image: ImageSpec, flavor: FlavorSpec, *, root_gb: int | None) -> 
 
 
 def system_metadata(image: ImageSpec) -> dict[str, Any]:
-    """System metadata of a server from its image: properties, cut to 255 characters, and fields for rebuilds."""
-    kept = {f"image_{key}": str(value)[:255] for key, value in image.properties.items() if key not in NEVER_STORED}
+    """Build a server's `image_*` system metadata from its image.
+
+    It holds the properties, truncated to 255 characters, and the fields that a rebuild needs.
+    """
+    metadata = {f"image_{key}": str(value)[:255] for key, value in image.properties.items() if key not in NEVER_STORED}
     fields = {
         "min_ram": image.min_ram,
         "min_disk": image.min_disk,
@@ -162,4 +173,4 @@ def system_metadata(image: ImageSpec) -> dict[str, Any]:
         "container_format": image.container_format,
         "base_image_ref": image.id,
     }
-    return kept | {f"image_{key}": str(value) for key, value in fields.items() if value is not None}
+    return metadata | {f"image_{key}": str(value) for key, value in fields.items() if value is not None}

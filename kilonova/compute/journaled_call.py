@@ -1,17 +1,17 @@
-"""Journals a call to another service before the request makes it.
+"""Crash-safe calls from an API request to another service: a workflow is journaled before the call.
 
-A request that reserves a volume has to answer whether the volume service agrees. If the process died between that
-service's yes and our record of it, the volume would stay reserved for ever. So the request takes three steps:
+A request that reserves a volume must report whether Cinder accepted. If the process died between Cinder's response
+and storing that response, the volume would stay reserved forever. So the request takes three steps:
 
     call = begin_call(api, ctx, found, "attach-volume", params)      # 1. claim the server, journal the workflow on hold
-    with call.made():                                                # 2. call the other service
-        answer = api.volumes.create_attachment(…)
-    call.go_on(params)                                               # 3. store the answer and let the workflow run
+    with call.guard():                                               # 2. call the other service
+        response = api.volumes.create_attachment(…)
+    call.proceed(params)                                             # 3. store the response, release the workflow
 
-When the service refuses, step 1 is taken back. When the request dies, or gets no answer, the workflow runs after HOLD_S
+If the service rejects the call, step 1 is rolled back. If the request dies or gets no response, the workflow runs
 without an answer: its first step is wrapped in `workflows.steps.request_guard.if_answered`, which fails then, so that the undo
-gives back what the other service may have done. `hold` journals work that needs no claim on a server, and that the
-workflow can do as well as the request: `finish` then takes the place of `go_on`.
+reverts any effect of the call. `hold` journals work that needs no claim on a server and that the workflow can also
+do by itself; the request then calls `finish` instead of `proceed`.
 """
 
 from __future__ import annotations
@@ -48,14 +48,17 @@ _RENEW_S: Final = 5.0
 
 
 class RequestOverdue(Unavailable):
-    """The process of the request was stopped for longer than HOLD_S, and a conductor has taken over the workflow."""
+    """The request stalled for longer than HOLD_S, and a conductor has taken over its workflow."""
 
     code, message = "request_overdue", "The request was interrupted for too long; what it had begun is undone."
 
 
 @dataclass(frozen=True, slots=True)
 class JournaledCall:
-    """A workflow on hold, and the request that holds it. row: the action that was claimed, if any."""
+    """A request's handle on a workflow that is on hold during a call to another service.
+
+    row: the server action that was claimed, if any.
+    """
 
     api: ApiContext
     ctx: Context
@@ -70,9 +73,11 @@ class JournaledCall:
 
     @contextmanager
     def made(self, refused: Write | None = None) -> Iterator[None]:
-        """A context manager for the call. It passes errors on, after it has undone the claim or released the workflow.
+        """Return a context manager that wraps the call to the other service and handles its failure.
 
-        refused: SQL that undoes what was written with the workflow, for the case that the other service refuses.
+        If the service rejects the call (4xx), the claim is rolled back; on any other error the workflow is released.
+        The error is re-raised in both cases. refused: SQL that rolls back the rows written with the workflow, run on a
+        rejection.
         """
         try:
             with self.renewed():
@@ -89,12 +94,12 @@ class JournaledCall:
 
     @contextmanager
     def renewed(self) -> Iterator[None]:
-        """Renew the hold for as long as the call takes."""
-        answered = threading.Event()
+        """Return a context manager that keeps renewing the workflow's hold in a background thread."""
+        done = threading.Event()
         database, tables = self.api.database(self.database)
 
         def renew() -> None:
-            while not answered.wait(_RENEW_S):
+            while not done.wait(_RENEW_S):
                 try:
                     with database.write() as connection:
                         journal.put_off(connection, tables, self.workflow.id, HOLD_S)
@@ -105,15 +110,16 @@ class JournaledCall:
         try:
             yield
         finally:
-            answered.set()
+            done.set()
 
     def go_on(
         self, params: msgspec.Struct, write: Write | None = None, *, remove: Callable[[], object] | None = None
     ) -> None:
-        """Let the workflow run with these parameters; `write` is SQL for the same transaction.
+        """Release the workflow to run with these parameters. write: extra SQL for the same transaction.
 
-        Raises RequestOverdue when a conductor runs the workflow already, without the answer. Its undo may have come
-        before the call, so `remove` then takes back what the call has done. If that fails, a reconciler finds it.
+        Raises RequestHoldTimeout if a conductor is already running the workflow without the response. The workflow's
+        undo may have run before the call, so `remove` is then called to revert the call. If that fails, a reconciler
+        cleans up.
         """
         if not self._release(params, write, answered=True):
             if remove is not None:
@@ -122,7 +128,7 @@ class JournaledCall:
             raise RequestOverdue
 
     def finish(self, write: Write | None = None) -> None:
-        """Delete the workflow, because the request has done all its work. write: more SQL for this transaction."""
+        """Delete the workflow, because the request completed the work. write: extra SQL for the transaction."""
         database, tables = self.api.database(self.database)
         with database.write() as connection:
             journal.discard(connection, tables, self.workflow.id)
@@ -147,7 +153,7 @@ class JournaledCall:
         database, tables = self.api.database(self.database)
         with database.write() as connection:
             if not journal.discard(connection, tables, self.workflow.id):
-                return  # a conductor runs it, and undoes everything
+                return  # a conductor is running the workflow and will roll back
             if self.row is not None:
                 records.forget(connection, self.workflow.subject, self.row.action, self.ctx.request_id)
                 if self.row.task_state is not None:
@@ -161,28 +167,28 @@ class JournaledCall:
 def begin_call(
     api: ApiContext, ctx: Context, found: FoundServer, name: str, params: Callable[[Connection], msgspec.Struct]
 ) -> JournaledCall:
-    """Like `compute.servers.begin.begin`, for an action whose request has to call another service first.
+    """Start a server action with its workflow on hold, so that the request can call another service first.
 
-    params: makes the workflow's parameters in the transaction that claims the server.
+    params: builds the workflow's parameters in the transaction that claims the server.
     """
     server, cell = in_cell(found)
     row = ROWS[name]
     check(api, row, server, ctx)
     with api.cells.database(cell).write() as connection:
-        new = accept(connection, api, ctx, cell, server, row, params(connection), held_s=HOLD_S)
-    return JournaledCall(api, ctx, cell, new, row)
+        workflow = accept(connection, api, ctx, cell, server, row, params(connection), held_s=HOLD_S)
+    return JournaledCall(api, ctx, cell, workflow, row)
 
 
-def hold(connection: Connection, api: ApiContext, ctx: Context, database: str, new: NewWorkflow) -> JournaledCall:
-    """Journal work that the request is about to do. The workflow `new` does it if the request cannot."""
-    journal.hold(connection, api.database(database)[1], new, HOLD_S)
-    return JournaledCall(api, ctx, database, new)
+def hold(connection: Connection, api: ApiContext, ctx: Context, database: str, workflow: NewWorkflow) -> JournaledCall:
+    """Journal a workflow on hold that completes the request's work if the request fails to."""
+    journal.hold(connection, api.database(database)[1], workflow, HOLD_S)
+    return JournaledCall(api, ctx, database, workflow)
 
 
 def release_all(api: ApiContext) -> None:
-    """Release all workflows on hold.
+    """Release all workflows that are on hold.
 
-    For the start of the only process that serves requests: nobody else can hold one.
+    Call this only when the sole API process starts, since no other process can hold a workflow then.
     """
     for name in api.databases():
         database, tables = api.database(name)

@@ -22,7 +22,7 @@ def _key() -> rsa.RSAPrivateKey:
 
 
 def ssh_pair() -> tuple[str, str]:
-    """Return the private key in PEM and the public key in OpenSSH format."""
+    """Generate an SSH key pair: the private key in PEM and the public key in OpenSSH format."""
     key = _key()
     private = key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.TraditionalOpenSSL, serialization.NoEncryption()
@@ -32,7 +32,10 @@ def ssh_pair() -> tuple[str, str]:
 
 
 def x509_pair(user_id: str) -> tuple[str, str]:
-    """PKCS#12 with key and certificate, as base64, and the certificate in PEM; for WinRM, valid for ten years."""
+    """Generate a self-signed client certificate for WinRM, valid for ten years.
+
+    Returns the base64 PKCS#12 bundle of key and certificate, and the certificate in PEM.
+    """
     key = _key()
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, user_id[:64])])
     now = clock.utcnow()

@@ -1,4 +1,4 @@
-"""Key pairs of users: generated or imported, shown, deleted. Servers have a copy of the public key."""
+"""Key pairs of users: generate, import, show and delete. Each server stores a copy of its public key."""
 
 from __future__ import annotations
 
@@ -52,21 +52,21 @@ class KeypairsOverQuota(OverQuota):
 
 
 def for_boot(api: ApiContext, ctx: Context, name: str | None) -> Any | None:
-    """Return the key pair of a new server; None if it names none. Raises KeypairUnusable."""
+    """Return the caller's key pair for a new server, or None if no name is given. Raises KeypairUnusable."""
     if not name:
         return None
-    found = keypairs.get(api.cells.api, ctx.user_id, name)
-    if found is None:
+    keypair = keypairs.get(api.cells.api, ctx.user_id, name)
+    if keypair is None:
         raise KeypairUnusable(name=name)
-    return found
+    return keypair
 
 
 def find(api: ApiContext, user_id: str, name: str) -> Any:
     """Return a user's key pair. Raises KeypairNotFound."""
-    found = keypairs.get(api.cells.api, user_id, name)
-    if found is None:
+    keypair = keypairs.get(api.cells.api, user_id, name)
+    if keypair is None:
         raise KeypairNotFound(name=name, user=user_id)
-    return found
+    return keypair
 
 
 def page(api: ApiContext, user_id: str, limit: int, marker: str | None) -> list[Any]:
@@ -81,7 +81,7 @@ def create(
 ) -> tuple[Any, str | None]:
     """Import a public key, or generate a pair. Returns the row, and the private key if one was generated.
 
-    kind: ssh or x509. The quota is checked before the key is, and again under the user's lock when the pair is stored.
+    kind: ssh or x509. The quota is checked before the key, and again under the user's lock when the pair is stored.
     Raises KeypairsOverQuota, PublicKeyInvalid and KeypairExists.
     """
     database, read_limits = api.cells.api, quotas.limits_reader(api, ctx.project_id)
@@ -127,7 +127,7 @@ def _colons(digest: str) -> str:
 
 
 def fingerprint_of(kind: str, public_key: str) -> str:
-    """Colon-separated MD5 of an ssh key, SHA-1 of a certificate. Raises PublicKeyInvalid."""
+    """Return the fingerprint of a public key: MD5 for SSH, SHA-1 for X.509. Raises PublicKeyInvalid."""
     return _certificate_fingerprint(public_key) if kind == "x509" else _ssh_fingerprint(public_key)
 
 
@@ -161,5 +161,5 @@ def _certificate_fingerprint(public_key: str) -> str:
 def _generated(kind: str, user_id: str) -> tuple[str, str, str]:
     from kilonova.compute import keypair_making
 
-    made = keypair_making.x509_pair(user_id) if kind == "x509" else keypair_making.ssh_pair()
-    return made[0], made[1], fingerprint_of(kind, made[1])
+    pair = keypair_making.x509_pair(user_id) if kind == "x509" else keypair_making.ssh_pair()
+    return pair[0], pair[1], fingerprint_of(kind, pair[1])

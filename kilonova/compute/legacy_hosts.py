@@ -1,4 +1,4 @@
-"""The use cases of /os-hosts, which services and hypervisors, with operations of their own, replace from 2.43 on."""
+"""Operations of the /os-hosts API, which os-services and os-hypervisors replace from microversion 2.43 on."""
 
 from __future__ import annotations
 
@@ -15,22 +15,22 @@ from kilonova.db.queries.hosts import COMPUTE
 
 
 class ServiceOfHostDown(Invalid):
-    """The compute service of the host does not answer."""
+    """The host's compute service is down."""
 
     code, message = "service_of_host_down", "The compute service on host {host} is down."
 
 
 class HostActionUnsupported(Unsupported):
-    """No hypervisor driver controls the machine that it runs on."""
+    """Host power and maintenance actions are not supported by any driver."""
 
     code, message = "host_action_unsupported", "The {kind} driver cannot {action} a host."
 
 
 @dataclass(frozen=True, slots=True)
 class Resources:
-    """An amount of a host's resources. project: who uses it, or `(total)`, `(used_now)` or `(used_max)`.
+    """One row of a host's resource summary.
 
-    memory_mb is in MiB, disk_gb in GiB.
+    project: a project id, or `(total)`, `(used_now)` or `(used_max)`. memory_mb is in MiB, disk_gb in GiB.
     """
 
     host: str
@@ -41,7 +41,7 @@ class Resources:
 
 
 def resources(api: ApiContext, host: str) -> list[Resources]:
-    """What the host has, what is used, what its servers may use together, and what those of each project may use.
+    """Return a host's resource summary: total, used now, the sum over its servers, and one row per project.
 
     Raises HostNotFound.
     """
@@ -54,9 +54,9 @@ def resources(api: ApiContext, host: str) -> list[Resources]:
         Resources(
             host,
             "(used_max)",
-            sum(one.cpu for one in projects),
-            sum(one.memory_mb for one in projects),
-            sum(one.disk_gb for one in projects),
+            sum(usage.cpu for usage in projects),
+            sum(usage.memory_mb for usage in projects),
+            sum(usage.disk_gb for usage in projects),
         ),
         *projects,
     ]
@@ -76,7 +76,10 @@ def set_enabled(api: ApiContext, host: str, *, enabled: bool) -> None:
 
 
 def act(api: ApiContext, host: str, action: str) -> None:
-    """Always raises: HostNotFound, ServiceOfHostDown, or else HostActionUnsupported, because no driver can do it."""
+    """Reject a host action, because no driver supports any.
+
+    Raises HostNotFound, HostServiceDown, or otherwise HostActionUnsupported.
+    """
     node = _node(api, host)
     if not node.up(clock.utcnow(), api.settings.service_down_time):
         raise ServiceOfHostDown(host=host)

@@ -1,4 +1,4 @@
-"""Markers: the ids after which pages of lists begin."""
+"""The error for an unknown pagination marker, shared by the list operations."""
 
 from __future__ import annotations
 
@@ -6,6 +6,6 @@ from kilonova.core.errors import Invalid
 
 
 class MarkerNotFound(Invalid):
-    """The list has no item with the marker as its id. Clients of Nova look for this text."""
+    """The pagination marker is not the id of any item. Nova's clients match on this message text."""
 
     code, message = "marker_not_found", "marker [{marker}] not found"

@@ -1,4 +1,4 @@
-"""Reads the migrations of servers between hosts."""
+"""Queries for the migration records of servers."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from kilonova.db.queries.migrations import Migration
 
 
 class MigrationMarkerNotFound(Invalid):
-    """No migration has the marker as its uuid."""
+    """The pagination marker is not the UUID of any migration."""
 
     code, message = "marker_not_found", "marker [{marker}] not found"
 
@@ -26,26 +26,26 @@ class MigrationNotFound(NotFound):
 
 
 def page(api: ApiContext, filters: Mapping[str, Any], marker: str | None, limit: int) -> list[Migration]:
-    """Up to `limit` migrations of all servers after the marker, newest first. filters: see `migrations.page`.
+    """Return a page of migrations from all cells, newest first. filters: as for the database query.
 
     Raises MigrationMarkerNotFound.
     """
     after = None if marker is None else _marker(api, marker)
-    found: list[Migration] = []
-    for _, some in read_each(api, lambda connection: migrations.page(connection, filters, after, limit)):
-        found += some or ()
-    return sorted(found, key=lambda migration: migration.position, reverse=True)[:limit]
+    merged: list[Migration] = []
+    for _, in_cell in read_each(api, lambda connection: migrations.page(connection, filters, after, limit)):
+        merged += in_cell or ()
+    return sorted(merged, key=lambda migration: migration.position, reverse=True)[:limit]
 
 
 def _marker(api: ApiContext, uuid: str) -> Migration:
-    for _, found in read_each(api, lambda connection: migrations.by_uuid(connection, uuid)):
-        if found is not None:
-            return found
+    for _, migration in read_each(api, lambda connection: migrations.by_uuid(connection, uuid)):
+        if migration is not None:
+            return migration
     raise MigrationMarkerNotFound(marker=uuid)
 
 
 def of_server(api: ApiContext, found: FoundServer) -> list[Migration]:
-    """Return the live migrations in progress of a server."""
+    """Return a server's in-progress live migrations."""
     if found.cell is None:
         return []
     with api.cells.database(found.cell).read() as connection:
@@ -53,7 +53,7 @@ def of_server(api: ApiContext, found: FoundServer) -> list[Migration]:
 
 
 def one_of_server(api: ApiContext, found: FoundServer, number: str) -> Migration:
-    """Return a live migration in progress of a server, by its numeric id. Raises MigrationNotFound."""
+    """Return a server's in-progress live migration by its numeric id. Raises MigrationNotFound."""
     for migration in of_server(api, found):
         if str(migration.id) == number:
             return migration

@@ -1,6 +1,7 @@
-"""Batches of moves: a drain takes all servers off a host, and a restore brings them back.
+"""Batches of migrations: a drain moves all servers off a host, and a restore moves them back.
 
-A row of KINDS says which servers a batch moves, where to and by which actions. `workflows.moves.batch` does the rest.
+Each entry of KINDS defines the servers that a batch moves, the direction and the actions used. The workflow in
+`workflows.moves.batch` runs the moves.
 """
 
 from __future__ import annotations
@@ -29,30 +30,33 @@ from kilonova.db.queries.services import set_disabled
 from kilonova.sql.connection import Connection
 
 PARALLEL: Final = 2
-"""Moves at once by default: one is prepared while the other is sent."""
+"""Default number of concurrent moves: one is prepared while the other transfers."""
 
 
 class NeverDrained(NotFound):
-    """The host has no batch."""
+    """The host has no drain or restore batch."""
 
     code, message = "never_drained", "Host {host} has not been drained."
 
 
 class BatchInTheWay(Conflict):
-    """The status of the host's last batch does not allow the request."""
+    """The status of the host's latest drain or restore does not allow the request."""
 
     code, message = "batch_in_the_way", "Cannot {do}: the {kind} of host {host} is {status}."
 
 
 class HostNotUp(Conflict):
-    """Servers can be migrated only from and to a host whose agent is up."""
+    """The host's agent is down, so servers cannot be migrated from or to it."""
 
     code, message = "host_not_up", "Host {host} is down. Start its agent, or evacuate its servers."
 
 
 @dataclass(frozen=True, slots=True)
 class Way:
-    """How a server is moved. action: its row. migration_type, status: of its new migration record."""
+    """A method of moving a server: live or cold migration.
+
+    action: the name of the server action. migration_type, status: initial values of the migration record.
+    """
 
     name: str
     action: str
@@ -62,10 +66,11 @@ class Way:
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """A kind of batch.
+    """The definition of a batch type: drain or restore.
 
-    chosen(connection, host): the servers to move, name by uuid; it is asked again while the batch runs. ways: by
-    vm_state. inwards: the host is enabled and is their destination; else it is disabled and they leave it.
+    chosen(connection, host): returns the servers to move, as names by UUID; it is called again while the batch runs.
+    ways: the move method for each vm_state. inwards: if true, the host is enabled and is the destination; otherwise it
+    is disabled and is the source.
     """
 
     chosen: Callable[[Connection, str], dict[str, str]]
@@ -74,19 +79,19 @@ class Kind:
 
 
 def _on_host(connection: Connection, host: str) -> dict[str, str]:
-    return {one.uuid: one.display_name for one in host_use.servers_on(connection, [host]).get(host, ())}
+    return {server.uuid: server.display_name for server in host_use.servers_on(connection, [host]).get(host, ())}
 
 
 def _drained(connection: Connection, host: str) -> dict[str, str]:
-    """Return the servers that drains have taken away, and that no restore has brought back."""
-    away: dict[str, str] = {}
+    """Return the servers that were drained from a host and not yet restored."""
+    drained: dict[str, str] = {}
     for batch in move_batches.of_host(connection, host):
         for member in batch.servers:
             if batch.kind == "drain" and member.status in ("moving", "moved"):
-                away[member.server] = member.name
+                drained[member.server] = member.name
             elif batch.kind == "restore" and member.status in ("moved", "gone"):
-                away.pop(member.server, None)
-    return away
+                drained.pop(member.server, None)
+    return drained
 
 
 _LIVE: Final = Way("live", "os-migrateLive", "live-migration", "accepted")
@@ -98,7 +103,7 @@ KINDS: Final = {
     "restore": Kind(_drained, _WITHOUT_DOWNTIME, inwards=True),
 }
 ORDERS: Final = {"pause": "paused", "resume": "running", "cancel": "cancelling"}
-"""What an administrator can tell an unfinished batch, and its status then. Moves under way go on to their end."""
+"""Maps each command for an unfinished batch to the resulting status. Moves in progress run to completion."""
 
 _CURES: Final = {
     states.SUSPENDED: "resume it",
@@ -112,7 +117,7 @@ _CURES: Final = {
 
 
 def obstacle(api: ApiContext, ctx: Context, kind: Kind, server: Server) -> str | None:
-    """Why a server cannot be moved, in a sentence; None if it can, as soon as it has no task."""
+    """Return the reason why a server cannot be moved, or None if it can be once its current task ends."""
     if server.vm_state not in kind.ways:
         return f"Its vm_state is {server.vm_state}: {_CURES.get(server.vm_state, 'change that')} first."
     try:
@@ -123,28 +128,45 @@ def obstacle(api: ApiContext, ctx: Context, kind: Kind, server: Server) -> str |
 
 
 def plan_drain(api: ApiContext, ctx: Context, host: str) -> list[Member]:
-    """Where the servers of a host would go now, one after the other. Changes nothing. Raises HostNotFound."""
+    """Return the destination that each server of a host would get in a drain, without changing anything.
+
+    The servers are scheduled in sequence. Raises HostNotFound.
+    """
     cell, kind = hosts.cell_of(api, host), KINDS["drain"]
-    found = sorted(servers.on_host(cell.database, host), key=lambda server: server.id)
-    reasons = {server.uuid: obstacle(api, ctx, kind, server) for server in found}
-    specs = {one.uuid: moves.request_spec(api, one, cell.uuid, Move()) for one in found if reasons[one.uuid] is None}
+    host_servers = sorted(servers.on_host(cell.database, host), key=lambda server: server.id)
+    reasons = {server.uuid: obstacle(api, ctx, kind, server) for server in host_servers}
+    specs = {
+        server.uuid: moves.request_spec(api, server, cell.uuid, Move())
+        for server in host_servers
+        if reasons[server.uuid] is None
+    }
     planned = api.bus.call(plan_moves, PlanMoves(specs), ctx=ctx)
     return [
-        Member(one.uuid, one.display_name, way=kind.ways[one.vm_state].name, destination=planned.hosts[one.uuid])
-        if one.uuid in planned.hosts
-        else Member(one.uuid, one.display_name, "stays", reason=reasons[one.uuid] or planned.reasons[one.uuid])
-        for one in found
+        Member(
+            server.uuid,
+            server.display_name,
+            way=kind.ways[server.vm_state].name,
+            destination=planned.hosts[server.uuid],
+        )
+        if server.uuid in planned.hosts
+        else Member(
+            server.uuid, server.display_name, "stays", reason=reasons[server.uuid] or planned.reasons[server.uuid]
+        )
+        for server in host_servers
     ]
 
 
 def start(api: ApiContext, ctx: Context, host: str, kind: str, parallel: int = PARALLEL) -> Batch:
-    """Disable or enable a host, and start a batch. Raises HostNotFound, HostNotUp, NeverDrained and BatchInTheWay."""
+    """Start a drain (which disables the host) or a restore (which enables it).
+
+    Raises HostNotFound, HostNotUp, BatchNotFound and BatchStatusConflict.
+    """
     service, cell = services.on_host(api, host, COMPUTE)
     if not services.listed(api, service).up:
         raise HostNotUp(host=host)
     batch, inwards = Batch(ids.new_uuid(), kind, service.host, "running", parallel), KINDS[kind].inwards
     with cell.database.write() as connection:
-        # First, because the lock of this row lets only one of two requests pass.
+        # Update the service first: its row lock serializes concurrent requests.
         set_disabled(connection, service.id, disabled=not inwards, reason=service.disabled_reason or "drained")
         earlier = move_batches.of_host(connection, batch.host)
         if earlier and earlier[-1].status in UNFINISHED:
@@ -154,28 +176,28 @@ def start(api: ApiContext, ctx: Context, host: str, kind: str, parallel: int = P
         if earlier and not inwards and (earlier[-1].kind, earlier[-1].status) == ("restore", "done"):
             move_batches.delete_of(connection, batch.host)
         move_batches.insert(connection, batch)
-        new = NewWorkflow(batch.uuid, "move_batch", batch.uuid, NO_PARAMS, ctx.to_message())
-        journal.insert(connection, journal.CELL, new)
+        workflow = NewWorkflow(batch.uuid, "move_batch", batch.uuid, NO_PARAMS, ctx.to_message())
+        journal.insert(connection, journal.CELL, workflow)
     wake(api, cell.uuid, batch.uuid, ctx)
     return batch
 
 
 def last(api: ApiContext, host: str) -> Batch:
-    """Return the newest batch of a host. Raises HostNotFound and NeverDrained."""
+    """Return a host's latest drain or restore batch. Raises HostNotFound and BatchNotFound."""
     with hosts.cell_of(api, host).database.read() as connection:
-        found = move_batches.of_host(connection, host)
-    if not found:
+        batches = move_batches.of_host(connection, host)
+    if not batches:
         raise NeverDrained(host=host)
-    return found[-1]
+    return batches[-1]
 
 
-def steer(api: ApiContext, ctx: Context, host: str, order: str) -> Batch:
-    """Give a host's batch one of ORDERS. Raises BatchInTheWay and the errors of `last`."""
+def steer(api: ApiContext, ctx: Context, host: str, command: str) -> Batch:
+    """Pause, resume or cancel a host's latest batch. Raises HostNotFound, BatchNotFound and BatchStatusConflict."""
     batch, cell = last(api, host), hosts.cell_of(api, host)
     with cell.database.write() as connection:
-        changed = move_batches.set_status(connection, batch.uuid, ORDERS[order], ("running", "paused"))
+        changed = move_batches.set_status(connection, batch.uuid, ORDERS[command], ("running", "paused"))
         batch = move_batches.read(connection, batch.uuid)
     if not changed:
-        raise BatchInTheWay(do=order, kind=batch.kind, host=host, status=batch.status)
+        raise BatchInTheWay(do=command, kind=batch.kind, host=host, status=batch.status)
     wake(api, cell.uuid, batch.uuid, ctx)
     return batch

@@ -1,4 +1,4 @@
-"""Networks of the network service, as far as the caller may see them."""
+"""Neutron networks visible to the caller, for the Compute API's network proxy."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from kilonova.core.context import Context
 
 
 def every(api: ApiContext, ctx: Context) -> list[dict[str, Any]]:
-    """For a project its own, shared and external networks; for administrators all."""
+    """List the networks visible to the caller: own, shared and external networks, or all for an administrator."""
     return api.network.as_user(ctx).list_networks()
 
 

@@ -1,4 +1,4 @@
-"""Quota sets of the API: limits, usage, defaults and classes. Keys are the API's names of resources.
+"""The quota set and quota class APIs: limits, usage and defaults, keyed by the API's resource names.
 
 `quotas` enforces the limits.
 """
@@ -18,7 +18,7 @@ from kilonova.db.queries import quotas as rows
 from kilonova.sql.connection import Connection
 
 NETWORK_RESOURCES: Final = ("fixed_ips", "floating_ips", "security_groups", "security_group_rules")
-"""Limits without effect, because the network service has its own; the API shows and sets them up to 2.35."""
+"""Limits that are not enforced, as Neutron has its own quotas; the API shows and sets them up to microversion 2.35."""
 
 _STORED_NAMES: Final = {"injected_file_path_bytes": "injected_file_path_length"}
 _API_NAMES: Final = {stored: shown for shown, stored in _STORED_NAMES.items()}
@@ -41,7 +41,7 @@ class LimitBelowUse(Invalid):
 
 
 class LimitAboveProject(Invalid):
-    """A user's limit cannot be above that of the project."""
+    """A user's limit would exceed the project's limit."""
 
     code = "limit_above_project"
     message = "Quota limit {limit} for {resource} must be less than or equal to {most}, the limit of the project."
@@ -62,7 +62,7 @@ class Usage:
 
 
 def limits(api: ApiContext, project: str, user: str | None = None) -> Limits:
-    """Return the limits of a project, or of one user in it. Raises ProjectUnknown."""
+    """Return the limits of a project, or of one user in it. Raises ProjectInvalid."""
     _check_project(api, project)
     read_limits = quotas.limits_reader(api, project)
     with api.cells.api.read() as connection:
@@ -70,30 +70,30 @@ def limits(api: ApiContext, project: str, user: str | None = None) -> Limits:
 
 
 def usage(api: ApiContext, project: str, user: str | None = None) -> dict[str, Usage]:
-    """Limits and usage of a project, or of one user in it. Raises ProjectUnknown."""
+    """Return the limits and usage of a project, or of one of its users. Raises ProjectInvalid."""
     _check_project(api, project)
     return own_usage(api, project, user)
 
 
 def own_usage(api: ApiContext, project: str, user: str | None = None) -> dict[str, Usage]:
-    """As `usage`, without asking the identity service whether the project exists."""
+    """Return the limits and usage of a project or user, without verifying the project in Keystone."""
     read_limits = quotas.limits_reader(api, project)
     with api.cells.api.read() as connection:
         used = _used(connection, project, user)
-        found = _limits(api, connection, read_limits, project, user)
-    return {name: Usage(limit, used.get(name, 0)) for name, limit in found.items()}
+        effective = _limits(api, connection, read_limits, project, user)
+    return {name: Usage(limit, used.get(name, 0)) for name, limit in effective.items()}
 
 
 def defaults(api: ApiContext, project: str) -> Limits:
-    """Return the limits that a project has by default. Raises ProjectUnknown."""
+    """Return the limits that a project has by default. Raises ProjectInvalid."""
     _check_project(api, project)
     return class_limits(api, "default")
 
 
 def class_limits(api: ApiContext, name: str) -> Limits:
-    """Return the limits of a quota class; configured values where it sets none.
+    """Return the limits of a quota class, falling back to the configured values.
 
-    With unified limits, the registered ones.
+    With unified limits, returns the registered limits.
     """
     if api.settings.quota_driver == quotas.UNIFIED:
         return _with_api_names(_configured(api) | unified_limits.defaults(api).as_quotas())
@@ -101,11 +101,13 @@ def class_limits(api: ApiContext, name: str) -> Limits:
         return _with_api_names(_configured(api) | rows.class_limits(connection, name))
 
 
-def set_limits(api: ApiContext, project: str, user: str | None, wanted: Mapping[str, int], *, force: bool) -> Limits:
+def set_limits(
+    api: ApiContext, project: str, user: str | None, new_limits: Mapping[str, int], *, force: bool
+) -> Limits:
     """Change limits of a project or of one of its users; returns all its limits.
 
-    force: allow limits below the current usage. Raises ProjectUnknown, LimitBelowUse, LimitAboveProject and
-    LimitsElsewhere.
+    force: allow limits below the current usage. Raises ProjectInvalid, LimitBelowUse, LimitAboveProject and
+    LimitsManagedByKeystone.
     """
     _check_changeable(api)
     _check_project(api, project)
@@ -113,11 +115,11 @@ def set_limits(api: ApiContext, project: str, user: str | None, wanted: Mapping[
     with api.cells.api.write() as connection:
         rows.lock(connection, project)
         if user is not None:
-            _check_project_limits(_limits(api, connection, read_limits), wanted)
+            _check_project_limits(_limits(api, connection, read_limits), new_limits)
         if not force:
             quota_usage.lock(connection, project)
-            _check_usage(_used(connection, project, user), wanted)
-        stored = {_STORED_NAMES.get(name, name): limit for name, limit in wanted.items()}
+            _check_usage(_used(connection, project, user), new_limits)
+        stored = {_STORED_NAMES.get(name, name): limit for name, limit in new_limits.items()}
         if user is None:
             rows.set_limits(connection, project, stored)
         else:
@@ -128,7 +130,7 @@ def set_limits(api: ApiContext, project: str, user: str | None, wanted: Mapping[
 def drop(api: ApiContext, project: str, user: str | None) -> None:
     """Delete the limits of a project and its users, or of one user, so that the defaults apply again.
 
-    Raises LimitsElsewhere.
+    Raises LimitsManagedByKeystone.
     """
     _check_changeable(api)
     with api.cells.api.write() as connection:
@@ -138,14 +140,16 @@ def drop(api: ApiContext, project: str, user: str | None) -> None:
             rows.drop_user_limits(connection, project, user)
 
 
-def set_class_limits(api: ApiContext, name: str, wanted: Mapping[str, int]) -> Limits:
-    """Change limits of a quota class; returns all its limits. Raises ClassNameInvalid and LimitsElsewhere."""
+def set_class_limits(api: ApiContext, name: str, new_limits: Mapping[str, int]) -> Limits:
+    """Change limits of a quota class; returns all its limits. Raises ClassNameInvalid and LimitsManagedByKeystone."""
     _check_changeable(api)
     if not 1 <= len(name) <= _MAX_CLASS_NAME:
         raise ClassNameInvalid
     with api.cells.api.write() as connection:
         rows.lock(connection, name)
-        rows.set_class_limits(connection, name, {_STORED_NAMES.get(key, key): limit for key, limit in wanted.items()})
+        rows.set_class_limits(
+            connection, name, {_STORED_NAMES.get(key, key): limit for key, limit in new_limits.items()}
+        )
     return class_limits(api, name)
 
 
@@ -171,14 +175,14 @@ def _limits(
     user: str | None = None,
 ) -> Limits:
     """Return the limits of a project, or of one of its users."""
-    found = _configured(api) | read_limits(connection)
+    effective = _configured(api) | read_limits(connection)
     if user is not None and api.settings.quota_driver == quotas.DATABASE:
-        found |= rows.user_limits(connection, project, user)
-    return _with_api_names(found)
+        effective |= rows.user_limits(connection, project, user)
+    return _with_api_names(effective)
 
 
-def _with_api_names(found: Limits) -> Limits:
-    return {_API_NAMES.get(name, name): limit for name, limit in found.items()}
+def _with_api_names(effective: Limits) -> Limits:
+    return {_API_NAMES.get(name, name): limit for name, limit in effective.items()}
 
 
 def _used(connection: Connection, project: str, user: str | None) -> Limits:
@@ -187,13 +191,13 @@ def _used(connection: Connection, project: str, user: str | None) -> Limits:
     return {"instances": used.instances, "cores": used.cores, "ram": used.ram, "server_groups": groups}
 
 
-def _check_project_limits(most: Limits, wanted: Mapping[str, int]) -> None:
-    for name, limit in wanted.items():
-        if most[name] >= 0 and not 0 <= limit <= most[name]:
-            raise LimitAboveProject(limit=limit, resource=name, most=most[name])
+def _check_project_limits(project_limits: Limits, new_limits: Mapping[str, int]) -> None:
+    for name, limit in new_limits.items():
+        if project_limits[name] >= 0 and not 0 <= limit <= project_limits[name]:
+            raise LimitAboveProject(limit=limit, resource=name, most=project_limits[name])
 
 
-def _check_usage(used: Limits, wanted: Mapping[str, int]) -> None:
-    for name, limit in wanted.items():
+def _check_usage(used: Limits, new_limits: Mapping[str, int]) -> None:
+    for name, limit in new_limits.items():
         if 0 <= limit < used.get(name, 0):
             raise LimitBelowUse(limit=limit, resource=name, used=used[name])

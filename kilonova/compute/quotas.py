@@ -1,4 +1,4 @@
-"""Enforces the quotas of servers, and finds the limits of projects where `[quota] driver` says that they are.
+"""Server quota enforcement, and lookup of project limits from the source that `[quota] driver` selects.
 
 Checking the quota and creating servers is one transaction under a lock per project, so parallel requests cannot exceed
 a limit together. (Nova counts again after creating.)
@@ -49,11 +49,11 @@ class UserOverQuota(ServersOverQuota):
 def limits_reader(api: ApiContext, project_id: str) -> Callable[[Connection], Limits]:
     """Return a function that reads the limits of a project in a transaction; -1 for unlimited.
 
-    Call this before the transaction begins: with unified limits, it asks the identity service. Raises Unavailable then.
+    Call this before the transaction begins: with unified limits it queries Keystone, and may raise Unavailable.
     """
     if api.settings.quota_driver == UNIFIED:
-        found = unified_limits.of_project(api, project_id).as_quotas()
-        return lambda _connection: dict(found)
+        effective = unified_limits.of_project(api, project_id).as_quotas()
+        return lambda _connection: dict(effective)
     if api.settings.quota_driver == NONE:
         return lambda _connection: dict(_UNLIMITED)
     return lambda connection: limits_of(connection, api.settings, project_id)
@@ -69,10 +69,10 @@ def command_to_raise(settings: ComputeSettings, resource: str, project_id: str) 
 def server_fitter(
     api: ApiContext, ctx: Context, spec: RequestSpec, replaced: RequestSpec | None = None
 ) -> unified_limits.Fit:
-    """Return a function that says how many servers of a request fit the limits: `fit(connection, least, most)`.
+    """Return a quota check `fit(connection, least, most)`, which returns how many servers the limits allow.
 
-    Call this before the transaction begins, as `limits_reader`. The function raises ServersOverQuota or LimitExceeded.
-    replaced: of a server that is resized, so that only its growth must fit.
+    Call this before the transaction begins, because it may query Keystone. The check raises ServersOverQuota or
+    LimitExceeded. replaced: the old request spec of a resized server, so that only the increase must fit.
     """
     if api.settings.quota_driver == UNIFIED:
         amounts = Counter(api.resources_of(spec)) - Counter(api.resources_of(replaced) if replaced else {})
@@ -86,9 +86,9 @@ def server_fitter(
 
 
 def check_unshelve(api: ApiContext, spec: RequestSpec) -> None:
-    """Raise LimitExceeded if a server that was offloaded does not fit the unified limits any more.
+    """Raise LimitExceeded if unshelving an offloaded server would exceed the unified limits.
 
-    Its cores and memory have counted all the time. Other resource classes count only while it has allocations.
+    Its cores and memory still count while it is offloaded. Other resource classes count only while it has allocations.
     """
     if api.settings.quota_driver == UNIFIED:
         amounts = {name: n for name, n in api.resources_of(spec).items() if name not in ("VCPU", "MEMORY_MB")}
@@ -98,62 +98,62 @@ def check_unshelve(api: ApiContext, spec: RequestSpec) -> None:
 
 
 def limits_of(connection: Connection, settings: ComputeSettings, project_id: str) -> dict[str, int]:
-    """The limits of a project: its own, else those of the default class, else the configured ones; -1 for unlimited."""
-    found = dict(settings.quotas)
-    found |= quotas.class_limits(connection, "default")
-    found |= quotas.limits(connection, project_id)
-    return found
+    """Return a project's limits: its own, else the default class's, else the configured; -1 is unlimited."""
+    effective = dict(settings.quotas)
+    effective |= quotas.class_limits(connection, "default")
+    effective |= quotas.limits(connection, project_id)
+    return effective
 
 
 def limits_for(api: ApiContext, ctx: Context) -> Limits:
-    """The limits for the caller: those of the project, or of the user where these are lower; -1 for unlimited."""
+    """Return the caller's limits: the project's, or the user's where lower; -1 is unlimited."""
     read = limits_reader(api, ctx.project_id)
     with api.cells.api.read() as connection:
-        found = read(connection)
-        own = api.settings.quota_driver == DATABASE
-        personal = quotas.user_limits(connection, ctx.project_id, ctx.user_id) if own else {}
-    for resource, limit in personal.items():
-        found[resource] = min((bound for bound in (found.get(resource, -1), limit) if bound >= 0), default=-1)
-    return found
+        effective = read(connection)
+        has_user_limits = api.settings.quota_driver == DATABASE
+        user_limits = quotas.user_limits(connection, ctx.project_id, ctx.user_id) if has_user_limits else {}
+    for resource, limit in user_limits.items():
+        effective[resource] = min((bound for bound in (effective.get(resource, -1), limit) if bound >= 0), default=-1)
+    return effective
 
 
 def fit_servers(
     connection: Connection, settings: ComputeSettings, ctx: Context, least: int, most: int, each: Used
 ) -> int:
-    """How many equal servers fit the limits of the project and the user: `most`, or fewer, but not below `least`.
+    """Return how many identical servers, from `least` to `most`, fit the project's and the user's quotas.
 
-    Locks the project's quota until the transaction ends. each: what one server needs. Raises ServersOverQuota, with
-    the first limit that is too low for `least` servers.
+    Locks the project's quota until the transaction ends. each: the usage of one server. Raises ServersOverQuota for the
+    first limit that is too low for `least` servers.
     """
     project, user = ctx.project_id, ctx.user_id
     used = quota_usage.lock(connection, project)
-    wanted = each._asdict()
+    per_server = each._asdict()
     limits = limits_of(connection, settings, project)
-    refusal: Callable[..., OverQuota] = partial(ServersOverQuota, project=project)
-    fitting = _fit(limits, used, wanted, least, most, refusal)
-    personal = quotas.user_limits(connection, project, user)
-    if personal:
-        refusal = partial(UserOverQuota, project=project, user=user)
-        fitting = _fit(personal, quota_usage.used(connection, project, user), wanted, least, fitting, refusal)
+    make_error: Callable[..., OverQuota] = partial(ServersOverQuota, project=project)
+    fitting = _fit(limits, used, per_server, least, most, make_error)
+    user_limits = quotas.user_limits(connection, project, user)
+    if user_limits:
+        make_error = partial(UserOverQuota, project=project, user=user)
+        fitting = _fit(user_limits, quota_usage.used(connection, project, user), per_server, least, fitting, make_error)
     return fitting
 
 
 def _fit(
     limits: Mapping[str, int],
     used: Used,
-    wanted: Mapping[str, int],
+    per_server: Mapping[str, int],
     least: int,
     most: int,
-    refusal: Callable[..., OverQuota],
+    make_error: Callable[..., OverQuota],
 ) -> int:
-    """How many servers fit these limits. wanted: the amounts that each needs. Raises `refusal`."""
+    """Return how many servers fit these limits, up to `most`. Raises `make_error(...)` if fewer than `least` fit."""
     fitting = most
-    for resource, each in wanted.items():
-        limit, taken = limits.get(resource, -1), getattr(used, resource)
+    for resource, each in per_server.items():
+        limit, in_use = limits.get(resource, -1), getattr(used, resource)
         if limit < 0 or each == 0:
             continue
-        room = max(0, (limit - taken) // each)
+        room = max(0, (limit - in_use) // each)
         if room < least:
-            raise refusal(resource=resource, requested=each * least, used=taken, limit=limit)
+            raise make_error(resource=resource, requested=each * least, used=in_use, limit=limit)
         fitting = min(fitting, room)
     return fitting

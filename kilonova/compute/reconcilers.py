@@ -1,4 +1,4 @@
-"""Has a conductor list its reconcilers, or run one of them now."""
+"""RPC calls that list the conductor's reconcilers or run one on demand."""
 
 from __future__ import annotations
 
@@ -25,5 +25,8 @@ def run(
     apply_all: bool = False,
     no_limit: bool = False,
 ) -> Reconciled:
-    """Run a reconciler; see `Reconcile`. Raises Unavailable, NotFound for an unknown name or id, Invalid, Conflict."""
+    """Run a reconciler on a conductor now. The options are the fields of the `Reconcile` message.
+
+    Raises NotFound for an unknown name or id, and Unavailable, Invalid and Conflict.
+    """
     return api.bus.call(calls.reconcile, Reconcile(name, dry_run, tuple(apply), apply_all, no_limit), ctx=ctx)

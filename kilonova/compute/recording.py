@@ -1,8 +1,7 @@
-"""Recordings of recent scheduling requests and all host states, from which another installation can schedule them
-again.
+"""Recordings of recent scheduling requests and all host states, for replay on another installation.
 
-Host states come from the databases. Placement knows the traits of hosts; it is asked for the standard ones of compute
-hosts and for those that the requests name.
+Host states come from the databases. Host traits come from Placement, which is queried for the standard `COMPUTE_*`
+traits and for the traits that the requests name.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ _TRAIT: Final = re.compile(r"\b(?:COMPUTE|CUSTOM|HW|OWNER|STORAGE)_[A-Z0-9_]+\b"
 
 
 class RecordingUnreadable(Invalid):
-    """The document is not a recording of this version."""
+    """The recording is malformed or has an unsupported format version."""
 
     code, message = "recording_unreadable", "The recording cannot be used: {reason}."
 
@@ -43,7 +42,10 @@ class RecordedRequest(msgspec.Struct, frozen=True):
 
 
 class Recording(msgspec.Struct, frozen=True):
-    """requests: oldest first. traits: the UUIDs of the hosts that have each trait."""
+    """A recording of scheduling requests with the hosts, aggregates and traits needed to replay them.
+
+    requests: oldest first. traits: for each trait, the UUIDs of the hosts that have it.
+    """
 
     format: int
     at: datetime
@@ -53,32 +55,32 @@ class Recording(msgspec.Struct, frozen=True):
     traits: dict[str, tuple[str, ...]]
 
 
-def record(api: ApiContext, most: int) -> Recording:
-    """Record the newest decisions, at most `most`, and the hosts of all cells that can be read."""
-    made = list(reversed(decisions.newest(api.cells.api, most)))
+def record(api: ApiContext, limit: int) -> Recording:
+    """Record the newest `limit` scheduling decisions and the hosts of all reachable cells."""
+    recent = list(reversed(decisions.newest(api.cells.api, limit)))
     requests = tuple(
         RecordedRequest(row.spec, row.server_count, bool(row.winners))
-        for row in made
+        for row in recent
         if row.spec is not None and row.outcome not in SECONDARY
     )
     hosts: list[HostRow] = []
-    for cell, answers in read_each(api, lambda _connection: True):
-        if answers:
-            seen = host_states.agents_seen(cell.database)
-            hosts += [_without_agent(row, seen) for row in host_states.all_hosts(cell.database, cell.uuid)]
-    traits = _traits(api, made)
+    for cell, reachable in read_each(api, lambda _connection: True):
+        if reachable:
+            heartbeats = host_states.agents_seen(cell.database)
+            hosts += [_without_agent(row, heartbeats) for row in host_states.all_hosts(cell.database, cell.uuid)]
+    traits = _traits(api, recent)
     aggregates = host_states.load_aggregates(api.cells.api)
     return Recording(FORMAT, clock.utcnow(), requests, tuple(hosts), aggregates, traits)
 
 
-def _without_agent(row: HostRow, seen: Mapping[str, datetime]) -> HostRow:
-    """Replace a host's agent, which a recording does not have, by the time of the agent's last heartbeat."""
-    last = seen.get(row.agent or "", row.last_seen_up)
+def _without_agent(row: HostRow, heartbeats: Mapping[str, datetime]) -> HostRow:
+    """Replace a host's agent reference with the agent's last heartbeat time, as recordings omit agents."""
+    last = heartbeats.get(row.agent or "", row.last_seen_up)
     return msgspec.structs.replace(row, agent=None, last_seen_up=last)
 
 
 def read(document: Any) -> Recording:
-    """Read a recording from its JSON document. Raises RecordingUnreadable."""
+    """Read a recording from its JSON document. Raises RecordingInvalid."""
     if not isinstance(document, dict) or document.get("format") != FORMAT:
         raise RecordingUnreadable(reason="it was not written by this version of `kilonova record`")
     try:
@@ -87,16 +89,16 @@ def read(document: Any) -> Recording:
         raise RecordingUnreadable(reason=str(error).replace("`", "")) from None
 
 
-def _traits(api: ApiContext, made: Iterable[Decision]) -> dict[str, tuple[str, ...]]:
+def _traits(api: ApiContext, recent: Iterable[Decision]) -> dict[str, tuple[str, ...]]:
     import os_traits  # takes 20 ms, and few processes need it
 
-    named = {trait for row in made for trait in _TRAIT.findall(unquote_plus(row.query))}
-    found = {}
-    for trait in sorted({*os_traits.get_traits("COMPUTE_"), *named}):
+    requested_traits = {trait for row in recent for trait in _TRAIT.findall(unquote_plus(row.query))}
+    hosts_by_trait = {}
+    for trait in sorted({*os_traits.get_traits("COMPUTE_"), *requested_traits}):
         hosts = _hosts_with(api, trait)
         if hosts:
-            found[trait] = tuple(hosts)
-    return found
+            hosts_by_trait[trait] = tuple(hosts)
+    return hosts_by_trait
 
 
 def _hosts_with(api: ApiContext, trait: str) -> Sequence[str]:

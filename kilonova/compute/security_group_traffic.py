@@ -1,7 +1,7 @@
-"""Rules of security groups as nova-network had them, translated to the form of the network service.
+"""Translation of nova-network style security group rules to Neutron's format.
 
 A rule allows traffic of a protocol from a range of addresses or from the members of a group. From a group, it may allow
-all traffic.
+all protocols.
 """
 
 from __future__ import annotations
@@ -14,30 +14,30 @@ from kilonova.core.errors import Invalid
 _EVERYWHERE: Final = "0.0.0.0/0"
 _ICMP: Final = "icmp"
 _LIMITS: Final = {"tcp": (1, 65535), "udp": (1, 65535), _ICMP: (-1, 255)}
-"""The smallest and the largest port, or type and code of ICMP, where -1 stands for all."""
+"""The valid port range of each protocol. For ICMP it applies to type and code, and -1 means all."""
 
 
 class RuleIncomplete(Invalid):
-    """Without a group as its source, a rule needs a protocol and ports."""
+    """A rule without a source group lacks its protocol or ports."""
 
     code = "security_group_rule_incomplete"
     message = "Not enough parameters for a rule. It needs ip_protocol, from_port and to_port, or a group_id."
 
 
 class ProtocolInvalid(Invalid):
-    """Old clients name three protocols only."""
+    """The rule's protocol is not tcp, udp or icmp."""
 
     code, message = "ip_protocol_invalid", "Invalid ip_protocol {protocol}. It must be tcp, udp or icmp."
 
 
 class PortsInvalid(Invalid):
-    """The ports, or type and code of ICMP, are outside the limits or in the wrong order."""
+    """The rule's ports, or ICMP type and code, are out of range or in the wrong order."""
 
     code, message = "port_range_invalid", "Invalid port range {low}:{high} for {protocol}. It must be within {limits}."
 
 
 class CidrInvalid(Invalid):
-    """The range of addresses cannot be read, or would admit everybody by mistake."""
+    """The rule's CIDR is malformed, or is a nonzero address with /0, which would admit everyone by mistake."""
 
     code, message = "cidr_invalid", "Invalid cidr {cidr}. Examples: 192.0.2.0/24, or 0.0.0.0/0 for everybody."
 
@@ -45,18 +45,18 @@ class CidrInvalid(Invalid):
 def traffic(
     protocol: str | None, low: int | None, high: int | None, *, cidr: str | None, source: str | None
 ) -> dict[str, Any]:
-    """Return the traffic that a rule allows, as attributes of the network service's rule.
+    """Convert a nova-network style rule to the attributes of a Neutron security group rule.
 
-    low, high: ports, or type and code of ICMP. cidr: where it comes from, by default everywhere. source: the id of a
-    group whose members it comes from instead. Raises RuleIncomplete, ProtocolInvalid, PortsInvalid and CidrInvalid.
+    low, high: the port range, or ICMP type and code. cidr: the source addresses; all by default. source: the id of a
+    source security group, used instead of `cidr`. Raises RuleIncomplete, ProtocolInvalid, PortsInvalid and CidrInvalid.
     """
     if source is not None and low is None and high is None:
-        chosen = {"protocol": _protocol(protocol)} if protocol else {}
+        attributes = {"protocol": _protocol(protocol)} if protocol else {}
     elif not protocol or low is None or high is None:
         raise RuleIncomplete
     else:
-        chosen = _ports(_protocol(protocol), low, high)
-    return chosen | ({"ethertype": "IPv4", "remote_group_id": source} if source is not None else _range(cidr))
+        attributes = _ports(_protocol(protocol), low, high)
+    return attributes | ({"ethertype": "IPv4", "remote_group_id": source} if source is not None else _range(cidr))
 
 
 def _protocol(given: str) -> str:
@@ -74,12 +74,15 @@ def _ports(protocol: str, low: int, high: int) -> dict[str, Any]:
 
 
 def _range(cidr: str | None) -> dict[str, str]:
-    """The range as it was given, because clients compare it; also if it names one of its hosts, as 192.0.2.7/24."""
+    """Validate a CIDR and return the rule's ethertype and remote_ip_prefix.
+
+    The CIDR is not normalized, even with host bits set (192.0.2.7/24), because clients compare it.
+    """
     given = cidr or _EVERYWHERE
     try:
-        found = ipaddress.ip_interface(given)
+        interface = ipaddress.ip_interface(given)
     except ValueError:
         raise CidrInvalid(cidr=cidr) from None
-    if found.network.prefixlen == 0 and int(found.ip):
+    if interface.network.prefixlen == 0 and int(interface.ip):
         raise CidrInvalid(cidr=cidr)
-    return {"ethertype": f"IPv{found.version}", "remote_ip_prefix": given}
+    return {"ethertype": f"IPv{interface.version}", "remote_ip_prefix": given}

@@ -1,4 +1,4 @@
-"""The security groups of a project at the network service, and their rules for incoming traffic."""
+"""Security groups and their ingress rules, for the Compute API's Neutron proxy."""
 
 from __future__ import annotations
 
@@ -17,44 +17,46 @@ Rule = dict[str, Any]
 
 
 class IdInvalid(Invalid):
-    """Ids of security groups and rules are UUIDs."""
+    """The id of a security group or rule is not a UUID."""
 
     code, message = "security_group_id_invalid", "{id!r} is not the id of a security group or rule, which is a UUID."
 
 
 class GroupNotFound(NotFound):
-    """The caller sees no security group with this id."""
+    """The security group does not exist or is not visible to the caller."""
 
     code, message = "security_group_unknown", "Security group {id} could not be found."
 
 
 class RuleNotFound(NotFound):
-    """The caller sees no rule with this id."""
+    """The security group rule does not exist or is not visible to the caller."""
 
     code, message = "security_group_rule_not_found", "Security group rule {id} could not be found."
 
 
 @dataclass(frozen=True, slots=True)
 class SecurityGroups:
-    """Security groups, ordered by project and name, and the groups that their rules name, by id."""
+    """Security groups sorted by project and name, with the remote groups of their rules by id."""
 
     groups: list[Group]
     sources: dict[str, Group]
 
 
 def with_sources(network: Network, groups: list[Group]) -> SecurityGroups:
-    """Add the groups that the rules name as the source of traffic, as far as the client of the service sees them."""
-    named = {rule["remote_group_id"] for group in groups for rule in group.get("security_group_rules") or ()} - {None}
-    known = {group["id"]: group for group in groups}
-    missing = sorted(named - known.keys())
+    """Return the groups together with the remote groups of their rules that this Neutron client can see."""
+    remote_ids = {rule["remote_group_id"] for group in groups for rule in group.get("security_group_rules") or ()} - {
+        None
+    }
+    groups_by_id = {group["id"]: group for group in groups}
+    missing = sorted(remote_ids - groups_by_id.keys())
     if missing:
-        known |= {group["id"]: group for group in network.list_security_groups(id=missing)}
+        groups_by_id |= {group["id"]: group for group in network.list_security_groups(id=missing)}
     ordered = sorted(groups, key=lambda group: (group["project_id"], group["name"]))
-    return SecurityGroups(ordered, {group: known[group] for group in named if group in known})
+    return SecurityGroups(ordered, {group: groups_by_id[group] for group in remote_ids if group in groups_by_id})
 
 
 def listed(api: ApiContext, ctx: Context, start: int, size: int, *, everywhere: bool) -> SecurityGroups:
-    """Return a page of the security groups of the caller's project. everywhere: of all projects."""
+    """Return a page of the caller's project's security groups. everywhere: list those of all projects."""
     network = api.network.as_user(ctx)
     groups = network.list_security_groups(None if everywhere else ctx.project_id)
     groups.sort(key=lambda group: (group["project_id"], group["name"]))
@@ -64,10 +66,10 @@ def listed(api: ApiContext, ctx: Context, start: int, size: int, *, everywhere: 
 def find(api: ApiContext, ctx: Context, group_id: str) -> SecurityGroups:
     """Return one security group. Raises IdInvalid and GroupNotFound."""
     network = api.network.as_user(ctx)
-    found = network.list_security_groups(id=_checked(group_id))
-    if not found:
+    matches = network.list_security_groups(id=_checked(group_id))
+    if not matches:
         raise GroupNotFound(id=group_id)
-    return with_sources(network, found)
+    return with_sources(network, matches)
 
 
 def create(api: ApiContext, ctx: Context, name: str, description: str) -> SecurityGroups:
@@ -77,7 +79,10 @@ def create(api: ApiContext, ctx: Context, name: str, description: str) -> Securi
 
 
 def change(api: ApiContext, ctx: Context, group_id: str, name: str, description: str) -> SecurityGroups:
-    """Change name and description. Raises IdInvalid, SecurityGroupNotFound, and RemoteConflict for `default`."""
+    """Update a security group's name and description.
+
+    Raises IdInvalid, SecurityGroupNotFound, and RemoteConflict for the group `default`.
+    """
     network = api.network.as_user(ctx)
     body = {"name": name, "description": description}
     return with_sources(network, [network.update_security_group(_checked(group_id), body)])
@@ -90,18 +95,18 @@ def delete(api: ApiContext, ctx: Context, group_id: str) -> None:
 
 
 def add_rule(api: ApiContext, ctx: Context, group_id: str, traffic: Mapping[str, Any]) -> tuple[Rule, Group | None]:
-    """Allow incoming traffic. Returns the rule and the group that is its source.
+    """Add an ingress rule to a security group, and return the rule and its remote group, if any.
 
-    traffic: from `security_group_traffic`. Raises IdInvalid, GroupNotFound, QuotaExceeded and RemoteConflict.
+    traffic: from `security_group_rules`. Raises IdInvalid, GroupNotFound, QuotaExceeded and RemoteConflict.
     """
     source = traffic.get("remote_group_id")
-    wanted = {_checked(one) for one in (group_id, source) if one is not None}
+    group_ids = {_checked(uuid) for uuid in (group_id, source) if uuid is not None}
     network = api.network.as_user(ctx)
-    known = {group["id"]: group for group in network.list_security_groups(id=sorted(wanted))}
-    for missing in sorted(wanted - known.keys()):
+    groups_by_id = {group["id"]: group for group in network.list_security_groups(id=sorted(group_ids))}
+    for missing in sorted(group_ids - groups_by_id.keys()):
         raise GroupNotFound(id=missing)
     rule = network.create_security_group_rule({"security_group_id": group_id, "direction": "ingress", **traffic})
-    return rule, known.get(source)
+    return rule, groups_by_id.get(source)
 
 
 def delete_rule(api: ApiContext, ctx: Context, rule_id: str) -> None:
@@ -110,7 +115,7 @@ def delete_rule(api: ApiContext, ctx: Context, rule_id: str) -> None:
         raise RuleNotFound(id=rule_id)
 
 
-def _checked(given: str) -> str:
-    if not ids.is_uuid_like(given):
-        raise IdInvalid(id=given)
-    return given
+def _checked(uuid: str) -> str:
+    if not ids.is_uuid_like(uuid):
+        raise IdInvalid(id=uuid)
+    return uuid

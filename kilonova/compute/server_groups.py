@@ -1,4 +1,4 @@
-"""Server groups: created, listed, shown, deleted. `servers.group_membership` adds servers to them."""
+"""Server groups: create, list, show and delete. `servers.group_membership` adds servers to them."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class GroupNotFound(NotFound):
 
 
 class RulesInvalid(Invalid):
-    """Only groups with the policy anti-affinity take rules."""
+    """Rules were given for a server group whose policy is not anti-affinity."""
 
     code, message = "rules_invalid", "Only the policy anti-affinity takes rules, {policy} does not."
 
@@ -53,7 +53,7 @@ class ServerGroup:
 
 
 def every(api: ApiContext, project_id: str | None, start: int, size: int) -> list[ServerGroup]:
-    """`size` groups of a project, or of all projects if None, oldest first, without the first `start`."""
+    """List up to `size` server groups from offset `start`, oldest first. project_id: None for all projects."""
     return _groups(api, server_groups.every(api.cells.api, project_id)[start : start + size])
 
 
@@ -67,7 +67,7 @@ def find(api: ApiContext, uuid: str) -> ServerGroup:
 
 def _groups(api: ApiContext, rows: Sequence[Any]) -> list[ServerGroup]:
     members = server_groups.members_of(api.cells.api, [row.id for row in rows]) if rows else {}
-    alive = _not_deleted(api, [server for found in members.values() for server in found])
+    alive = _not_deleted(api, [server for uuids in members.values() for server in uuids])
     return [
         ServerGroup(
             row.uuid,
@@ -83,7 +83,7 @@ def _groups(api: ApiContext, rows: Sequence[Any]) -> list[ServerGroup]:
 
 
 def _not_deleted(api: ApiContext, uuids: Sequence[str]) -> set[str]:
-    """Return the servers among these that are not deleted."""
+    """Return the subset of the given servers that are not deleted."""
     if not uuids:
         return set()
     with api.cells.api.read() as connection:
@@ -92,11 +92,11 @@ def _not_deleted(api: ApiContext, uuids: Sequence[str]) -> set[str]:
     for mapping in mapped.values():
         if mapping.cell_uuid is not None:
             in_cell.setdefault(mapping.cell_uuid, []).append(mapping.uuid)
-    found = {uuid for uuid, mapping in mapped.items() if mapping.cell_uuid is None}
+    existing = {uuid for uuid, mapping in mapped.items() if mapping.cell_uuid is None}
     for cell, names in in_cell.items():
         hosts = query_cell(api.cells.cell(cell), partial(servers.hosts_of, uuids=names))
-        found |= set(names if hosts is None else hosts)  # while a cell is down, all of its servers count
-    return found
+        existing |= set(names if hosts is None else hosts)  # while a cell is down, all of its servers count
+    return existing
 
 
 def create(api: ApiContext, ctx: Context, name: str, policy: str, rules: Mapping[str, int]) -> ServerGroup:
@@ -117,7 +117,7 @@ def create(api: ApiContext, ctx: Context, name: str, policy: str, rules: Mapping
 
 
 def delete(api: ApiContext, group: ServerGroup) -> None:
-    """Delete a group; its servers stay. Raises GroupNotFound."""
+    """Delete a server group, but not its servers. Raises GroupNotFound."""
     with api.cells.api.write() as connection:
         if not server_groups.delete(connection, group.uuid):
             raise GroupNotFound(group=group.uuid)

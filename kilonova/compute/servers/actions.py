@@ -1,7 +1,7 @@
-"""The table of actions: what users may do to a server in which state, and everything that follows from it.
+"""The table of server actions: the states in which each is allowed, and the workflow that it starts.
 
-`begin` reads a row to check a request, to claim the server and to journal the workflow. Instance actions and their
-events, the workflows that an action cancels, and the reference of states are derived from the rows too.
+`action_start.start_action` uses an entry to validate a request, claim the server and journal the workflow. Instance
+actions and their events, the workflows that an action cancels, and the state reference are also derived from the table.
 """
 
 from __future__ import annotations
@@ -25,49 +25,52 @@ NONE: Final = "none"
 
 
 class ServerLocked(Conflict):
-    """A locked server, and the caller is no administrator."""
+    """The server is locked and the caller is not an administrator."""
 
     code, message = "server_locked", "Instance {server} is locked"
 
 
 class ServerHasNoHost(Conflict):
-    """The action needs a host."""
+    """The action requires a server that is on a host."""
 
     code, message = "server_has_no_host", "Instance {server} is not on a host"
 
 
 class HostDown(Conflict):
-    """The action needs the agent of the server's host."""
+    """The action requires the agent of the server's host, which is down."""
 
     code, message = "host_down", "The compute service on the host of instance {server} is down"
 
 
 class WrongState(Conflict):
-    """The state does not allow the action, or another request was faster."""
+    """The server's state does not allow the action, or a concurrent request changed the state first."""
 
     code = "wrong_state"
     message = "Cannot '{action}' instance {server} while it is in {what} {value}"
 
 
 class NeverActive(WrongState):
-    """The action needs a server that has been ACTIVE once, and the creation of this one failed or is not complete."""
+    """The action requires a server that has been ACTIVE, but this server's build failed or is incomplete."""
 
     message = "Cannot '{action}' instance {server}, because it has never been active"
 
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """One action.
+    """The definition of a server action: its preconditions, task_state and workflow.
 
-    name: of this row, mostly the key in the request's body. action: the instance action in the server's history; empty
-    for work that users need not know of. event: the event of that instance action, named as in Nova.
-    refuses: features of guests that the action does not support. lock: refused on a locked server, but for
-    administrators. host: the server must be on a host; host_up: if it is on one, that host's agent must be alive.
-    vm_states: the allowed ones, or ANY. tasks: NONE, ANY, or task states that are allowed besides none. not_tasks: task
-    states that are not allowed although `tasks` is ANY. launched: the
-    server must have been ACTIVE once. task_state: set when the action is accepted. workflow: the one that does the
-    work. notification: sent when that begins and ends, a key of `notifications.NOTIFICATIONS`; empty for none.
-    as_user: the workflow gets the user's token.
+    name: the entry's name, usually the key in the request body. action: the instance action in the server's history;
+    empty for internal work. event: the event of that instance action, named as in Nova.
+
+    refuses: guest features that the action does not support. lock: rejected on a locked server, except for
+    administrators. host: the server must be on a host. host_up: if it is on a host, that host's agent must be up.
+    vm_states: the allowed vm_states, or ANY. tasks: NONE, ANY, or the task states that are allowed in addition to no
+    task. not_tasks: task states that are rejected even though `tasks` is ANY. launched: the server must have been
+    ACTIVE once.
+
+    task_state: set when the action is accepted. workflow: the workflow that does the work. notification: sent when the
+    workflow starts and ends; a key of `notifications.NOTIFICATIONS`, or empty for none. as_user: the workflow gets the
+    user's token.
     """
 
     name: str
@@ -97,7 +100,7 @@ _VOLUMES = (s.ACTIVE, s.PAUSED, s.STOPPED, s.RESIZED, s.SOFT_DELETED, s.SHELVED,
 CREATE: Final = Action(
     "create", "create", workflow="build", event="compute__do_build_and_run_instance", notification="create"
 )
-"""No action on a server that exists; its instance action and event are recorded like those of the others."""
+"""Server creation. It is not in ACTIONS, but its instance action and event are recorded in the same way."""
 
 ACTIONS: Final[tuple[Action, ...]] = (
     Action("delete", "delete", tasks=ANY, launched=False, task_state="deleting",
@@ -208,17 +211,17 @@ ROWS: Final[dict[str, Action]] = {row.name: row for row in ACTIONS}
 WITH_TASK: Final = frozenset(row.workflow for row in ACTIONS if row.task_state and row.workflow not in ("", "delete"))
 """The workflows that hold a server's task_state, and lose it to the next action that is accepted.
 
-A deletion goes on, also if an administrator resets the server's state.
+Delete is excluded: it continues even if an administrator resets the server's state.
 """
 
 
 def action_of(workflow: str) -> Action | None:
-    """Return the action that a workflow carries out, for journals of release 0.1.0, which do not name it."""
+    """Return the action that a workflow performs. Needed for release 0.1.0 journals, which do not record it."""
     return next((row for row in (CREATE, *ACTIONS) if row.workflow and workflow.startswith(row.workflow)), None)
 
 
 def overridden_by(row: Action) -> Collection[str] | None:
-    """Names of the workflows that the action cancels when it is accepted while they run. None means all of them.
+    """Return the names of the running workflows that this action cancels when accepted; None means all.
 
     An action that sets a task_state takes the server from the workflow that held the task_state before: the row's
     `tasks` allowed that, or an administrator has reset the state. An action that is accepted in every task_state, such
@@ -230,9 +233,10 @@ def overridden_by(row: Action) -> Collection[str] | None:
 
 
 def check(api: ApiContext, row: Action, server: Server, ctx: Context) -> None:
-    """Raise the first reason why the action is not allowed now, in the order of the Compute API.
+    """Raise an error unless the action is allowed on the server now.
 
-    FeatureUnsupported, ServerLocked, ServerHasNoHost, HostDown, WrongState, NeverActive.
+    Raises, in the Compute API's order of precedence: FeatureUnsupported, ServerLocked, ServerHasNoHost, HostDown,
+    WrongState, NeverActive.
     """
     for feature in row.refuses:
         if feature.used_by(api, server):
@@ -256,7 +260,7 @@ def check(api: ApiContext, row: Action, server: Server, ctx: Context) -> None:
 
 
 def refusal(api: ApiContext, row: Action, server: Server, ctx: Context) -> KilonovaError | None:
-    """Return the error that `check` raises; None if the action is allowed now."""
+    """Return the error that would reject the action on this server now, or None if it is allowed."""
     try:
         check(api, row, server, ctx)
     except (Conflict, Invalid) as error:
@@ -270,10 +274,10 @@ def _is_up(api: ApiContext, host: str) -> bool:
 
 
 def claim(connection: Connection, row: Action, server: Server) -> bool:
-    """Set the row's task_state if the server is still in a state that allows the action; False when it is not.
+    """Atomically set the action's task_state; return False if the server's state no longer allows the action.
 
-    One UPDATE checks and claims, so two requests cannot both pass. It compares the host too, to which the workflow's
-    commands go. Rows that allow any state compare the server's version instead.
+    One UPDATE checks and claims, so two concurrent requests cannot both succeed. It also compares the host, to which
+    the workflow's commands are sent. Actions allowed in any task state compare the server's version instead.
     """
     changes = {} if row.task_state is None else {"task_state": row.task_state}
     if row.tasks == ANY:

@@ -1,4 +1,4 @@
-"""Gives fixed and floating IP addresses to servers, and takes them away, as the network service's ports have them."""
+"""Adding and removing a server's fixed and floating IP addresses through its Neutron ports."""
 
 from __future__ import annotations
 
@@ -15,25 +15,25 @@ from kilonova.core.errors import Conflict, Invalid
 
 
 class NoFixedAddress(Invalid):
-    """A floating IP leads to a fixed IPv4 address, which the server lacks."""
+    """The server has no fixed IPv4 address with which to associate the floating IP."""
 
     code, message = "no_fixed_address", "Instance {server} has no fixed IPv4 address{wanted}."
 
 
 class FloatingIpUnusable(Invalid):
-    """The network service cannot let the floating IP lead to the server."""
+    """Neutron rejected the association of the floating IP with the server."""
 
     code, message = "floating_ip_unusable", "Floating IP {address} cannot be associated with {fixed}: {reason}"
 
 
 class FloatingIpElsewhere(Conflict):
-    """The floating IP does not lead to this server."""
+    """The floating IP is not associated with this server."""
 
     code, message = "floating_ip_elsewhere", "Floating IP {address} is not associated with instance {server}."
 
 
 class NotOnNetwork(Invalid):
-    """An address can be added only on a network to which the server is connected."""
+    """The server has no interface on the network on which an address was requested."""
 
     code, message = "not_on_network", "Instance {server} has no interface on network {network}."
 
@@ -51,25 +51,25 @@ class AddressNotOnServer(Invalid):
 
 
 def associate(api: ApiContext, ctx: Context, found: FoundServer, address: str, fixed: str | None) -> None:
-    """Let a floating IP lead to a server, also if it leads to another one now.
+    """Associate a floating IP with a server, taking it from another server if necessary.
 
-    fixed: the server's address to choose; None for the first IPv4 address. Raises FloatingIpNotFound, NoFixedAddress
+    fixed: the server's fixed address to use; None for the first IPv4 address. Raises FloatingIpNotFound, NoFixedAddress
     and FloatingIpUnusable.
     """
-    port, chosen = _fixed_address(found, fixed)
+    port, fixed_address = _fixed_address(found, fixed)
     floating = _floating_ip(api, ctx, address)
-    before = floating["port_id"] and api.network.list_ports(id=floating["port_id"])
-    body = {"port_id": port, "fixed_ip_address": chosen}
+    old_ports = floating["port_id"] and api.network.list_ports(id=floating["port_id"])
+    body = {"port_id": port, "fixed_ip_address": fixed_address}
     try:
         api.network.as_user(ctx).update_floatingip(floating["id"], body)
     except (RemoteConflict, RemoteNotFound) as error:
-        raise FloatingIpUnusable(address=address, fixed=chosen, reason=error.text) from None
-    for server in {found.uuid, *(one["device_id"] for one in before or ())}:
+        raise FloatingIpUnusable(address=address, fixed=fixed_address, reason=error.text) from None
+    for server in {found.uuid, *(old_port["device_id"] for old_port in old_ports or ())}:
         network_info.refresh_server(api, server)
 
 
 def disassociate(api: ApiContext, ctx: Context, found: FoundServer, address: str) -> None:
-    """Take a floating IP from a server. Raises FloatingIpNotFound and FloatingIpElsewhere."""
+    """Disassociate a floating IP from a server. Raises FloatingIpNotFound and FloatingIpNotAssociated."""
     floating = _floating_ip(api, ctx, address)
     if floating["port_id"] not in {vif["id"] for vif in found.server.network_info}:
         raise FloatingIpElsewhere(address=address, server=found.uuid)
@@ -78,7 +78,7 @@ def disassociate(api: ApiContext, ctx: Context, found: FoundServer, address: str
 
 
 def add_fixed(api: ApiContext, ctx: Context, found: FoundServer, network: str) -> None:
-    """Give the server's port on a network one more address. Raises ServerLocked, NotOnNetwork and NoFreeAddress."""
+    """Add a fixed IP to the server's port on a network. Raises ServerLocked, NotOnNetwork and NoFreeAddress."""
     actions.check(api, actions.ROWS["addFixedIp"], found.server, ctx)
     port = next((port for port in _ports(api, found) if port["network_id"] == network), None)
     if port is None:
@@ -91,38 +91,41 @@ def add_fixed(api: ApiContext, ctx: Context, found: FoundServer, network: str) -
 
 
 def remove_fixed(api: ApiContext, ctx: Context, found: FoundServer, address: str) -> None:
-    """Take an address from the port that has it. Raises ServerLocked and AddressNotOnServer."""
+    """Remove a fixed IP from the server's port. Raises ServerLocked and AddressNotOnServer."""
     actions.check(api, actions.ROWS["removeFixedIp"], found.server, ctx)
     for port in _ports(api, found):
-        kept = [fixed for fixed in port["fixed_ips"] if fixed["ip_address"] != address]
-        if kept != port["fixed_ips"]:
-            _change(api, port, kept)
+        remaining = [fixed for fixed in port["fixed_ips"] if fixed["ip_address"] != address]
+        if remaining != port["fixed_ips"]:
+            _change(api, port, remaining)
             network_info.refresh_server(api, found.uuid)
             return
     raise AddressNotOnServer(server=found.uuid, address=address)
 
 
 def inject(api: ApiContext, ctx: Context, found: FoundServer) -> None:
-    """Read the server's interfaces anew from the network service. Raises ServerHasNoCell and ServerHasNoHost."""
+    """Refresh the server's network info from Neutron (injectNetworkInfo).
+
+    Raises ServerHasNoCell and ServerHasNoHost.
+    """
     server, cell = in_cell(found)
     actions.check(api, actions.ROWS["injectNetworkInfo"], server, ctx)
     network_info.refresh(api, cell, server.uuid)
 
 
-def _fixed_address(found: FoundServer, wanted: str | None) -> tuple[str, str]:
-    """Return the port and the address to which a floating IP can lead."""
+def _fixed_address(found: FoundServer, requested: str | None) -> tuple[str, str]:
+    """Return the port id and fixed IPv4 address with which to associate a floating IP."""
     for vif in found.server.network_info:
         for fixed in vif["fixed_ips"]:
-            if fixed["version"] == 4 and wanted in (None, fixed["address"]):
+            if fixed["version"] == 4 and requested in (None, fixed["address"]):
                 return vif["id"], fixed["address"]
-    raise NoFixedAddress(server=found.uuid, wanted=f" {wanted}" if wanted else "")
+    raise NoFixedAddress(server=found.uuid, wanted=f" {requested}" if requested else "")
 
 
 def _floating_ip(api: ApiContext, ctx: Context, address: str) -> dict[str, Any]:
-    found = api.network.as_user(ctx).list_floatingips(floating_ip_address=address)
-    if not found:
+    matches = api.network.as_user(ctx).list_floatingips(floating_ip_address=address)
+    if not matches:
         raise FloatingIpNotFound(floatingip=address)
-    return found[0]
+    return matches[0]
 
 
 def _ports(api: ApiContext, found: FoundServer) -> list[Port]:
@@ -132,9 +135,9 @@ def _ports(api: ApiContext, found: FoundServer) -> list[Port]:
 
 
 def _change(api: ApiContext, port: Port, fixed_ips: list[dict[str, str]]) -> bool:
-    """Set the addresses of a port; False if there is no free one.
+    """Set the fixed IPs of a port; return False if no address is free.
 
-    With this service's own token: on a shared network, users may not change addresses themselves.
+    Uses the service token, because users may not change addresses on a shared network.
     """
     try:
         api.network.update_port(port["id"], {"fixed_ips": fixed_ips})

@@ -1,4 +1,4 @@
-"""Attaches and detaches volumes. `workflows.volumes` does the part that takes time."""
+"""Volume attach and detach requests. The slow part runs in `workflows.volumes`."""
 
 from __future__ import annotations
 
@@ -47,14 +47,14 @@ class DeviceInUse(Conflict):
 
 
 class ShelvedTooEarly(Conflict):
-    """Volumes of shelved servers can be changed since microversion 2.20."""
+    """Attaching or detaching a volume of a shelved server requires microversion 2.20."""
 
     code = "wrong_state"
     message = "Cannot '{action}' instance {server} while it is in vm_state {state}"
 
 
 class ImmutableChanged(Invalid):
-    """Only delete_on_termination can be changed."""
+    """The request changes an attribute of a volume attachment other than delete_on_termination."""
 
     code, message = "immutable_changed", "The attribute {name} of volume attachment {volume} cannot be changed."
 
@@ -71,7 +71,7 @@ def of(api: ApiContext, found: FoundServer) -> list[BlockDevice]:
 
 
 def one(api: ApiContext, found: FoundServer, volume: str) -> BlockDevice:
-    """Return the block device of an attached volume. Raises NotAttached."""
+    """Return the block device of an attached volume. Raises VolumeAttachmentNotFound."""
     for device in of(api, found):
         if device.volume_id == volume:
             return device
@@ -100,7 +100,7 @@ def attach(
     if not api.settings.cross_az_attach:
         zone = zone_of_host(api, server.host) or moves.stored_spec(api, server).availability_zone
         volume_zones.check(zone or api.settings.default_availability_zone, volume["availability_zone"])
-    wanted = BlockDevice(
+    new_device = BlockDevice(
         uuid=ids.new_uuid(),
         source_type="volume",
         destination_type="volume",
@@ -110,27 +110,29 @@ def attach(
         tag=tag,
         delete_on_termination=delete_on_termination,
     )
-    call = begin_call(api, ctx, found, "attach-volume", lambda connection: OfVolume(_add(connection, server, wanted)))
+    call = begin_call(
+        api, ctx, found, "attach-volume", lambda connection: OfVolume(_add(connection, server, new_device))
+    )
     try:
-        with call.made(refused=lambda connection: block_devices.delete(connection, wanted.uuid)):
-            reserved: str = api.volumes.create_attachment(ctx, volume_id, server.uuid)["id"]
+        with call.made(refused=lambda connection: block_devices.delete(connection, new_device.uuid)):
+            attachment_id: str = api.volumes.create_attachment(ctx, volume_id, server.uuid)["id"]
     except VolumeUnusable as error:
         raise AttachInvalid(volume=volume_id, why=error.text) from None
-    attached = msgspec.structs.replace(call.params(OfVolume).device, attachment_id=reserved)
+    attached = msgspec.structs.replace(call.params(OfVolume).device, attachment_id=attachment_id)
     call.go_on(
         OfVolume(attached),
-        lambda connection: block_devices.change(connection, attached.uuid, attachment_id=reserved),
-        remove=lambda: api.volumes.delete_attachment(None, reserved),
+        lambda connection: block_devices.change(connection, attached.uuid, attachment_id=attachment_id),
+        remove=lambda: api.volumes.delete_attachment(None, attachment_id),
     )
     return attached
 
 
 def _add(connection: Connection, server: Server, device: BlockDevice) -> BlockDevice:
     """Store a block device of a server, with the next free device name if it has none."""
-    known = block_devices.read(connection, server.uuid)
-    if any(other.volume_id == device.volume_id for other in known):
+    existing = block_devices.read(connection, server.uuid)
+    if any(other.volume_id == device.volume_id for other in existing):
         raise AttachInvalid(volume=device.volume_id, why="it is attached to the server already")
-    added = msgspec.structs.replace(device, device_name=_device(device.device_name, known))
+    added = msgspec.structs.replace(device, device_name=_device(device.device_name, existing))
     block_devices.insert(connection, server.uuid, [added])
     return added
 
@@ -141,28 +143,28 @@ def _check(api: ApiContext, ctx: Context, server: Server, name: str, shelved_all
         raise ShelvedTooEarly(action=actions.ROWS[name].action, server=server.uuid, state=server.vm_state)
 
 
-def _check_volume(volume: dict[str, Any], server: Server, known: list[BlockDevice], multiattach: bool) -> None:
+def _check_volume(volume: dict[str, Any], server: Server, existing: list[BlockDevice], multiattach: bool) -> None:
     volume_id = volume["id"]
     if volume.get("multiattach") and not multiattach:
         raise AttachInvalid(volume=volume_id, why="volumes with multiattach need microversion 2.60")
     usable = ("available", "in-use") if volume.get("multiattach") else ("available",)
     if volume["status"] not in usable:
         raise AttachInvalid(volume=volume_id, why=f"it is {volume['status']}, not available")
-    if any(device.volume_id == volume_id for device in known):
+    if any(device.volume_id == volume_id for device in existing):
         raise AttachInvalid(volume=volume_id, why="it is attached to the server already")
 
 
-def _device(asked: str | None, known: list[BlockDevice]) -> str:
-    taken = {device.device_name for device in known}
-    if asked:
-        if asked in taken:
-            raise DeviceInUse(device=asked)
-        return asked
+def _device(requested: str | None, existing: list[BlockDevice]) -> str:
+    taken = {device.device_name for device in existing}
+    if requested:
+        if requested in taken:
+            raise DeviceInUse(device=requested)
+        return requested
     return next(device_names.free(taken))
 
 
 def detach(api: ApiContext, ctx: Context, found: FoundServer, volume_id: str, *, shelved_allowed: bool) -> None:
-    """Start to detach a volume. The order of the checks is that of the Compute API."""
+    """Start detaching a volume. The checks run in the same order as in Nova's API."""
     server, _ = in_cell(found)
     if server.vm_state in _SHELVED and not shelved_allowed:
         raise ShelvedTooEarly(action="detach_volume", server=server.uuid, state=server.vm_state)
@@ -181,15 +183,18 @@ def detach(api: ApiContext, ctx: Context, found: FoundServer, volume_id: str, *,
     call.go_on(params, remove=lambda: api.volumes.roll_detaching(ctx, volume_id))
 
 
-def change(api: ApiContext, found: FoundServer, volume_id: str, asked: dict[str, Any]) -> None:
-    """Change delete_on_termination. Raises ImmutableChanged if another attribute differs from its current value."""
+def change(api: ApiContext, found: FoundServer, volume_id: str, requested: dict[str, Any]) -> None:
+    """Update a volume attachment's delete_on_termination flag.
+
+    Raises AttachmentUpdateInvalid if the request changes any other attribute.
+    """
     server, cell = in_cell(found)
     device = one(api, found, volume_id)
     current = {"id": volume_id, "serverId": server.uuid, "device": device.device_name, "tag": device.tag}
     for name, value in current.items():
-        if name in asked and asked[name] != value:
+        if name in requested and requested[name] != value:
             raise ImmutableChanged(name=name, volume=volume_id)
-    flag = asked.get("delete_on_termination", device.delete_on_termination)
+    flag = requested.get("delete_on_termination", device.delete_on_termination)
     with api.cells.database(cell).write() as connection:
         block_devices.change(connection, device.uuid, delete_on_termination=flag)
         mirrored = [

@@ -1,9 +1,10 @@
-"""`begin` starts an action that a user has ordered. No other code starts a workflow for a server.
+"""The single entry point that starts a workflow for a user's action on a server.
 
 One transaction claims the server, cancels the workflows that the action overrides, records the instance action and
-journals the workflow. The last accepted action wins: a cancelled workflow leaves task_state alone, the new one waits
-for its end (`workflows.steps.preempt`), and agents refuse its commands (`bus.guest_commands.Ticket`). A cancelled move that
-cannot go back still records where the guest is, so the new workflow must read the server again after that wait.
+journals the workflow. The last accepted action wins: a cancelled workflow leaves task_state alone, the new workflow
+waits for it to end (the `preempt` step), and agents reject its commands (`bus.guest_commands.CommandId`). A cancelled
+move that cannot be rolled back still records where the guest is, so the new workflow must reload the server after that
+wait.
 """
 
 from __future__ import annotations
@@ -36,20 +37,20 @@ def begin(
     *,
     before_wake: Callable[[], None] | None = None,
 ) -> None:
-    """Check the action `name`, claim the server for it, and have its workflow run with these parameters.
+    """Validate the action `name`, claim the server for it, and start its workflow.
 
-    Raises the errors of `actions.check`; WrongState also when another request was faster. params: may be a function
-    that makes them in the transaction that claims the server. before_wake: called after the commit and before a
-    conductor learns of the workflow.
+    params: the workflow's parameters, or a function that builds them in the transaction that claims the server.
+    before_wake: called after the commit, before a conductor is notified. Raises the errors of `actions.check`, and
+    WrongState if a concurrent request claimed the server first.
     """
     server, cell = in_cell(found)
     actions.check(api, ROWS[name], server, ctx)
     with api.cells.database(cell).write() as connection:
-        made = params(connection) if callable(params) else params
-        new = accept(connection, api, ctx, cell, server, ROWS[name], made)
+        built_params = params(connection) if callable(params) else params
+        workflow = accept(connection, api, ctx, cell, server, ROWS[name], built_params)
     if before_wake is not None:
         before_wake()
-    wake(api, cell, new.id, ctx)
+    wake(api, cell, workflow.id, ctx)
 
 
 def accept(
@@ -63,26 +64,27 @@ def accept(
     *,
     held_s: float | None = None,
 ) -> NewWorkflow:
-    """The transaction of `begin`, for `compute.journaled_call`. WrongState when the server has changed meanwhile.
+    """Claim the server, record the instance action and journal the workflow, in the caller's transaction.
 
-    held_s: the workflow is on hold for so many seconds, until the request lets it go.
+    held_s: keep the workflow on hold for this many seconds or until the request releases it (`compute.journaled_call`).
+    Raises WrongState if the server has changed meanwhile.
     """
     if not actions.claim(connection, row, server):
         raise _changed(row, servers.read(connection, server.uuid), server)
     if row.task_state is not None:
-        connection.announce(server.uuid)  # this task replaces the one before, if there was one
+        connection.announce(server.uuid)  # this task replaces any previous task
     _, tables = api.database(cell)
     overrides = tuple(override(connection, tables, server.uuid, actions.overridden_by(row)))
     if row.action:
         records.start(connection, server.uuid, row.action, ctx)
     token = api.passwords.seal_token(ctx.auth_token) if row.as_user else None
     order = Order(row.name, row.action, row.event, server.host, overrides, answered=held_s is None, sealed_token=token)
-    new = NewWorkflow(ids.new_uuid(), row.workflow, server.uuid, params, ctx.to_message(), order)
+    workflow = NewWorkflow(ids.new_uuid(), row.workflow, server.uuid, params, ctx.to_message(), order)
     if held_s is None:
-        journal.insert(connection, tables, new)
+        journal.insert(connection, tables, workflow)
     else:
-        journal.hold(connection, tables, new, held_s)
-    return new
+        journal.hold(connection, tables, workflow, held_s)
+    return workflow
 
 
 def follow(
@@ -95,25 +97,29 @@ def follow(
     name: str,
     params: msgspec.Struct,
 ) -> None:
-    """Start the action `name` after a workflow that ends in this transaction, within the same instance action."""
+    """Start the follow-up action `name` of a workflow that ends in this transaction, in the same instance action."""
     row = ROWS[name]
     servers.change(connection, server.uuid, {"task_state": row.task_state})
     order = Order(row.name, row.action and before.action, row.event, server.host, ())
-    new = NewWorkflow(ids.new_uuid(), row.workflow, server.uuid, params, ctx.to_message(), order)
-    journal.insert(connection, api.database(cell)[1], new)
-    connection.after_commit.append(lambda: wake(api, cell, new.id, ctx))
+    workflow = NewWorkflow(ids.new_uuid(), row.workflow, server.uuid, params, ctx.to_message(), order)
+    journal.insert(connection, api.database(cell)[1], workflow)
+    connection.after_commit.append(lambda: wake(api, cell, workflow.id, ctx))
 
 
 def override(connection: Connection, tables: JournalTables, server: str, names: Collection[str] | None) -> list[str]:
-    """Cancel the server's workflows with these names, or all of them for None.
+    """Cancel the server's workflows with these names, or all its workflows if `names` is None.
 
-    Returns their ids, and those of workflows that failed lately: agents may still have commands of these.
+    Returns the ids of the cancelled workflows and of recently failed workflows, whose commands agents may still hold.
     """
-    found = [one for one in journal.unfinished(connection, tables, server) if names is None or one.name in names]
-    for one in found:
-        if one.state not in journal.ENDED:
-            journal.cancel(connection, tables, server, one.id)
-    return [one.id for one in found]
+    matching = [
+        workflow
+        for workflow in journal.unfinished(connection, tables, server)
+        if names is None or workflow.name in names
+    ]
+    for workflow in matching:
+        if workflow.state not in journal.ENDED:
+            journal.cancel(connection, tables, server, workflow.id)
+    return [workflow.id for workflow in matching]
 
 
 def _changed(row: Action, now: Server | None, before: Server) -> actions.WrongState:
