@@ -1,10 +1,8 @@
-"""Pages of lists in SQL, for any table of the embedded services.
+"""Paginated SQL list queries for any table of the embedded services.
 
-A page reads about as many rows as it has, whatever else is in the table. `index_for_lists` makes indexes that have the
-rows with one value of a column in the order of time, and a page is read from one of them until it is full. If few rows
-match one of the filters, these are read and sorted instead; counting tells which is better.
-
-Knows no table by name, and nothing of requests.
+A page reads about as many rows as it returns, regardless of the table's size. `index_for_lists` creates indexes on
+(column, creation time), and a page is read from one such index until it is full. If few rows match one of the filters,
+those rows are read and sorted instead; a bounded count decides between the two plans.
 """
 
 from __future__ import annotations
@@ -22,17 +20,18 @@ from kilonova.sql import paging
 from kilonova.sql.connection import Connection
 
 FEW: Final = 1000
-"""So many rows are always read and sorted for a page, and five times as many as it has."""
+"""If a filter matches at most this many rows, or five times the page size, they are all read and sorted."""
 ME: Final = sa.bindparam("me", type_=sa.String)
-"""The project that asks."""
+"""The bind parameter for the requesting project's id."""
 
 
 class Term(NamedTuple):
-    """A condition without its values.
+    """One filter condition without its parameter values, so that it can key the statement cache.
 
-    The column `on` is the parameter `value` (`is`), one of its values (`in`), null, or not null (`set`). `ids`: the id
-    is in the select `on`. `test`: the condition `on` holds. `seen`: `on` has pairs of a column with True, `ME` or a
-    select, and one of these columns is that value or in that select. `any`: the same with the values that were found.
+    `is`, `in`: the column `on` equals, or is in, the parameter `value`. `null`, `set`: the column is null, or not null.
+    `ids`: the row's id is in the SELECT `on`. `test`: `on` is an SQL condition. `seen`: a visibility check; `on` pairs
+    columns with True, `CALLER_PROJECT` or a SELECT, and at least one column must match. `any`: a `seen` term whose
+    values have been resolved.
     """
 
     kind: Literal["is", "in", "null", "set", "ids", "test", "seen", "any"]
@@ -42,7 +41,7 @@ class Term(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Conditions:
-    """The conditions of a list, which must all hold, and the values of their parameters."""
+    """The filter terms of a list query, combined with AND, and the values of their parameters."""
 
     terms: tuple[Term, ...] = ()
     values: Mapping[str, Any] = field(default_factory=dict)
@@ -56,22 +55,22 @@ EVERYTHING: Final = Conditions()
 
 
 def condition(kind: Any, on: Any, **values: Any) -> Conditions:
-    """Return a single condition. values: those of the parameters in its SQL."""
+    """Return Conditions with a single term; `values` are the bind parameters of its SQL."""
     return Conditions((Term(kind, on),), values)
 
 
 def columns_are(where: Mapping[str, Any], by: str = "w") -> Conditions:
-    """Return the conditions that columns have these values; a list means one of, None means null.
+    """Return equality conditions for the columns in `where`; a list means IN, and None means IS NULL.
 
-    by: tells the parameters from those of other conditions on the same columns.
+    by: a prefix that distinguishes the bind parameters from those of other conditions on the same columns.
     """
     terms, values = [], {}
     for name, value in where.items():
         several = isinstance(value, list | tuple) and len(value) != 1
-        found = value[0] if isinstance(value, list | tuple) and not several else value
-        kind: Any = "null" if found is None else "in" if several else "is"
+        operand = value[0] if isinstance(value, list | tuple) and not several else value
+        kind: Any = "null" if operand is None else "in" if several else "is"
         terms.append(Term(kind, name, f"{by}_{name}"))
-        values[f"{by}_{name}"] = found
+        values[f"{by}_{name}"] = operand
     return Conditions(tuple(terms), values)
 
 
@@ -79,10 +78,17 @@ def columns_are(where: Mapping[str, Any], by: str = "w") -> Conditions:
 
 
 def index_for_lists(table: sa.Table, *columns: str) -> None:
-    """Add the indexes from which lists are read: for these columns, or for all by which rows are filtered or sorted."""
-    every = [one.name for one in table.columns if one.name != "id" and not isinstance(one.type, sa.JSON | sa.Text)]
-    for name in columns or every:
-        sa.Index(_index(table, name), *(table.c[one] for one in dict.fromkeys((name, *_time(table)))))
+    """Add a (column, creation time, id) index for paginated lists for each of the columns.
+
+    By default, all columns except the id and JSON and text columns are indexed.
+    """
+    all_columns = [
+        column.name
+        for column in table.columns
+        if column.name != "id" and not isinstance(column.type, sa.JSON | sa.Text)
+    ]
+    for name in columns or all_columns:
+        sa.Index(_index(table, name), *(table.c[column] for column in dict.fromkeys((name, *_time(table)))))
 
 
 def _index(table: sa.Table, column: str) -> str:
@@ -90,19 +96,19 @@ def _index(table: sa.Table, column: str) -> str:
 
 
 def _time(table: sa.Table) -> tuple[str, ...]:
-    """Return the columns by which all rows of a table have an order."""
+    """Return the columns that define a table's total creation order: `created_at`, if it exists, and `id`."""
     return ("created_at", "id") if "created_at" in table.c else ("id",)
 
 
 @lru_cache
 def _indexed(table: sa.Table) -> frozenset[str]:
-    """Return the columns with an index of `index_for_lists`, and the id."""
+    """Return the names of the columns that `index_for_lists` has indexed, plus `id`."""
     names = {index.name for index in table.indexes}
-    return frozenset(("id", *(one.name for one in table.columns if _index(table, one.name) in names)))
+    return frozenset(("id", *(column.name for column in table.columns if _index(table, column.name) in names)))
 
 
 def _is_indexed(table: sa.Table, term: Term) -> bool:
-    """Return whether the rows that match a condition alone can be found by an index."""
+    """Return whether an index can find the rows that match this term."""
     if term.kind == "any":
         return _indexed(table).issuperset(term.on)
     return term.kind == "ids" or (term.kind in ("is", "in", "null") and term.on in _indexed(table))
@@ -112,9 +118,10 @@ def _is_indexed(table: sa.Table, term: Term) -> bool:
 
 
 class Start(NamedTuple):
-    """Where a page starts to read. term: the condition whose rows it reads; None: all rows.
+    """The query plan for a page: the filter term whose index drives the scan.
 
-    few: they are sorted. Otherwise an index has them in the page's order.
+    term: None to scan all rows. few: read all of the term's rows and sort them; otherwise an index provides the page's
+    order.
     """
 
     term: Term | None = None
@@ -123,7 +130,7 @@ class Start(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class _Page:
-    """What the statements of one page have in common. after: the row before the page."""
+    """The table, sort keys and limit of a requested page; `after` is the last row of the previous page."""
 
     table: sa.Table
     keys: paging.Keys
@@ -132,45 +139,48 @@ class _Page:
 
     @property
     def by_time(self) -> bool:
-        """Whether it is sorted by time alone."""
+        """Whether the page is sorted by creation time only."""
         return _is_by_time(self.table, self.keys)
 
 
 def page(
-    c: Connection, table: sa.Table, wanted: Conditions, order: paging.Keys, limit: int | None, marker: str | None
+    c: Connection, table: sa.Table, conditions: Conditions, order: paging.Keys, limit: int | None, marker: str | None
 ) -> list[Row]:
-    """Return the matching rows in this order, at most `limit`; or those after the one whose id is `marker`.
+    """Return up to `limit` matching rows in the given order, starting after the row with the id `marker`.
 
-    Rows with equal values are in the order of time, in the direction of the first key. Nulls are lower than values.
-    Raises MarkerNotFound if no matching row has the id.
+    Ties are broken by creation time, in the direction of the first sort key. Nulls sort lowest. Raises MarkerNotFound
+    if no matching row has the marker's id.
     """
-    wanted = _with_values(c, wanted)
-    asked = _Page(table, _complete(table, order, wanted.terms), limit)
+    conditions = _with_values(c, conditions)
+    page_spec = _Page(table, _complete(table, order, conditions.terms), limit)
     if marker is not None:
-        found = one(c, table, wanted, marker)
-        if found is None:
+        marker_row = one(c, table, conditions, marker)
+        if marker_row is None:
             raise MarkerNotFound(marker=marker)
-        asked = replace(asked, after=found)
-    start = _choose(c, asked, wanted)
+        page_spec = replace(page_spec, after=marker_row)
+    start = _choose(c, page_spec, conditions)
     if start.few or (start.term is not None and start.term.kind != "any"):
-        return _read(c, asked, wanted, start)
-    return _in_order(c, asked, wanted) if start.term is None else _merged(c, asked, wanted, start.term)
+        return _read(c, page_spec, conditions, start)
+    return _in_order(c, page_spec, conditions) if start.term is None else _merged(c, page_spec, conditions, start.term)
 
 
-def one(c: Connection, table: sa.Table, wanted: Conditions, key: str, *, lock: bool = False) -> Row | None:
-    """Return the row with this id, if it matches. lock: no other transaction changes it until this one ends."""
-    found = run(c, _one(table, wanted.terms, lock), {**wanted.values, "key": key}).mappings()
-    return found[0] if found else None
+def one(c: Connection, table: sa.Table, conditions: Conditions, key: str, *, lock: bool = False) -> Row | None:
+    """Return the row with the id `key` if it matches the conditions, else None.
+
+    lock: lock the row until the transaction ends.
+    """
+    rows = run(c, _one(table, conditions.terms, lock), {**conditions.values, "key": key}).mappings()
+    return rows[0] if rows else None
 
 
-def count(c: Connection, table: sa.Table, wanted: Conditions) -> int:
-    """Return the number of matching rows, which are all read."""
-    wanted = _with_values(c, wanted)
-    return int(run(c, _count(table, wanted.terms), wanted.values).scalar_one())
+def count(c: Connection, table: sa.Table, conditions: Conditions) -> int:
+    """Return the number of matching rows; this scans all of them."""
+    conditions = _with_values(c, conditions)
+    return int(run(c, _count(table, conditions.terms), conditions.values).scalar_one())
 
 
 def _complete(table: sa.Table, order: paging.Keys, terms: Sequence[Term]) -> paging.Keys:
-    """The sort keys, without those that are equal in all matching rows, and with those that tell all rows apart."""
+    """Return the effective sort keys: drop columns fixed by an equality filter, and append tie-breakers."""
     descending = order[0][1] if order else False
     fixed = {term.on for term in terms if term.kind == "is"}
     keys: dict[str, bool] = {}
@@ -184,83 +194,86 @@ def _is_by_time(table: sa.Table, keys: paging.Keys) -> bool:
     return len(keys) > 0 and tuple(keys) == tuple((name, keys[0][1]) for name in _time(table))
 
 
-def _with_values(c: Connection, wanted: Conditions) -> Conditions:
-    """The same with the values that make rows visible, because databases misjudge how many a select would find."""
-    terms, values = [], dict(wanted.values)
-    for term in wanted.terms:
+def _with_values(c: Connection, conditions: Conditions) -> Conditions:
+    """Resolve the subqueries of visibility terms to values, because query planners misjudge their size."""
+    terms, values = [], dict(conditions.values)
+    for term in conditions.terms:
         if term.kind == "seen":
             for name, value in term.on:
-                found = run(c, value, wanted.values).scalars() if isinstance(value, sa.Select) else [value]
-                values[f"seen_{name}"] = [wanted.values["me"] if one is ME else one for one in found]
+                resolved = run(c, value, conditions.values).scalars() if isinstance(value, sa.Select) else [value]
+                values[f"seen_{name}"] = [conditions.values["me"] if item is ME else item for item in resolved]
         terms.append(Term("any", tuple(name for name, _ in term.on)) if term.kind == "seen" else term)
     return Conditions(tuple(terms), values)
 
 
-def _choose(c: Connection, asked: _Page, wanted: Conditions) -> Start:
-    table, limit = asked.table, asked.limit
-    options = tuple(term for term in wanted.terms if _is_indexed(table, term))
+def _choose(c: Connection, page_spec: _Page, conditions: Conditions) -> Start:
+    table, limit = page_spec.table, page_spec.limit
+    options = tuple(term for term in conditions.terms if _is_indexed(table, term))
     by_id = next((term for term in options if term.on == "id"), None)
     if by_id or not options:
         return Start(by_id, few=by_id is not None)
-    sorted_ = [term for term in options if asked.by_time and term.kind in ("is", "any")]
-    if len(options) == 1 and (limit is None or (options[0].kind == "is" and sorted_)):
-        return Start(options[0], few=options[0].kind != "is" or not sorted_)
-    most = max(FEW, 5 * (limit or 0))
-    counts = run(c, _counts(table, options, c.dialect.name), {**wanted.values, "most": most + 1}).one()
-    least, place = min((number, place) for place, number in enumerate(counts))
-    if least <= most or limit is None:
-        return Start(options[place], few=options[place].kind != "is" or not sorted_)
-    # What other projects have costs nothing.
-    of_project = sorted(sorted_, key=lambda term: term.kind != "any" and term.on != "project_id")
+    ordered_terms = [term for term in options if page_spec.by_time and term.kind in ("is", "any")]
+    if len(options) == 1 and (limit is None or (options[0].kind == "is" and ordered_terms)):
+        return Start(options[0], few=options[0].kind != "is" or not ordered_terms)
+    threshold = max(FEW, 5 * (limit or 0))
+    counts = run(c, _counts(table, options, c.dialect.name), {**conditions.values, "most": threshold + 1}).one()
+    least, index = min((number, index) for index, number in enumerate(counts))
+    if least <= threshold or limit is None:
+        return Start(options[index], few=options[index].kind != "is" or not ordered_terms)
+    # Prefer a per-project index, so that the rows of other projects are not scanned.
+    of_project = sorted(ordered_terms, key=lambda term: term.kind != "any" and term.on != "project_id")
     return Start(of_project[0] if of_project else None)
 
 
-def _in_order(c: Connection, asked: _Page, wanted: Conditions) -> list[Row]:
-    """Reads the index of the first sort key. Databases sort nulls differently, so these are read by themselves."""
-    (name, descending), *rest = asked.keys
-    if not asked.table.c[name].nullable:
-        return _read(c, asked, wanted, Start())
-    parts = [(Term("set", name), asked.keys), (Term("null", name), rest)]
+def _in_order(c: Connection, page_spec: _Page, conditions: Conditions) -> list[Row]:
+    """Read a page along the index of the first sort key.
+
+    Rows with NULL in that key are read separately, because databases sort nulls differently.
+    """
+    (name, descending), *rest = page_spec.keys
+    if not page_spec.table.c[name].nullable:
+        return _read(c, page_spec, conditions, Start())
+    parts = [(Term("set", name), page_spec.keys), (Term("null", name), rest)]
     parts = parts if descending else parts[::-1]
-    after = asked.after
+    after = page_spec.after
     if after is not None and (after[name] is None) == (parts[1][0].kind == "null"):
         del parts[0]
-    found: list[Row] = []
+    rows: list[Row] = []
     for term, keys in parts:
-        left = None if asked.limit is None else asked.limit - len(found)
-        if left != 0:
-            part = replace(asked, keys=keys, limit=left, after=after)
-            found += _read(c, part, wanted & Conditions((term,)), Start(term if term.kind == "null" else None))
+        remaining = None if page_spec.limit is None else page_spec.limit - len(rows)
+        if remaining != 0:
+            part = replace(page_spec, keys=keys, limit=remaining, after=after)
+            rows += _read(c, part, conditions & Conditions((term,)), Start(term if term.kind == "null" else None))
         after = None
-    return found
+    return rows
 
 
-def _merged(c: Connection, asked: _Page, wanted: Conditions, seen: Term) -> list[Row]:
-    """Reads the rows with each value that makes them visible by themselves, so that nobody else's are read."""
-    rest = Conditions(tuple(term for term in wanted.terms if term != seen), wanted.values)
-    found: dict[str, Row] = {}
+def _merged(c: Connection, page_spec: _Page, conditions: Conditions, seen: Term) -> list[Row]:
+    """Read a page with one query per visibility value and merge the results, so no hidden rows are scanned."""
+    rest = Conditions(tuple(term for term in conditions.terms if term != seen), conditions.values)
+    rows: dict[str, Row] = {}
     for name in seen.on:
-        for each in wanted.values[f"seen_{name}"]:
-            part = columns_are({name: each}, "seen")
-            found |= {row["id"]: row for row in _read(c, asked, rest & part, Start(part.terms[0]))}
-    time, descending = _time(asked.table), asked.keys[0][1]
-    return sorted(found.values(), key=lambda row: [row[name] for name in time], reverse=descending)[: asked.limit]
+        for value in conditions.values[f"seen_{name}"]:
+            part = columns_are({name: value}, "seen")
+            rows |= {row["id"]: row for row in _read(c, page_spec, rest & part, Start(part.terms[0]))}
+    time, descending = _time(page_spec.table), page_spec.keys[0][1]
+    return sorted(rows.values(), key=lambda row: [row[name] for name in time], reverse=descending)[: page_spec.limit]
 
 
-def _read(c: Connection, asked: _Page, wanted: Conditions, start: Start) -> list[Row]:
-    values, nulls = {**wanted.values, "limit": asked.limit}, None
-    if asked.after is not None:
-        values |= {f"after_{name}": asked.after[name] for name, _ in asked.keys}
-        nulls = tuple(asked.after[name] is None for name, _ in asked.keys)
-    limited, dialect = asked.limit is not None, c.dialect.name
-    statement = _statement(asked.table, wanted.terms, start, tuple(asked.keys), nulls, limited, dialect)
+def _read(c: Connection, page_spec: _Page, conditions: Conditions, start: Start) -> list[Row]:
+    values, nulls = {**conditions.values, "limit": page_spec.limit}, None
+    if page_spec.after is not None:
+        values |= {f"after_{name}": page_spec.after[name] for name, _ in page_spec.keys}
+        nulls = tuple(page_spec.after[name] is None for name, _ in page_spec.keys)
+    limited, dialect = page_spec.limit is not None, c.dialect.name
+    statement = _statement(page_spec.table, conditions.terms, start, tuple(page_spec.keys), nulls, limited, dialect)
     return run(c, statement, values).mappings()
 
 
 # -- statements ----------------------------------------------------------------------------------------------------
 
 _Columns = Callable[[str], Any]
-"""Makes the expression for a column."""
+"""A function that returns the SQL expression for a column name."""
 
 
 @lru_cache(1024)
@@ -273,15 +286,18 @@ def _statement(
     limited: bool,
     dialect: str,
 ) -> sa.Select[Any]:
-    """nulls: for each sort key whether the row before the page has no value; None for the first page."""
+    """Build the SELECT for one page; the result is cached.
+
+    nulls: for each sort key, whether it is NULL in the marker row; None for the first page.
+    """
     plain: _Columns = table.c.__getitem__
     # SQLite has no statistics of single values, and would use an index of any other condition.
     other: _Columns = (lambda name: paging.unindexed(table.c[name])) if dialect == "sqlite" else plain
     where = [_condition(table, term, other) for term in terms if term != start.term]
     if start.term is not None:
-        found = _condition(table, start.term, plain)
+        start_clause = _condition(table, start.term, plain)
         ids = sa.union_all(*_ids_of(table, start.term)).subquery()
-        where.append(table.c.id.in_(sa.select(*ids.c)) if start.few else found)
+        where.append(table.c.id.in_(sa.select(*ids.c)) if start.few else start_clause)
     columns = {name: (other if start.few else plain)(name) for name, _ in keys}
     never_null = next((term.on for term in terms if term.kind == "set"), "")
     if nulls is not None:
@@ -294,7 +310,7 @@ def _statement(
 
 
 def _index_of(table: sa.Table, start: Start, keys: paging.Keys) -> str | None:
-    """Return the index from which a page is read, for databases that choose badly."""
+    """Return the name of the index to force for a page on MySQL and MariaDB, whose planners choose badly."""
     column = "id" if start.few else start.term.on if start.term else keys[0][0]
     if column == "id":
         return "PRIMARY"
@@ -302,7 +318,7 @@ def _index_of(table: sa.Table, start: Start, keys: paging.Keys) -> str | None:
 
 
 def _ids_of(table: sa.Table, term: Term) -> list[sa.Select[Any]]:
-    """Selects the ids of the rows that match one condition. Each select reads one index; two may have the same row."""
+    """Return SELECTs for the ids that match a term. Each reads one index, and their results may overlap."""
     if term.kind == "ids":
         return [term.on]
     ids = sa.select(table.c.id).correlate(None)
@@ -323,7 +339,7 @@ def _condition(table: sa.Table, term: Term, column: _Columns) -> Any:
         case "set":
             return column(on).is_not(None)
         case "seen":
-            return sa.or_(*(_has(column(name), one) for name, one in on))
+            return sa.or_(*(_has(column(name), expected) for name, expected in on))
         case "any":
             return sa.or_(*(_is_seen(column(name), name) for name in on))
         case "ids":
@@ -334,19 +350,19 @@ def _condition(table: sa.Table, term: Term, column: _Columns) -> Any:
 
 
 def _is_seen(column: Any, name: str) -> sa.ColumnElement[bool]:
-    found: sa.ColumnElement[bool] = column.in_(sa.bindparam(f"seen_{name}", type_=column.type, expanding=True))
-    return found
+    clause: sa.ColumnElement[bool] = column.in_(sa.bindparam(f"seen_{name}", type_=column.type, expanding=True))
+    return clause
 
 
 def _has(column: Any, value: Any) -> sa.ColumnElement[bool]:
-    found: sa.ColumnElement[bool] = column.in_(value) if isinstance(value, sa.Select) else column == value
-    return found
+    clause: sa.ColumnElement[bool] = column.in_(value) if isinstance(value, sa.Select) else column == value
+    return clause
 
 
 def _after(
     table: sa.Table, columns: Mapping[str, Any], keys: paging.Keys, nulls: Sequence[bool], never_null: str, dialect: str
 ) -> sa.ColumnElement[bool]:
-    """Return the condition for rows after the one before the page. dialect: "" where no index has the rows in order."""
+    """Return the SQL condition for rows after the marker. `dialect` is "" if no index provides the order."""
     values = [
         None if null else sa.bindparam(f"after_{name}", type_=table.c[name].type)
         for (name, _), null in zip(keys, nulls, strict=True)
@@ -361,17 +377,17 @@ def _after(
 
 @lru_cache(256)
 def _counts(table: sa.Table, terms: tuple[Term, ...], dialect: str) -> sa.Select[Any]:
-    """Counts the rows of each condition, up to `most`."""
+    """Build a SELECT that counts the rows matching each term, up to the bind parameter `most`."""
     most = sa.bindparam("most", type_=sa.Integer)
-    # PostgreSQL would read the table until it has found so many, but only an index has them in order.
+    # ORDER BY makes PostgreSQL use the index; otherwise it would scan the table until it reaches the limit.
     in_time = [table.c[name] for name in _time(table)] if dialect == "postgresql" else []
 
-    def number(term: Term) -> Any:
-        found = (one if term.kind == "ids" else one.order_by(*in_time) for one in _ids_of(table, term))
-        numbers = (sa.select(sa.func.count()).select_from(one.limit(most).subquery()) for one in found)
-        return reduce(add, (one.scalar_subquery() for one in numbers))
+    def count_term(term: Term) -> Any:
+        id_selects = (select if term.kind == "ids" else select.order_by(*in_time) for select in _ids_of(table, term))
+        numbers = (sa.select(sa.func.count()).select_from(select.limit(most).subquery()) for select in id_selects)
+        return reduce(add, (select.scalar_subquery() for select in numbers))
 
-    return sa.select(*map(number, terms))
+    return sa.select(*map(count_term, terms))
 
 
 @lru_cache(256)

@@ -1,7 +1,7 @@
-"""Tokens: opaque random strings, of which the database has only the SHA-256.
+"""Issuing, validating and revoking tokens: opaque random strings, stored only as their SHA-256.
 
-Roles and names are not stored with a token but read from the accounts at each validation, so a token ends with the
-account, project or grant that it was issued for. Knows nothing of passwords or requests.
+Roles and names are not stored with a token but looked up at each validation, so a token becomes invalid when its user,
+project or role assignment is deleted.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ _OLDEST = (
 _UNEXPIRED = _T.expires_at > sa.bindparam("now")
 _DELETE_ALL = sa.delete(TOKENS.table)
 _PURGE_SECONDS = 300.0
-_AT_ONCE = 500  # tokens that one login removes, while others wait to write
+_AT_ONCE = 500  # maximum tokens that one login deletes, because it blocks other writers
 
 
 class BadCredentials(Unauthenticated):
-    """Never says which part was wrong."""
+    """Authentication failed. The message never reveals which credential was wrong."""
 
     code, message = "bad_credentials", "The request you have made requires authentication."
 
@@ -62,10 +62,10 @@ def issue(
     until: datetime | None = None,
     credential_id: str | None = None,
 ) -> tuple[str, Token]:
-    """Return a new token: its text, which only the client gets, and its content.
+    """Create a token and return its secret, which is never stored, and the Token.
 
-    It ends after the configured life, or at `until` when that is sooner. Raises BadCredentials when the user may not
-    have that scope.
+    It expires after the configured lifetime, or at `until` if that is earlier. Raises BadCredentials if the user may
+    not use the scope.
     """
     secret = ids.secret_bytes(_SECRET_BYTES).hex()
     now = clock.utcnow()
@@ -95,34 +95,35 @@ def issue(
 
 
 def find(identity: Identity, secret: str, *, allow_expired: bool = False) -> Token | None:
-    """Return the token with this text, or None when it is not valid.
+    """Return the token with this secret, or None if it is not valid.
 
-    allow_expired: also tokens that ended within the configured window, with which services finish long operations.
+    allow_expired: also accept a token that expired within `allow_expired_window`, so that services can finish long
+    operations.
     """
     key = token_id(secret)
-    found = identity.cache.get(key)
-    if found is None:
+    token = identity.cache.get(key)
+    if token is None:
         generation = identity.cache.generation
         with identity.database.read() as connection:
             row = TOKENS.get(connection, key)
-            found = _assemble(connection, row) if row is not None else None
-        if found is None:
+            token = _assemble(connection, row) if row is not None else None
+        if token is None:
             return None
-        identity.cache.put(found, generation)
+        identity.cache.put(token, generation)
     grace = identity.settings.allow_expired_window if allow_expired else 0.0
-    return found if clock.utcnow() < found.expires_at + timedelta(seconds=grace) else None
+    return token if clock.utcnow() < token.expires_at + timedelta(seconds=grace) else None
 
 
 def get(identity: Identity, secret: str, *, allow_expired: bool = False) -> Token:
-    """Return the same; raises TokenNotFound."""
-    found = find(identity, secret, allow_expired=allow_expired)
-    if found is None:
+    """Return the valid token with this secret, or raise TokenNotFound."""
+    token = find(identity, secret, allow_expired=allow_expired)
+    if token is None:
         raise TokenNotFound
-    return found
+    return token
 
 
 def revoke(identity: Identity, secret: str) -> None:
-    """End one token now. Raises TokenNotFound."""
+    """Revoke one token immediately. Raises TokenNotFound if it does not exist."""
     key = token_id(secret)
     with identity.database.write() as connection:
         if not TOKENS.delete(connection, key):
@@ -130,18 +131,21 @@ def revoke(identity: Identity, secret: str) -> None:
     identity.revoked(Revocation(token=key, secret=secret))
 
 
-def revoke_all(connection: Connection, **of: Any) -> None:
-    """End every token with these values (user_id, project_id …); the caller tells `Identity.revoked` afterwards."""
-    TOKENS.delete(connection, of)
+def revoke_all(connection: Connection, **filters: Any) -> None:
+    """Delete all tokens that match the given column values (`user_id`, `project_id` …).
+
+    The caller must call `Identity.apply_revocation` after the commit.
+    """
+    TOKENS.delete(connection, filters)
 
 
 def has_any(connection: Connection, user_id: str) -> bool:
-    """Return whether a token of the user is kept."""
+    """Return whether any token, expired or not, is stored for the user."""
     return bool(connection.execute(_COUNT, {"user": user_id}).scalar_one())
 
 
 def export(database: Database) -> list[Row]:
-    """Return the tokens that have not expired, each with the name of its user, for `adopt`."""
+    """Return all unexpired tokens, each with its user's domain and name, in the form that `restore` takes."""
     with database.read() as connection:
         names = _user_names(connection)
         rows = TOKENS.find(connection, None, _UNEXPIRED, now=clock.utcnow())
@@ -149,10 +153,10 @@ def export(database: Database) -> list[Row]:
 
 
 def adopt(database: Database, exported: Iterable[Row]) -> None:
-    """Replace all tokens by those of another state of the same cloud, as far as their users exist in this one.
+    """Replace all tokens with those exported from another state of this cloud, skipping unknown users.
 
-    So clients stay logged in when a snapshot is restored, and revoked tokens stay revoked. A user must have the same
-    id and name, because a cloud with a seed gives the same id to different users in different states.
+    So clients stay logged in when a snapshot is restored, and revoked tokens stay revoked. A user must have the same id
+    and name, because a cloud with a seed gives the same id to different users in different states.
     """
     with database.write() as connection:
         names = _user_names(connection)
@@ -167,7 +171,7 @@ def _user_names(connection: Connection) -> dict[str, tuple[str, str]]:
 
 
 def _assemble(connection: Connection, row: Row) -> Token | None:
-    """Return the token of a row; None when user, target or roles are gone or switched off."""
+    """Build the Token for a row; return None if its user, scope or roles are deleted or disabled."""
     user = USERS.get(connection, row["user_id"])
     user_domain = _live(DOMAINS.get(connection, user["domain_id"])) if _live(user) and user else None
     if user is None or user_domain is None:
@@ -223,18 +227,18 @@ def _live(row: Row | None) -> Row | None:
 
 
 def _purge_expired(identity: Identity, connection: Connection, now: datetime) -> None:
-    """Delete tokens past the window for expired ones, a limited number at each login."""
+    """Delete a batch of tokens that expired longer than `allow_expired_window` ago; called at login."""
     if clock.monotonic() - identity.cache.purged_at < _PURGE_SECONDS:
         return
     before = now - timedelta(seconds=identity.settings.allow_expired_window)
-    gone = connection.execute(_ENDED, {"before": before, "most": _AT_ONCE}).scalars()
-    TOKENS.delete(connection, {"id": gone})
-    if len(gone) < _AT_ONCE:
+    expired_ids = connection.execute(_ENDED, {"before": before, "most": _AT_ONCE}).scalars()
+    TOKENS.delete(connection, {"id": expired_ids})
+    if len(expired_ids) < _AT_ONCE:
         identity.cache.purged_at = clock.monotonic()
 
 
 def _make_room(identity: Identity, connection: Connection, user_id: str) -> None:
-    """Remove the oldest tokens of a user who has as many as are kept; whoever still has one of them logs in again."""
+    """Delete a user's oldest tokens if the per-user limit is reached; their holders must log in again."""
     if connection.execute(_COUNT, {"user": user_id}).scalar_one() >= identity.settings.tokens:
-        most = max(1, min(_AT_ONCE, identity.settings.tokens // 10))
-        TOKENS.delete(connection, {"id": connection.execute(_OLDEST, {"user": user_id, "most": most}).scalars()})
+        batch_size = max(1, min(_AT_ONCE, identity.settings.tokens // 10))
+        TOKENS.delete(connection, {"id": connection.execute(_OLDEST, {"user": user_id, "most": batch_size}).scalars()})

@@ -1,4 +1,4 @@
-"""Users: list, show, create, update, delete, and the change of one's own password."""
+"""The users API: list, show, create, update, delete, and change one's own password."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _PASSWORD = wrap(
 
 
 def remove_user(connection: Connection, user_id: str) -> None:
-    """Delete a user and all that depends on it."""
+    """Delete a user with their role assignments, application credentials and tokens."""
     GRANTS.delete(connection, {"user_id": user_id})
     CREDENTIALS.delete(connection, {"user_id": user_id})
     revoke_all(connection, user_id=user_id)
@@ -33,7 +33,10 @@ def remove_user(connection: Connection, user_id: str) -> None:
 
 
 def _given(req: Request) -> Row:
-    """Return the domain of a new user, and the hash of a password: hashing takes too long for a transaction."""
+    """Return the computed columns of a user request: the domain of a new user and the password hash.
+
+    This runs before the transaction, because hashing is slow.
+    """
     body, verifier = req.body["user"], req.api.verifier
     if "password" not in body:
         return in_domain(req, "user")
@@ -58,21 +61,21 @@ def _delete(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def _change_password(req: Request) -> None:
-    given, api = req.body["user"], req.api
+    body, api = req.body["user"], req.api
     caller = caller_of(req)
     row = changes.show(caller, USER, req.path["user_id"])
-    right = api.throttle.check(
+    is_valid = api.throttle.check(
         client_address(req.environ),
         user_account(row["id"]),
-        lambda: api.verifier.matches(given["original_password"], row["password_hash"]),
+        lambda: api.verifier.matches(body["original_password"], row["password_hash"]),
     )
-    if not right:
+    if not is_valid:
         raise BadCredentials
-    changes.update(caller, USER, row["id"], {}, {"password_hash": api.verifier.hash(given["password"])})
+    changes.update(caller, USER, row["id"], {}, {"password_hash": api.verifier.hash(body["password"])})
 
 
 def _default_project(row: Row, req: Request) -> Any:
-    """Left out where there is none, as Keystone does."""
+    """Return the user's default project id, or ABSENT to omit the key if there is none, like Keystone."""
     return ABSENT if row["default_project_id"] is None else row["default_project_id"]
 
 

@@ -1,6 +1,6 @@
-"""Access rules of the image service: Glance's names, with Glance's defaults.
+"""Policy rules of the image service, with Glance's rule names and defaults.
 
-`records.find` decides which images a caller sees; requests for others answer 404, whatever the rule.
+`records.find` decides which images a caller can see; requests for other images return 404 regardless of the rule.
 """
 
 from __future__ import annotations
@@ -40,27 +40,27 @@ class NotAllowed(Forbidden):
 
 
 def is_admin(ctx: Context) -> bool:
-    """Return whether the caller may see and change everybody's images."""
+    """Return whether the caller has the admin role, and so may see and change all images."""
     return has_role(ctx, "admin")
 
 
 def has_role(ctx: Context, role: str) -> bool:
-    """Return whether the token has the role; case does not count, as in other services."""
+    """Return whether the caller has the role, ignoring case like the other services."""
     return role in (str(name).lower() for name in ctx.roles or ())
 
 
 def may(rule: str, ctx: Context, project_id: str | None = None) -> bool:
-    """Return whether the rule lets the caller do this.
+    """Return whether the policy rule allows the caller.
 
-    project_id: where the role must be held, for rules that say so.
+    project_id: the project in which owner and member rules require the role.
     """
     role, where = RULES[rule]
-    there = where == _ANY or (project_id is not None and project_id == ctx.project_id)
-    return is_admin(ctx) or (there and has_role(ctx, role))
+    in_project = where == _ANY or (project_id is not None and project_id == ctx.project_id)
+    return is_admin(ctx) or (in_project and has_role(ctx, role))
 
 
 class Policy:
-    """The rules above, in the form that `http.app` expects."""
+    """The policy enforcer for `RULES`, with the interface that `http.app` expects."""
 
     def allowed(self, rule: str, ctx: Context, target: dict[str, Any]) -> bool:
         return may(rule, ctx, target["project_id"])

@@ -73,10 +73,10 @@ def _show(req: Request) -> dict[str, Any]:
 
 
 def new_row(body: Row, owner: str | None) -> Row:
-    """Return the queued record of a create body. Raises ReadOnly and BadProperty."""
+    """Build the row of a new, queued image from a create request body. Raises ReadOnly or BadProperty."""
     now = clock.utcnow()
-    given = {name: value for name, value in body.items() if name in SETTABLE}
-    properties = {name: value for name, value in body.items() if name not in given and name != "id"}
+    attributes = {name: value for name, value in body.items() if name in SETTABLE}
+    properties = {name: value for name, value in body.items() if name not in attributes and name != "id"}
     for name, value in properties.items():
         if name in READ_ONLY:
             raise ReadOnly(name=name)
@@ -85,7 +85,7 @@ def new_row(body: Row, owner: str | None) -> Row:
     row = {
         **DEFAULTS,
         "owner": owner,
-        **given,
+        **attributes,
         "id": image_id,
         "status": "queued",
         "properties": properties,
@@ -111,17 +111,17 @@ def _create(req: Request) -> Answer:
 
 
 def _insert(connection: Connection, row: Row) -> None:
-    """Add an image. Raises IdTaken."""
+    """Insert an image row. Raises IdTaken if an existing or deleted image has the id."""
     try:
         IMAGES.insert(connection, row)
     except Duplicate as error:
         raise IdTaken(id=row["id"]) from error
-    if DELETED_IMAGES.get(connection, row["id"]):  # asked last: the insert has waited for whoever deletes it just now
+    if DELETED_IMAGES.get(connection, row["id"]):  # checked last: the insert waits for a concurrent delete
         raise IdTaken(id=row["id"])
 
 
 def _store(connection: Connection, row: Row, changes: Row) -> Row:
-    """Write the changes. Raises ChangedMeanwhile when another request changed the record since it was read."""
+    """Update an image and return the new row. Raises ConcurrentUpdate if it changed since it was read."""
     check_bounds(changes)
     changes = stamped(changes)
     if not IMAGES.update(connection, {"id": row["id"], "updated_at": row["updated_at"]}, changes):
@@ -149,7 +149,7 @@ def _delete(req: Request) -> None:
 
 
 def _tasks(req: Request) -> dict[str, Any]:
-    """Return the list of tasks is always empty: nothing is done in the background."""
+    """List an image's tasks. The list is always empty, because the service has no background tasks."""
     return {"tasks": []}
 
 
@@ -174,7 +174,7 @@ NOT_SERVED: tuple[Absent, ...] = (
     Absent("/v2/images/{id}/locations", "the store is not shown"),
     Absent("/v2/cache, /v2/cached_images, /v2/queued_images", "there is no cache to steer"),
 )  # fmt: skip
-"""Parts of Glance's API that this service does not have. Some lists are empty; everything else answers 404."""
+"""Unimplemented parts of Glance's API. Some list requests return an empty list; all others return 404."""
 
 
 class NotServed(NotFound):
@@ -207,28 +207,28 @@ REFUSED = refused_creates(NOT_SERVED, NotServed)
 
 
 def make_context(database: Database, data_dir: Path, limits: Limits = lambda project: {}) -> ImageContext:
-    """Return the context of the image service; creates its tables, and resets uploads that a crash interrupted.
+    """Create the image service's tables, reset uploads interrupted by a crash, and return its context.
 
-    limits: the unified limits of a project, asked at every create and upload.
+    limits: returns a project's unified limits; called for every create and upload.
     """
     open_tables(database, metadata, "images")
     api = ImageContext(database, ImageFiles(data_dir), limits)
     with database.write() as connection:
         IMAGES.update(connection, {"status": "saving"}, {"status": "queued", "size": None})
     with database.read() as connection:
-        api.files.sweep(lambda known: _deleted(connection, known))
+        api.files.sweep(lambda image_ids: _deleted(connection, image_ids))
     return api
 
 
-def _deleted(connection: Connection, known: Sequence[str]) -> list[str]:
-    """Return those of the ids that belonged to deleted images."""
+def _deleted(connection: Connection, image_ids: Sequence[str]) -> list[str]:
+    """Return the subset of the image ids that belong to deleted images."""
     return [
         row["id"]
-        for start in range(0, len(known), 1000)
-        for row in DELETED_IMAGES.find(connection, {"id": known[start : start + 1000]})
+        for start in range(0, len(image_ids), 1000)
+        for row in DELETED_IMAGES.find(connection, {"id": image_ids[start : start + 1000]})
     ]
 
 
 def make_app(api: ImageContext, auth_uri: str = "") -> App:
-    """Return the WSGI callable, to be mounted behind the authenticating middleware."""
+    """Return the image service's WSGI application, to be mounted behind the authentication middleware."""
     return App(HttpService("image", (*OPS, *REFUSED), api, ERROR_FORMAT, policy=Policy(), auth_uri=auth_uri))

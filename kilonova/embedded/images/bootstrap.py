@@ -1,4 +1,4 @@
-"""The images of a new deployment: two empty disks, without an operating system."""
+"""The default images of a new deployment: two empty disks without an operating system."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ STARTERS = (("cirros-0.6.3-x86_64-disk", 112), ("blank-x86_64-disk", 16))
 
 
 def bootstrap(api: ImageContext, *, owner: str) -> None:
-    """Create the first images where they are missing: public and active, owned by the project `owner`."""
+    """Create any missing default images as public, active images of the project `owner`."""
     for name, size in STARTERS:
         with api.database.write() as connection:
             row = next(iter(IMAGES.find(connection, {"name": name, "owner": owner})), None)
@@ -33,16 +33,16 @@ def bootstrap(api: ImageContext, *, owner: str) -> None:
                 }
                 row = new_row(body, owner)
                 IMAGES.insert(connection, row)
-            # Queued is also what an earlier start leaves that stopped half-way.
+            # The image is also queued if an earlier start was interrupted before the upload.
             empty = IMAGES.update(connection, {"id": row["id"], "status": "queued"}, {"status": "saving"})
         if empty:
             fill(api, row, io.BytesIO(empty_qcow2(size * 1024 * 1024)))
 
 
 def empty_qcow2(size: int) -> bytes:
-    """Return an empty disk as a qcow2 file (version 2): header, refcount table, one refcount block, first-level table.
+    """Return the bytes of an empty qcow2 (version 2) image: header, refcount table and block, L1 table.
 
-    size: of the disk in bytes, at most 1 GiB (the first-level table is one cluster).
+    size: virtual size in bytes, at most 1 GiB, because the L1 table is a single cluster.
     """
     cluster = 1 << _CLUSTER_BITS
     per_table = cluster // 8 * cluster  # bytes of disk behind one second-level table

@@ -1,4 +1,4 @@
-"""The operations on an image's bytes: upload and download."""
+"""API handlers for uploading and downloading image data (`/v2/images/{id}/file`)."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ def _download(req: Request) -> Answer:
     if image["status"] != "active":
         return Answer(status=204)
     try:
-        pieces = req.api.files.pieces(image["id"])
+        chunks = req.api.files.pieces(image["id"])
     except FileNotFoundError:
         image_of(req)  # raises ImageNotFound when the image was deleted since it was looked up
         raise
     headers = (("Content-Length", str(image["size"])), ("Content-MD5", image["checksum"]))
-    return Answer(pieces, headers=headers, content_type=_BYTES)
+    return Answer(chunks, headers=headers, content_type=_BYTES)
 
 
 _FILE = "/v2/images/{id}/file"

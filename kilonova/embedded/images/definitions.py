@@ -1,6 +1,7 @@
-"""Definitions of metadata: keys that dashboards offer for flavors, images, servers, volumes and aggregates.
+"""Glance's metadata definitions (metadefs) API: the metadata keys that dashboards offer for resources.
 
-They are built in, and nobody can change them. Horizon's dialogs for metadata need at least one for each type.
+The definitions cover flavors, images, servers, volumes and aggregates, and are built in and read-only. Horizon's
+metadata dialogs need at least one for each resource type.
 """
 
 from __future__ import annotations
@@ -18,21 +19,24 @@ PATH: Final = "/v2/metadefs/namespaces"
 
 @dataclass(frozen=True, slots=True)
 class Key:
-    """A key of metadata. values: those that it can have; empty for any."""
+    """The definition of one metadata key. `values` lists the allowed values; empty allows any."""
 
     title: str
     description: str
     values: tuple[str, ...] = ()
 
     def shown(self) -> dict[str, Any]:
-        """Return the property as Glance has it."""
+        """Return the key as a property in Glance's metadefs format."""
         allowed = {"enum": list(self.values)} if self.values else {}
         return {"title": self.title, "description": self.description, "type": "string", **allowed}
 
 
 @dataclass(frozen=True, slots=True)
 class Namespace:
-    """Keys that belong together. types: the types of resources that have them, each with the prefix of its keys."""
+    """A metadefs namespace: a group of related keys.
+
+    types: maps each resource type that the keys apply to, to its key prefix.
+    """
 
     name: str
     title: str
@@ -87,9 +91,9 @@ class NoSuchNamespace(NotFound):
 
 
 def _association(kind: str, prefix: str) -> dict[str, str]:
-    """Of a server, the keys are for metadata and not for scheduler hints."""
-    found = {"name": kind, "prefix": prefix, "properties_target": "metadata" if kind == SERVER else ""}
-    return {name: value for name, value in found.items() if value}
+    """Return a namespace's resource type association; for servers it targets metadata, not scheduler hints."""
+    association = {"name": kind, "prefix": prefix, "properties_target": "metadata" if kind == SERVER else ""}
+    return {name: value for name, value in association.items() if value}
 
 
 def _view(namespace: Namespace) -> dict[str, Any]:
@@ -100,17 +104,19 @@ def _view(namespace: Namespace) -> dict[str, Any]:
         "visibility": "public",
         "protected": True,
         "owner": "admin",
-        "resource_type_associations": [_association(*one) for one in namespace.types.items()],
+        "resource_type_associations": [_association(*item) for item in namespace.types.items()],
         "self": f"{PATH}/{namespace.name}",
         "schema": "/v2/schemas/metadefs/namespace",
     }
 
 
 def _list(req: Request) -> dict[str, Any]:
-    """Return all of them on one page; `resource_types` selects some."""
-    wanted = {name for value in req.query.get("resource_types", ()) for name in value.split(",")}
+    """List all metadefs namespaces on one page, optionally filtered by `resource_types`."""
+    resource_types = {name for value in req.query.get("resource_types", ()) for name in value.split(",")}
     order = req.query.get("sort_dir", ["asc"])[-1]
-    rows = [_view(one) for one in NAMESPACES if not wanted or wanted & one.types.keys()]
+    rows = [
+        _view(namespace) for namespace in NAMESPACES if not resource_types or resource_types & namespace.types.keys()
+    ]
     return {
         "namespaces": rows[::-1] if order == "desc" else rows,
         "first": PATH,
@@ -119,16 +125,20 @@ def _list(req: Request) -> dict[str, Any]:
 
 
 def _show(req: Request) -> dict[str, Any]:
-    """With its keys, which have the prefix for `resource_type` if the query names one."""
-    found = next((one for one in NAMESPACES if one.name == req.path["name"]), None)
-    if found is None:
+    """Show a metadefs namespace with its properties, prefixed for `resource_type` if the query has one."""
+    namespace = next((candidate for candidate in NAMESPACES if candidate.name == req.path["name"]), None)
+    if namespace is None:
         raise NoSuchNamespace(name=req.path["name"])
-    prefix = found.types.get(req.query.get("resource_type", [""])[-1], "")
-    return _view(found) | {"properties": {prefix + name: key.shown() for name, key in found.keys.items()}}
+    prefix = namespace.types.get(req.query.get("resource_type", [""])[-1], "")
+    return _view(namespace) | {"properties": {prefix + name: key.shown() for name, key in namespace.keys.items()}}
 
 
 def _types(req: Request) -> dict[str, Any]:
-    return {"resource_types": [{"name": name} for name in sorted({name for one in NAMESPACES for name in one.types})]}
+    return {
+        "resource_types": [
+            {"name": name} for name in sorted({name for namespace in NAMESPACES for name in namespace.types})
+        ]
+    }
 
 
 OPS: tuple[Op, ...] = (

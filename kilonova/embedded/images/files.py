@@ -1,4 +1,4 @@
-"""The data of images: one file each, named by the image's id, hashed while it is received."""
+"""The file store for image data: one file per image, named by its id and hashed during the upload."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Source(Protocol):
 
 @dataclass(frozen=True)
 class Stored:
-    """Size, MD5 and SHA-512 (in hex) and first bytes of a received file."""
+    """A received upload in its temporary file: path, first bytes, size, and hex MD5 and SHA-512."""
 
     part: Path
     head: bytes
@@ -46,7 +46,7 @@ class Stored:
 
 
 class ImageFiles:
-    """The directory of the files. Their names are UUIDs, so no request can reach another file."""
+    """The directory of image files. File names must be UUIDs, which prevents path traversal."""
 
     def __init__(self, directory: Path) -> None:
         directory.mkdir(parents=True, exist_ok=True)
@@ -59,24 +59,24 @@ class ImageFiles:
         return self._directory / image_id
 
     def receive(self, image_id: str, source: Source) -> Stored:
-        """Write the source into a temporary file beside the final one; `keep` or `discard` must follow.
+        """Write an upload to a temporary file next to the final one; call `commit` or `discard` afterwards.
 
-        Raises StorageFull and what the source raises; the file is gone then.
+        Raises StorageFull if the disk is full. After any error the temporary file is removed.
         """
-        unique = ids.secret_bytes(16).hex()  # not from a seed: an upload from before a reset may still run
+        unique = ids.secret_bytes(16).hex()  # unseeded: an upload from before a reset may still be running
         part = self.path(image_id).with_suffix(f".{unique}.part")
         md5, sha512, size = hashlib.md5(usedforsecurity=False), hashlib.sha512(), 0
         head = b""
         try:
             with part.open("xb") as out:
-                while piece := source.read(_CHUNK):
-                    md5.update(piece)
-                    sha512.update(piece)
-                    head += piece[: 64 - len(head)]
-                    size += len(piece)
-                    files.append(out, piece)
+                while chunk := source.read(_CHUNK):
+                    md5.update(chunk)
+                    sha512.update(chunk)
+                    head += chunk[: 64 - len(head)]
+                    size += len(chunk)
+                    files.append(out, chunk)
                 out.truncate()
-                os.fsync(out.fileno())  # an active image has its bytes also after a power failure
+                os.fsync(out.fileno())  # an active image's data must survive a power failure
         except BaseException as error:
             part.unlink(missing_ok=True)
             if isinstance(error, OSError) and error.errno in _FULL:
@@ -94,11 +94,11 @@ class ImageFiles:
         stored.part.unlink(missing_ok=True)
 
     def remove(self, image_id: str) -> None:
-        """Delete an image's bytes, if there are any."""
+        """Delete an image's file if it exists."""
         self.path(image_id).unlink(missing_ok=True)
 
     def pieces(self, image_id: str) -> Iterator[bytes]:
-        """Yield the data in pieces. Raises OSError if it is missing.
+        """Return an iterator over an image's data in chunks. Raises OSError if the file is missing.
 
         Opens the file at once, so that a concurrent delete does not break the read.
         """
@@ -106,18 +106,18 @@ class ImageFiles:
 
         def read() -> Iterator[bytes]:
             with file:
-                while piece := file.read(_CHUNK):
-                    yield piece
+                while chunk := file.read(_CHUNK):
+                    yield chunk
 
         return read()
 
     def sweep(self, deleted: Callable[[Sequence[str]], Iterable[str]]) -> None:
-        """Delete files that a crash left: temporary ones, and those of deleted images.
+        """Delete files left behind by a crash: temporary files and the files of deleted images.
 
-        deleted: selects their ids from many.
+        deleted: takes a list of image ids and returns the ids of deleted images.
         """
         for part in self._directory.glob("*.part"):
             part.unlink(missing_ok=True)
-        known = [path.name for path in self._directory.iterdir() if _ID.fullmatch(path.name)]
-        for image_id in deleted(known):
+        image_ids = [path.name for path in self._directory.iterdir() if _ID.fullmatch(path.name)]
+        for image_id in deleted(image_ids):
             self.remove(image_id)

@@ -1,4 +1,4 @@
-"""Filters of the list of images: query arguments as conditions of a search."""
+"""Parsing of the image list's query parameters into search conditions."""
 
 from __future__ import annotations
 
@@ -27,21 +27,21 @@ class TooManyFilters(Invalid):
 
 
 def conditions(query: Query) -> tuple[Condition, ...]:
-    """Return the conditions of a query.
+    """Convert the query parameters of an image list to search conditions.
 
-    Hidden images are left out unless it asks for them. Raises BadQuery and TooManyFilters.
+    Hidden images are excluded unless the query has `os_hidden=true`. Raises BadQuery or TooManyFilters.
     """
-    found = [_flag("os_hidden", query.get("os_hidden", ["false"])[-1])]
-    found += [
+    parsed = [_flag("os_hidden", query.get("os_hidden", ["false"])[-1])]
+    parsed += [
         _FILTERS.get(name, _property)(name, text)
         for name, values in query.items()
         if name not in _NOT_FILTERS
         for text in values
     ]
-    values = sum(len(condition.operands[0]) for condition in found if condition.compare == "in")
-    if len(found) > _MAX_CONDITIONS or values > _MAX_VALUES:
+    values = sum(len(condition.operands[0]) for condition in parsed if condition.compare == "in")
+    if len(parsed) > _MAX_CONDITIONS or values > _MAX_VALUES:
         raise TooManyFilters
-    return tuple(found)
+    return tuple(parsed)
 
 
 def _same(name: str, text: str) -> Condition:
@@ -63,14 +63,14 @@ def _flag(name: str, text: str) -> Condition:
 
 
 def whole(name: str, text: str) -> int:
-    """Return a number from 0 that 64 bits hold. Raises BadQuery."""
+    """Parse a non-negative integer that fits in 64 bits. Raises BadQuery otherwise."""
     if not (text.isascii() and text.isdigit() and len(text) < 19):
         raise BadQuery(name=name, value=text)
     return int(text)
 
 
 def _number(name: str, text: str) -> Condition:
-    """`size`, and `size_min` and `size_max`, which both include the number."""
+    """Parse a numeric filter such as `size`, or its inclusive bounds `size_min` and `size_max`."""
     column, value = name.removesuffix("_min").removesuffix("_max"), whole(name, text)
     if name.endswith("_max"):
         return Condition(column, "lt", (value + 1,))
@@ -78,7 +78,7 @@ def _number(name: str, text: str) -> Condition:
 
 
 def _text(name: str, text: str) -> Condition:
-    """`x`, `eq:x` or `in:x,"y, z"`."""
+    """Parse a text filter of the form `x`, `eq:x` or `in:x,"y, z"`."""
     word, colon, rest = text.partition(":")
     if colon and word == "in":
         try:
@@ -92,7 +92,10 @@ def _text(name: str, text: str) -> Condition:
 
 
 def _time(name: str, text: str) -> Condition:
-    """`gt:2026-01-31T12:00:00Z`. Seconds count, since an image shows no fractions of them."""
+    """Parse a time filter such as `gt:2026-01-31T12:00:00Z`.
+
+    It compares whole seconds, because the API shows no fractions.
+    """
     word, _, stamp = text.partition(":")
     if word not in _TIMES:
         word, stamp = "eq", text
@@ -102,10 +105,10 @@ def _time(name: str, text: str) -> Condition:
     except (ValueError, OverflowError):
         raise BadQuery(name=name, value=text) from None
     compare, operands = _TIMES[word]
-    return Condition(name, compare, tuple((second, following)[place] for place in operands))
+    return Condition(name, compare, tuple((second, following)[index] for index in operands))
 
 
-# word: comparison, and what with: 0 is the second that is given, 1 the one that follows
+# operator: (comparison, operands), where operand 0 is the given second and 1 is the next second
 _TIMES: dict[str, tuple[str, tuple[int, ...]]] = {
     "gt": ("gte", (1,)), "gte": ("gte", (0,)), "lt": ("lt", (0,)), "lte": ("lt", (1,)), "eq": ("within", (0, 1)),
     "neq": ("outside", (0, 1)),
@@ -117,4 +120,4 @@ _FILTERS: dict[str, Callable[[str, str], Condition]] = {
     **dict.fromkeys(("owner", "checksum", "os_hash_algo", "os_hash_value"), _same),
     **{name + suffix: _number for name in _NUMBERS for suffix in ("", "_min", "_max")},
 }  # fmt: skip
-"""The function that reads the value of each filter; other names are those of free properties."""
+"""The parser of each filter; any other parameter filters on a custom image property."""

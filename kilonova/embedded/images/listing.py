@@ -1,4 +1,4 @@
-"""The list of images: the search that a query asks for, and the page with its links. `search` has the SQL."""
+"""The handler of `GET /v2/images`: query parsing and pagination links. The SQL is in `search`."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ _STATUSES = ("accepted", "pending", "rejected")
 
 
 def list_images(req: Request) -> dict[str, Any]:
-    """One page of the images that the caller sees and the query asks for."""
+    """List one page of the images that are visible to the caller and match the query."""
     query = req.query
-    limit, wanted = _limit(query), _one_of(query, "visibility", (*VISIBILITIES, "all"))
+    limit, visibility = _limit(query), _one_of(query, "visibility", (*VISIBILITIES, "all"))
     status = _one_of(query, "member_status", (*_STATUSES, "all")) or "accepted"
     with req.api.database.read() as connection:
         rows = page(
             connection,
             Search(
                 project=req.ctx.project_id,
-                sources=_sources(req, wanted),
+                sources=_sources(req, visibility),
                 conditions=conditions(query),
                 order=_order(query),
                 limit=limit + 1,
@@ -38,11 +38,15 @@ def list_images(req: Request) -> dict[str, Any]:
                 marker=_marker(connection, req),
             ),
         )
-    rest = [(name, value) for name, values in query.items() if name != "marker" for value in values]
-    answer = {"images": [shown(req, row) for row in rows[:limit]], "first": _link(rest), "schema": "/v2/schemas/images"}
+    link_params = [(name, value) for name, values in query.items() if name != "marker" for value in values]
+    response = {
+        "images": [shown(req, row) for row in rows[:limit]],
+        "first": _link(link_params),
+        "schema": "/v2/schemas/images",
+    }
     if limit and len(rows) > limit:
-        answer["next"] = _link([*rest, ("marker", rows[limit - 1]["id"])])
-    return answer
+        response["next"] = _link([*link_params, ("marker", rows[limit - 1]["id"])])
+    return response
 
 
 def _link(query: list[tuple[str, str]]) -> str:
@@ -50,7 +54,7 @@ def _link(query: list[tuple[str, str]]) -> str:
 
 
 def _one_of(query: Query, name: str, allowed: tuple[str, ...]) -> str | None:
-    """Return the last value of a parameter, None where it is not given."""
+    """Return a query parameter's last value, or None if it is absent. Raises BadQuery if it is not allowed."""
     if name not in query:
         return None
     value = query[name][-1]
@@ -75,7 +79,10 @@ def _marker(connection: Connection, req: Request) -> Row | None:
 
 
 def _order(query: Query) -> tuple[tuple[str, bool], ...]:
-    """(column, descending): as asked, then by time and id in the direction of the first."""
+    """Return the sort keys as (column, descending): the requested keys, then `created_at` and `id`.
+
+    The two added keys take the direction of the first key.
+    """
     if "sort" in query:
         if "sort_key" in query or "sort_dir" in query:
             raise BadQuery(name="sort", value="together with sort_key or sort_dir")
@@ -96,18 +103,18 @@ def _order(query: Query) -> tuple[tuple[str, bool], ...]:
     return tuple(order.items())
 
 
-def _sources(req: Request, wanted: str | None) -> tuple[Source, ...]:
-    """Return the groups of images with the wanted visibility that the caller sees.
+def _sources(req: Request, requested: str | None) -> tuple[Source, ...]:
+    """Return the (visibility, owner filter) groups that the caller may list for the requested visibility.
 
-    Those of the community are shown to other projects only when they are asked for.
+    Community images of other projects are included only on explicit request.
     """
-    found: list[Source] = []
-    for visibility in VISIBILITIES if wanted in (None, "all") else (wanted,):
-        open_to_all = visibility == "public" or (visibility == "community" and wanted is not None)
+    sources: list[Source] = []
+    for visibility in VISIBILITIES if requested in (None, "all") else (requested,):
+        open_to_all = visibility == "public" or (visibility == "community" and requested is not None)
         if open_to_all or (is_admin(req.ctx) and visibility != "community"):
-            found.append((visibility, Whose.ALL))
+            sources.append((visibility, Whose.ALL))
         elif req.ctx.project_id is not None:
-            found.append((visibility, Whose.OWN))
+            sources.append((visibility, Whose.OWN))
             if visibility == "shared":
-                found.append((visibility, Whose.SHARED_WITH))
-    return tuple(found)
+                sources.append((visibility, Whose.SHARED_WITH))
+    return tuple(sources)

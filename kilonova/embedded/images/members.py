@@ -1,4 +1,4 @@
-"""Members of shared images: the projects that see them, and whether these accepted them."""
+"""The image members API: sharing an image with other projects, which accept or reject it."""
 
 from __future__ import annotations
 
@@ -54,11 +54,11 @@ def _list(req: Request) -> dict[str, Any]:
 
 
 def _show(req: Request) -> dict[str, Any]:
-    found = [row for row in _list(req)["members"] if row["member_id"] == req.path["member"]]
-    if not found:
+    members = [row for row in _list(req)["members"] if row["member_id"] == req.path["member"]]
+    if not members:
         raise MemberNotFound(member=req.path["member"], image=req.path["id"])
-    shown: dict[str, Any] = found[0]
-    return shown
+    member: dict[str, Any] = members[0]
+    return member
 
 
 def _add(req: Request) -> dict[str, Any]:
@@ -71,7 +71,7 @@ def _add(req: Request) -> dict[str, Any]:
         "updated_at": now,
     }
     with req.api.database.write() as connection:
-        # Changes nothing, and keeps the image from others who add members until these are counted.
+        # A no-op update that locks the image, so that concurrent requests cannot exceed the member limit.
         if not IMAGES.update(connection, {"id": image_id, "visibility": "shared"}, {"visibility": "shared"}):
             raise NotShared
         MEMBERS.insert(connection, row)
@@ -83,12 +83,12 @@ def _add(req: Request) -> dict[str, Any]:
 
 def _update(req: Request) -> dict[str, Any]:
     with req.api.database.write() as connection:
-        found = MEMBERS.find(connection, _key(req))
-        if not found:
+        members = MEMBERS.find(connection, _key(req))
+        if not members:
             raise MemberNotFound(member=req.path["member"], image=req.path["id"])
         changes = stamped({"status": req.body["status"]})
         MEMBERS.update(connection, _key(req), changes)
-    return _view({**found[0], **changes})
+    return _view({**members[0], **changes})
 
 
 def _remove(req: Request) -> None:

@@ -13,7 +13,7 @@ from kilonova.http.validate import Body
 V20, V21 = "application/openstack-images-v2.0-json-patch", "application/openstack-images-v2.1-json-patch"
 _OPERATIONS = ("add", "replace", "remove")
 CHECKS = {name: Body(kind, None) for name, kind in SETTABLE.items()}
-"""The check of each attribute's value."""
+"""The validator of each settable image attribute."""
 
 
 class BadPatch(Invalid):
@@ -38,10 +38,10 @@ class FormatFixed(Forbidden):
 
 
 def apply(row: Row, media_type: str, patch: Any) -> Row:
-    """Return the columns that the patch changes, with their new values.
+    """Evaluate a JSON patch against an image row and return the changed columns; the row is not modified.
 
-    Raises PatchType, BadPatch, ReadOnly, NoSuchProperty (a property that is not there), and the refusals of the
-    attributes' own rules. Nothing is changed unless everything can be.
+    Raises PatchMediaTypeUnsupported, BadPatch, ReadOnly, PropertyNotFound or an attribute's validation error if any
+    operation fails.
     """
     changes: Row = {"properties": dict(row["properties"])}
     for operation, name, value in _entries(media_type, patch):
@@ -68,10 +68,10 @@ def _entry(media_type: str, entry: Any) -> tuple[str, str, Any]:
     if media_type == V21:
         operation, path = entry.get("op"), entry.get("path")
     else:
-        found = [word for word in _OPERATIONS if word in entry]
-        if len(found) != 1:
+        operations = [word for word in _OPERATIONS if word in entry]
+        if len(operations) != 1:
             raise BadPatch(why="an operation must have exactly one of add, replace and remove")
-        operation, path = found[0], entry[found[0]]
+        operation, path = operations[0], entry[operations[0]]
     if operation not in _OPERATIONS:
         raise BadPatch(why=f"{operation!r} is not one of add, replace and remove")
     if operation != "remove" and "value" not in entry:

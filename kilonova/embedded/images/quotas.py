@@ -1,7 +1,8 @@
-"""Quotas for images and their bytes, by Glance's unified limits. Parallel requests cannot exceed them together.
+"""Quotas on image count, total size and concurrent uploads, using Glance's unified limits.
 
-The identity service has the limits. Usage is counted in the transaction that adds to it, under a lock on the project.
-During an upload, an image counts with its `size`: the bytes that have been claimed for it so far.
+The limits are stored in the identity service. Usage is counted in the transaction that adds to it, under a lock on the
+project, so concurrent requests cannot exceed a limit together. During an upload, an image's `size` is the number of
+bytes reserved for it so far.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ UNLIMITED = -1
 _ANY_NUMBER = 2**63 - 1  # the largest size that a record can have
 COUNT, SIZE, UPLOADING = "image_count_total", "image_size_total", "image_count_uploading"
 _MIB = 1024 * 1024
-# name: (limit where the identity service has none, what it counts in, what that is called)
+# name: (default limit, size of the limit's unit, unit name for error messages)
 _NAMES = {
     COUNT: (1000, 1, "images"),
     SIZE: (100 * 1024, _MIB, "MiB of images"),
@@ -49,20 +50,21 @@ class OverLimit(KilonovaError):
 
 @dataclass(frozen=True, slots=True)
 class Quota:
-    """The limits of a project by name; a caller without a project has none."""
+    """A project's image limits by name; unlimited for a caller without a project."""
 
     project: str | None
     limits: Mapping[str, int]
 
 
 def quota_of(req: Request) -> Quota:
-    """The limits of the caller's project: as in Glance, they apply whoever owns the image.
+    """Fetch the limits of the caller's project, which apply regardless of the image's owner, as in Glance.
 
-    Asks the identity service, so never in a transaction. Raises Unavailable when it does not answer.
+    This calls the identity service, so never use it in a transaction. Raises Unavailable if that service is
+    unreachable.
     """
     project = req.ctx.project_id
-    given = req.api.limits(project) if project is not None else dict.fromkeys(DEFAULTS, UNLIMITED)
-    return Quota(project, {name: given.get(name, default) for name, default in DEFAULTS.items()})
+    limits = req.api.limits(project) if project is not None else dict.fromkeys(DEFAULTS, UNLIMITED)
+    return Quota(project, {name: limits.get(name, default) for name, default in DEFAULTS.items()})
 
 
 def _used(connection: Connection, project: str | None) -> dict[str, int]:
@@ -76,9 +78,10 @@ def _lock(connection: Connection, project: str) -> None:
 
 
 def left(connection: Connection, quota: Quota) -> dict[str, int]:
-    """The images, bytes and uploads that the project may still add. Other requests wait until the transaction ends.
+    """Lock the project's quota and return its remaining images, bytes and uploads.
 
-    Raises Duplicate when another request was the first of the project (see `store.transact`).
+    The lock is held until the transaction ends. Raises Duplicate if a concurrent request created the project's lock row
+    first; `store.transact` then retries.
     """
     if quota.project is None:
         return dict.fromkeys(DEFAULTS, _ANY_NUMBER)
@@ -90,16 +93,19 @@ def left(connection: Connection, quota: Quota) -> dict[str, int]:
     }
 
 
-def check(connection: Connection, quota: Quota, asked: Mapping[str, int]) -> None:
-    """Raises OverLimit when the project may not add so many of each, and Duplicate as `left` does."""
+def check(connection: Connection, quota: Quota, requested: Mapping[str, int]) -> None:
+    """Raise OverLimit if adding the requested amounts would exceed the project's quota.
+
+    Raises Duplicate if a concurrent request created the project's lock row first.
+    """
     free = left(connection, quota)
-    for name, more in asked.items():
-        if more > free[name]:
+    for name, amount in requested.items():
+        if amount > free[name]:
             raise exceeded(connection, quota, name)
 
 
 def exceeded(connection: Connection, quota: Quota, name: str) -> OverLimit:
-    """Return the error, with the current usage."""
+    """Build the OverLimit error for the limit `name`, with the project's current usage."""
     _, unit, what = _NAMES[name]
     used = _used(connection, quota.project)[name] // unit
     return OverLimit(name=name, what=what, project=quota.project, limit=quota.limits[name], used=used)

@@ -1,4 +1,4 @@
-"""Image records: their attributes, their representation, and the callers who see them."""
+"""Image records: their attributes, validation, API representation and visibility to callers."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ CONTAINER_FORMATS = (None, "ami", "ari", "aki", "bare", "ovf", "ova", "docker", 
 
 MAX_PROPERTIES, MAX_TAGS, MAX_MEMBERS = 128, 128, 128  # of one image; Glance's defaults
 MAX_PROPERTY_TEXT = 65536
-"""Characters of all names and values of an image's free properties together. Lists read them for each image."""
+"""Maximum total characters in the names and values of an image's custom properties, which every list reads."""
 
 _SIZE = Int(0, 2147483647, strict=True)
 _NO_NULL = r"^[^\x00]*$"
@@ -37,7 +37,7 @@ def _moment(name: str) -> Getter:
 
 
 def _path(end: str) -> Getter:
-    """Show a path below the service's prefix, as Glance does."""
+    """Return a getter for an image's URL path plus `end`, relative to the service's prefix as in Glance."""
     return lambda row, req: f"/v2/images/{row['id']}{end}"
 
 
@@ -66,7 +66,7 @@ ATTRIBUTES = (
     Attribute("schema", column="", default="/v2/schemas/image"),
     *(Attribute(name, column="", at={}) for name in ("direct_url", "locations", "stores")),
 )
-"""What an image has; beside these, clients may set any property whose value is a string."""
+"""The standard attributes of an image. Clients may also set custom properties with string values."""
 SETTABLE = {attribute.name: attribute.type for attribute in ATTRIBUTES if attribute.type is not None}
 READ_ONLY = tuple(attribute.name for attribute in ATTRIBUTES if attribute.type is None)
 DEFAULTS: Row = {attribute.stored: attribute.default for attribute in ATTRIBUTES if attribute.stored}
@@ -100,12 +100,12 @@ class TooMany(KilonovaError):
 
 
 Limits = Callable[[str], Mapping[str, int]]
-"""Gets the unified limits of a project by name."""
+"""A function that takes a project id and returns its unified limits by name."""
 
 
 @dataclass(frozen=True)
 class ImageContext:
-    """The parts of the image service that every request uses."""
+    """The image service's shared dependencies: database, file store and source of limits."""
 
     database: Database
     files: ImageFiles
@@ -118,12 +118,12 @@ Request = op.Request[ImageContext, Any]
 
 
 def owns(ctx: Context, row: Row) -> bool:
-    """Return whether the image belongs to the caller's project; to administrators all do."""
+    """Return whether the caller's project owns the image, or the caller is an administrator."""
     return is_admin(ctx) or (row["owner"] is not None and row["owner"] == ctx.project_id)
 
 
 def find(connection: Connection, ctx: Context, image_id: str) -> Row:
-    """Return the record, if the caller may see it. Raises ImageNotFound."""
+    """Return an image's row. Raises ImageNotFound if it does not exist or the caller may not see it."""
     row = IMAGES.get(connection, image_id) if may("get_image", ctx) else None
     if row is None or not (owns(ctx, row) or _shown_to(connection, ctx.project_id, row)):
         raise ImageNotFound(id=image_id)
@@ -131,16 +131,16 @@ def find(connection: Connection, ctx: Context, image_id: str) -> Row:
 
 
 def _shown_to(connection: Connection, project: str | None, row: Row) -> bool:
-    """Return whether a project that does not own the image sees it; a member does whether it took the image or not."""
+    """Return whether a project other than the owner can see the image, regardless of its member status."""
     if row["visibility"] == "shared" and project is not None:
         return bool(MEMBERS.find(connection, {"image_id": row["id"], "member_id": project}))
     return row["visibility"] in ("public", "community")
 
 
 def image_of(req: Request) -> Row:
-    """The image of the path, for operations on one. `project_id` is its owner, as the policy asks for it.
+    """Load the image in the URL path as a policy target, with its owner as `project_id`.
 
-    Raises ImageNotFound, also for an image that the caller may not see.
+    Raises ImageNotFound if it does not exist or the caller may not see it.
     """
     with req.api.database.read() as connection:
         row = find(connection, req.ctx, req.path["id"])
@@ -148,7 +148,7 @@ def image_of(req: Request) -> Row:
 
 
 def current(connection: Connection, req: Request) -> Row:
-    """Return the image of the path as it is in this transaction. Raises ImageNotFound when it was deleted since."""
+    """Reload the request's image in this transaction. Raises ImageNotFound if it has been deleted."""
     row = IMAGES.get(connection, req.target["id"])
     if row is None:
         raise ImageNotFound(id=req.target["id"])
@@ -156,7 +156,7 @@ def current(connection: Connection, req: Request) -> Row:
 
 
 def check_allowed(req: Request, changes: Mapping[str, Any], row: Mapping[str, Any]) -> None:
-    """Refuse what only administrators may set: the public, and another owner."""
+    """Reject changes that only administrators may make: making an image public or changing its owner."""
     if changes.get("visibility") == "public" and row.get("visibility") != "public":
         req.authorize("publicize_image")
     if not is_admin(req.ctx) and "owner" in changes and changes["owner"] != row.get("owner", req.ctx.project_id):
@@ -164,7 +164,7 @@ def check_allowed(req: Request, changes: Mapping[str, Any], row: Mapping[str, An
 
 
 def check_bounds(values: Row) -> None:
-    """Refuse more tags and properties than an image can have. Raises TooMany."""
+    """Raise LimitExceeded if an image would have too many tags, properties or property characters."""
     properties = values.get("properties", {})
     text = sum(len(name) + len(value) for name, value in properties.items())
     for what, count, limit in (
@@ -177,7 +177,7 @@ def check_bounds(values: Row) -> None:
 
 
 def check_property(name: str, value: Any) -> None:
-    """Refuse a free property that cannot be kept, or that Glance reserves for itself."""
+    """Raise ReadOnly for a property name that Glance reserves, or BadProperty for an invalid property."""
     if name.startswith("os_glance"):
         raise ReadOnly(name=name)
     if not 0 < len(name) <= 255 or not isinstance(value, str) or "\0" in name + value:
@@ -185,10 +185,10 @@ def check_property(name: str, value: Any) -> None:
 
 
 def stamped(changes: Row) -> Row:
-    """Return the changes with the time of the change."""
+    """Return a copy of the changes with `updated_at` set to now."""
     return {**changes, "updated_at": clock.utcnow()}
 
 
 def shown(req: Request, row: Row) -> Row:
-    """The flat object that clients see."""
+    """Return an image's API representation, with its custom properties as top-level keys."""
     return {**row["properties"], **VIEW.one(row, req)}

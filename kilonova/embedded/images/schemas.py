@@ -1,4 +1,4 @@
-"""JSON schemas from which clients learn the attributes of images, members and namespaces of metadata definitions.
+"""The JSON schemas served under `/v2/schemas` for images, members and metadefs namespaces.
 
 The schema of images is derived from the declared attributes.
 """

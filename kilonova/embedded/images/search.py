@@ -1,9 +1,9 @@
-"""Lists of images in SQL.
+"""SQL queries for paginated image lists.
 
-A page is read from several sources, each a range of an index in the order of time: all public images, the project's own
-private ones, those that others share with it, and so on. So a list by time reads about as many rows as it answers,
-however many images other projects keep. Another order reads every image that the caller sees. Filters on tags and free
-properties read the documents of the images that the other filters leave.
+A page is merged from several sources, each an index range sorted by creation time: all public images, the project's own
+private images, images shared with it, and so on. A list sorted by time therefore reads about as many rows as it
+returns, however many images other projects have. Any other order reads every image visible to the caller. Filters on
+tags and custom properties read the JSON columns of the images that pass the other filters.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ _COMPARISONS: dict[str, Callable[..., Any]] = {
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """A condition on images: a column, one of the comparisons above, and its operands."""
+    """A filter on images: a column, a comparison named in `_COMPARISONS`, and its operands."""
 
     column: str
     compare: str
@@ -47,7 +47,7 @@ class Condition:
 
 
 class Whose(Enum):
-    """The owners of a source's images, relative to the project that asks."""
+    """A filter on image ownership, relative to the requesting project."""
 
     ALL = "all"
     OWN = "the project's own"
@@ -55,13 +55,16 @@ class Whose(Enum):
 
 
 Source = tuple[str, Whose]
-"""A visibility, and the owners of the images."""
+"""A group of images that one index range holds: a visibility and an owner filter."""
 
 
 @dataclass(frozen=True, slots=True)
 class Search:
-    """One page. sources: no image is in two of them. member_statuses: of the memberships that count. marker: the image
-    before the page."""
+    """The parameters of a query for one page of images.
+
+    sources: disjoint groups of images to read. member_statuses: the membership statuses for which shared images are
+    listed. marker: the last image of the previous page.
+    """
 
     project: str | None
     sources: tuple[Source, ...]
@@ -73,7 +76,7 @@ class Search:
 
 
 def page(connection: Connection, search: Search) -> list[Row]:
-    """Return the images of the page in their order."""
+    """Return one page of the images that match the search, in sort order."""
     if not search.sources:
         return []
     params: dict[str, Any] = {
@@ -82,7 +85,7 @@ def page(connection: Connection, search: Search) -> list[Row]:
         "member_statuses": list(search.member_statuses),
     }
     for index, condition in enumerate(search.conditions):
-        params |= {f"operand_{index}_{place}": value for place, value in enumerate(condition.operands)}
+        params |= {f"operand_{index}_{position}": value for position, value in enumerate(condition.operands)}
     nulls: tuple[bool, ...] | None = None
     if search.marker is not None:
         values = [search.marker[name] for name, _ in search.order]
@@ -106,27 +109,27 @@ def _statement(
     parts = [_first(_range(*source).where(*where), _images.c, order) for source in sources]
     if len(parts) == 1:
         return parts[0]
-    found = sa.union_all(*(sa.select(part.subquery()) for part in parts)).subquery()
-    return _first(sa.select(found), found.c, order)
+    merged = sa.union_all(*(sa.select(part.subquery()) for part in parts)).subquery()
+    return _first(sa.select(merged), merged.c, order)
 
 
 def _first(statement: sa.Select[Any], columns: Any, order: paging.Keys) -> sa.Select[Any]:
     return paging.ordered(statement, columns, order).limit(sa.bindparam("limit", type_=sa.Integer))
 
 
-def _range(visibility: str, whose: Whose) -> sa.Select[Any]:
+def _range(visibility: str, owner_filter: Whose) -> sa.Select[Any]:
     images = sa.select(_images)
-    if whose is Whose.SHARED_WITH:
+    if owner_filter is Whose.SHARED_WITH:
         statuses = sa.bindparam("member_statuses", type_=sa.String, expanding=True)
         return images.join(_members, _members.c.image_id == _images.c.id).where(
             _members.c.member_id == _project,
             _members.c.status.in_(statuses),
             sa.or_(_images.c.owner.is_(None), _images.c.owner != _project),
-            # An expression in place of the column, so that no database begins with all images that are shared.
+            # Wrapped in an expression, so that the query planner does not start by scanning all shared images.
             sa.func.coalesce(_images.c.visibility, "") == visibility,
         )
     images = images.where(_images.c.visibility == visibility)
-    return images.where(_images.c.owner == _project) if whose is Whose.OWN else images
+    return images.where(_images.c.owner == _project) if owner_filter is Whose.OWN else images
 
 
 def _condition(index: int, column: str, compare: str, operands: int) -> sa.ColumnElement[bool]:
@@ -134,10 +137,11 @@ def _condition(index: int, column: str, compare: str, operands: int) -> sa.Colum
     if isinstance(kind, sa.Integer):
         kind = sa.BigInteger()  # a number may be larger than the column holds
     values = [
-        sa.bindparam(f"operand_{index}_{place}", type_=kind, expanding=compare == "in") for place in range(operands)
+        sa.bindparam(f"operand_{index}_{position}", type_=kind, expanding=compare == "in")
+        for position in range(operands)
     ]
-    found: sa.ColumnElement[bool] = _COMPARISONS[compare](_images.c[column], *values)
-    return found
+    clause: sa.ColumnElement[bool] = _COMPARISONS[compare](_images.c[column], *values)
+    return clause
 
 
 def _marker(order: paging.Keys, nulls: Sequence[bool]) -> list[Any]:

@@ -1,4 +1,4 @@
-"""Tables of the image service. The data of images is in files (see `files`)."""
+"""Database tables of the image service. The image data itself is stored in files."""
 
 from __future__ import annotations
 
@@ -47,12 +47,12 @@ DELETED_IMAGES = Rows(
         sa.Column("deleted_at", Timestamp, nullable=False),
     )
 )
-"""Ids that no new image may have: a client that still uses one would get another project's data."""
+"""Ids of deleted images, which are never reused: a client that still uses one would get another project's data."""
 
 PROJECTS = Rows(
     sa.Table("projects", metadata, sa.Column("id", sa.String(255), primary_key=True)),
 )
-"""One row for each project that has made an image, locked while its images are counted (see `quotas`)."""
+"""One row for each project that has created an image, locked while its images are counted (see `quotas`)."""
 
 MEMBERS = Rows(
     sa.Table(

@@ -17,9 +17,9 @@ from kilonova.embedded.store import Row, transact
 from kilonova.sql.connection import Connection
 
 _CLAIM = 4 * 1024 * 1024
-"""Bytes that an upload of unknown length claims at a time.
+"""Bytes of quota that an upload of unknown length claims at a time.
 
-After as many, each upload checks that its image still exists.
+Every upload also checks at this interval that its image still exists.
 """
 _WITHOUT_SIGNATURE = ("ami", "aki", "ari", "ploop")
 
@@ -46,9 +46,10 @@ class DeletedMeanwhile(Gone):
 
 
 class Upload:
-    """The data of one upload, as a stream that claims quota before it reads.
+    """A readable stream of uploaded image data that claims quota before reading.
 
-    expected: the length, where the request has it. The stream ends there: some WSGI servers do not end their input.
+    expected: the request's Content-Length, if any. Reading stops there, because some WSGI servers never signal the end
+    of their input.
     """
 
     def __init__(self, api: ImageContext, quota: Quota, image_id: str, source: Source, expected: int | None) -> None:
@@ -57,9 +58,9 @@ class Upload:
         self._taken = self._claimed = 0
 
     def begin(self) -> Row:
-        """Make the image `saving`, and claim its bytes where their number is known; answers its record.
+        """Set the image to `saving`, claim quota for its size if known, and return its row.
 
-        Raises ImageNotFound, FormatsMissing, NotQueued and OverLimit.
+        Raises ImageNotFound, FormatsMissing, NotQueued or OverLimit.
         """
         return transact(self._api.database, self._begin)
 
@@ -78,20 +79,20 @@ class Upload:
         return row
 
     def read(self, size: int, /) -> bytes:
-        """Return the next bytes. Raises OverLimit when the limit leaves no room for them, and DeletedMeanwhile."""
+        """Read up to `size` bytes. Raises OverLimit if they exceed the quota, or DeletedDuringUpload."""
         if self._taken == self.expected:
             return b""
         if self._taken == self._claimed:
             self._claimed += transact(self._api.database, self._claim)
-        piece = self._source.read(min(size, self._claimed - self._taken) or 1)
-        self._taken += len(piece)
+        chunk = self._source.read(min(size, self._claimed - self._taken) or 1)
+        self._taken += len(chunk)
         if self._taken > self._claimed:
             with self._api.database.read() as connection:
                 raise quotas.exceeded(connection, self._quota, quotas.SIZE)
-        return piece
+        return chunk
 
     def _claim(self, connection: Connection) -> int:
-        """Return the number of bytes that may be read next; 0 when the quota is used up."""
+        """Claim more quota and return the number of bytes that may be read next; 0 if the quota is used up."""
         row = IMAGES.get(connection, self._id)
         if row is None or row["status"] != "saving":
             raise DeletedMeanwhile(id=self._id)
@@ -103,9 +104,9 @@ class Upload:
 
 
 def fill(api: ImageContext, row: Row, source: Source, expected: int | None = None) -> None:
-    """Store the data of an image that is `saving`, and make it active. After a failure the image is queued again.
+    """Store the data of a `saving` image and set it to `active`; on failure, reset it to `queued`.
 
-    Raises Truncated, FormatMismatch, DeletedMeanwhile, StorageFull and what the source raises.
+    Raises Truncated, FormatMismatch, DeletedDuringUpload, StorageFull, or any error from reading `source`.
     """
     image_id = row["id"]
     try:
@@ -141,18 +142,21 @@ def fill(api: ImageContext, row: Row, source: Source, expected: int | None = Non
 
 
 def _check(row: Row, stored: Stored, expected: int | None) -> None:
-    """As in Glance, a raw image may hold anything, and the content of a container is not examined."""
+    """Raise Truncated or FormatMismatch unless the upload has the expected size and declared disk format.
+
+    As in Glance, a raw image may hold anything, and the content of a container is not inspected.
+    """
     if expected is not None and stored.size != expected:
         raise Truncated(expected=expected, size=stored.size)
     declared = row["disk_format"]
     if row["container_format"] == "bare" and declared != "raw":
-        found = checks.detect_format(stored.part)
-        if found != ("raw" if declared in _WITHOUT_SIGNATURE else declared):
-            raise FormatMismatch(declared=declared, found=found)
+        detected = checks.detect_format(stored.part)
+        if detected != ("raw" if declared in _WITHOUT_SIGNATURE else declared):
+            raise FormatMismatch(declared=declared, found=detected)
 
 
 def _virtual_size(disk_format: str, head: bytes, size: int) -> int | None:
-    """Return the size of the disk in the image, where it is known: a qcow2 header has it in bytes 24 to 31."""
+    """Return the image's virtual disk size, or None if unknown. A qcow2 header has it in bytes 24 to 31."""
     if disk_format == "qcow2" and head[:4] == b"QFI\xfb" and len(head) >= 32:
         return int.from_bytes(head[24:32]) & (2**63 - 1)
     return size if disk_format in ("raw", "iso") else None

@@ -1,0 +1,1 @@
+"""The embedded network service, with Neutron's v2.0 API."""

@@ -1,7 +1,7 @@
-"""IP address management: allocation pools of subnets, and the choice of addresses for ports.
+"""IP address management (IPAM): allocation pools of subnets, and the allocation of addresses to ports.
 
-The cost does not grow with the network: each subnet stores the place where its last search ended, and the next search
-begins there. The subnets' rows are locked meanwhile, and (subnet, address) is unique.
+The cost does not grow with the network: each subnet stores a cursor where its last search ended, and the next search
+starts there. The subnet rows are locked during the search, and (subnet, address) is unique.
 """
 
 from __future__ import annotations
@@ -46,7 +46,10 @@ def key_of(address: str | Address | int) -> str:
 
 
 def usable(network: Network) -> tuple[int, int]:
-    """First and last address that a host may have (IPv4: not the network's nor broadcast; IPv6: not the first)."""
+    """Return a CIDR's first and last host address as integers.
+
+    This excludes the network address and, for IPv4, the broadcast address.
+    """
     first, last = int(network.network_address), int(network.broadcast_address)
     if network.prefixlen >= network.max_prefixlen - 1:
         return first, last
@@ -54,7 +57,7 @@ def usable(network: Network) -> tuple[int, int]:
 
 
 def default_pools(network: Network, gateway: str | None) -> list[dict[str, str]]:
-    """Return the pools of a subnet that names none: its whole range without the gateway."""
+    """Return a subnet's default allocation pools: its whole host range except the gateway."""
     kind = ipaddress.ip_address
     low, high = usable(network)
     cut = int(kind(gateway)) if gateway else None
@@ -64,7 +67,10 @@ def default_pools(network: Network, gateway: str | None) -> list[dict[str, str]]
 
 
 def check_pools(network: Network, pools: Sequence[dict[str, str]], gateway: str | None) -> None:
-    """Raises InvalidAllocationPool, GatewayConflictWithAllocationPools."""
+    """Raise InvalidAllocationPool for pools that overlap or lie outside the CIDR.
+
+    Raises GatewayConflictWithAllocationPools if a pool contains the gateway.
+    """
     low, high = usable(network)
     spans = sorted(_spans(pools))
     for pool, (start, end) in zip(pools, _spans(pools), strict=True):
@@ -84,69 +90,71 @@ def _spans(pools: Iterable[dict[str, str]]) -> list[tuple[int, int]]:
 
 def subnets_of(c: Connection, network_id: str, *, lock: bool = False) -> list[Row]:
     """Return the subnets of a network, oldest first."""
-    found = c.execute(_LOCK_SUBNETS_OF if lock else _SUBNETS_OF, {"network": network_id})
-    return [dict(row) for row in found.mappings()]
+    result = c.execute(_LOCK_SUBNETS_OF if lock else _SUBNETS_OF, {"network": network_id})
+    return [dict(row) for row in result.mappings()]
 
 
 def choose(
     c: Connection,
     network_id: str,
     mac: str,
-    asked: Sequence[FixedIp] | None,
+    requested: Sequence[FixedIp] | None,
     held: Sequence[FixedIp] = (),
     versions: tuple[int, ...] = (4, 6),
 ) -> list[FixedIp]:
-    """Return the addresses for a port: the wanted ones, or one of each IP version (of `versions`) that the network has.
+    """Choose a port's fixed IPs: the requested ones, or by default one per IP version in `versions`.
 
-    held: addresses that the port has already, which may be wanted again. Writes nothing but the subnets' search places.
-    Raises IpAddressInUse, IpAddressGenerationFailure, InvalidIpForNetwork, InvalidIpForSubnet, SubnetNotFound.
+    held: the port's current addresses, which may be requested again. Writes only the subnets' search cursors. Raises
+    IpAddressInUse, IpAddressGenerationFailure, InvalidIpForNetwork, InvalidIpForSubnet or SubnetNotFound.
     """
-    around = subnets_of(c, network_id, lock=True)
-    if asked is None:
-        return _one_of_each(c, network_id, [row for row in around if row["ip_version"] in versions], mac)
-    got: list[FixedIp] = []
-    free = [fixed for fixed in held if fixed not in asked]
-    for wish in asked:
-        if "ip_address" in wish:
-            got.append(_exact(c, network_id, around, wish, held))
+    network_subnets = subnets_of(c, network_id, lock=True)
+    if requested is None:
+        return _one_of_each(c, network_id, [row for row in network_subnets if row["ip_version"] in versions], mac)
+    chosen: list[FixedIp] = []
+    free = [fixed for fixed in held if fixed not in requested]
+    for requested_ip in requested:
+        if "ip_address" in requested_ip:
+            chosen.append(_exact(c, network_id, network_subnets, requested_ip, held))
             continue
-        subnet = next((row for row in around if row["id"] == wish.get("subnet_id")), None)
+        subnet = next((row for row in network_subnets if row["id"] == requested_ip.get("subnet_id")), None)
         if subnet is None:
-            raise errors.SubnetNotFound(id=wish.get("subnet_id"))
-        kept = next((fixed for fixed in free if fixed["subnet_id"] == subnet["id"]), None)
-        if kept is not None:
-            free.remove(kept)
-        got.append(kept or _some(c, network_id, [subnet], mac))
-    return got
+            raise errors.SubnetNotFound(id=requested_ip.get("subnet_id"))
+        reused = next((fixed for fixed in free if fixed["subnet_id"] == subnet["id"]), None)
+        if reused is not None:
+            free.remove(reused)
+        chosen.append(reused or _some(c, network_id, [subnet], mac))
+    return chosen
 
 
-def _one_of_each(c: Connection, network_id: str, around: list[Row], mac: str) -> list[FixedIp]:
-    managed = [row for row in around if row["ipv6_address_mode"] not in AUTOMATIC_MODES]
-    got = []
+def _one_of_each(c: Connection, network_id: str, network_subnets: list[Row], mac: str) -> list[FixedIp]:
+    managed = [row for row in network_subnets if row["ipv6_address_mode"] not in AUTOMATIC_MODES]
+    chosen = []
     for version in (4, 6):
         family = [row for row in managed if row["ip_version"] == version]
         if family:
-            got.append(_some(c, network_id, family, mac))
-    return got + [_some(c, network_id, [row], mac) for row in around if row not in managed]
+            chosen.append(_some(c, network_id, family, mac))
+    return chosen + [_some(c, network_id, [row], mac) for row in network_subnets if row not in managed]
 
 
-def _exact(c: Connection, network_id: str, around: list[Row], wish: FixedIp, held: Sequence[FixedIp]) -> FixedIp:
-    address = ipaddress.ip_address(wish["ip_address"])
-    named = [row for row in around if wish.get("subnet_id") in (None, row["id"])]
+def _exact(
+    c: Connection, network_id: str, network_subnets: list[Row], requested_ip: FixedIp, held: Sequence[FixedIp]
+) -> FixedIp:
+    address = ipaddress.ip_address(requested_ip["ip_address"])
+    named = [row for row in network_subnets if requested_ip.get("subnet_id") in (None, row["id"])]
     subnet = next((row for row in named if address in ipaddress.ip_network(row["cidr"])), None)
     if subnet is None:
-        if "subnet_id" not in wish:
+        if "subnet_id" not in requested_ip:
             raise errors.InvalidIpForNetwork(ip=str(address), network=network_id)
         if not named:
-            raise errors.SubnetNotFound(id=wish["subnet_id"])
-        raise errors.InvalidIpForSubnet(ip=str(address), subnet=wish["subnet_id"])
+            raise errors.SubnetNotFound(id=requested_ip["subnet_id"])
+        raise errors.InvalidIpForSubnet(ip=str(address), subnet=requested_ip["subnet_id"])
     low, high = usable(ipaddress.ip_network(subnet["cidr"]))
     if not low <= int(address) <= high:
         raise errors.InvalidIpForSubnet(ip=str(address), subnet=subnet["id"])
-    found = {"subnet_id": subnet["id"], "ip_address": str(address)}
-    if found not in held and allocations.find(c, {"subnet_id": subnet["id"], "key": key_of(address)}):
+    fixed_ip = {"subnet_id": subnet["id"], "ip_address": str(address)}
+    if fixed_ip not in held and allocations.find(c, {"subnet_id": subnet["id"], "key": key_of(address)}):
         raise errors.IpAddressInUse(ip=str(address), network=network_id)
-    return found
+    return fixed_ip
 
 
 def _some(c: Connection, network_id: str, family: list[Row], mac: str) -> FixedIp:
@@ -164,13 +172,13 @@ def _some(c: Connection, network_id: str, family: list[Row], mac: str) -> FixedI
 
 def _next_free(c: Connection, subnet: Row) -> int | None:
     spans = _spans(subnet["allocation_pools"])
-    place = int(subnet["next_key"], 16) if subnet["next_key"] else 0
-    ahead = [(max(low, place), high) for low, high in spans if high >= place]
-    behind = [(low, min(high, place - 1)) for low, high in spans if low < place]
+    cursor = int(subnet["next_key"], 16) if subnet["next_key"] else 0
+    ahead = [(max(low, cursor), high) for low, high in spans if high >= cursor]
+    behind = [(low, min(high, cursor - 1)) for low, high in spans if low < cursor]
     for low, high in ahead + behind:
-        found = _gap(c, subnet["id"], low, high)
-        if found is not None:
-            return found
+        free = _gap(c, subnet["id"], low, high)
+        if free is not None:
+            return free
     return None
 
 
@@ -187,7 +195,7 @@ def _gap(c: Connection, subnet_id: str, low: int, high: int) -> int | None:
 
 
 def from_mac(cidr: str, mac: str) -> ipaddress.IPv6Address:
-    """Return the address that a host derives from its MAC (modified EUI-64, RFC 4291 appendix A)."""
+    """Return the SLAAC address for a MAC address in an IPv6 prefix (modified EUI-64, RFC 4291 appendix A)."""
     octets = [int(part, 16) for part in mac.split(":")]
     octets[0] ^= 2
     host = int.from_bytes(bytes([*octets[:3], 0xFF, 0xFE, *octets[3:]]))
@@ -195,20 +203,22 @@ def from_mac(cidr: str, mac: str) -> ipaddress.IPv6Address:
 
 
 def assign(c: Connection, port_id: str, fixed: Sequence[FixedIp]) -> None:
-    """Store the port's addresses. Raises Duplicate when another request took one of them."""
-    for one in fixed:
+    """Store a port's IP allocations. Raises Duplicate if a concurrent request took one of the addresses."""
+    for fixed_ip in fixed:
         allocations.insert(
             c,
             {
-                "subnet_id": one["subnet_id"],
-                "key": key_of(one["ip_address"]),
-                "ip_address": one["ip_address"],
+                "subnet_id": fixed_ip["subnet_id"],
+                "key": key_of(fixed_ip["ip_address"]),
+                "ip_address": fixed_ip["ip_address"],
                 "port_id": port_id,
             },
         )
 
 
 def release(c: Connection, port_id: str, fixed: Sequence[FixedIp]) -> None:
-    """Delete these addresses of the port."""
-    for one in fixed:
-        allocations.delete(c, {"subnet_id": one["subnet_id"], "key": key_of(one["ip_address"]), "port_id": port_id})
+    """Delete the given IP allocations of a port."""
+    for fixed_ip in fixed:
+        allocations.delete(
+            c, {"subnet_id": fixed_ip["subnet_id"], "key": key_of(fixed_ip["ip_address"]), "port_id": port_id}
+        )

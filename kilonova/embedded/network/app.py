@@ -30,7 +30,7 @@ from kilonova.sql.engine import Database
 
 RESOURCES: tuple[Resource, ...] = (NETWORK, SUBNET, PORT, ROUTER, FLOATING_IP, GROUP, RULE, QOS_POLICY, RBAC_POLICY)
 
-# alias: name. Only what is true of this service; clients and suites decide by it what they try.
+# alias: name. Implemented extensions only: clients and test suites choose their features by this list.
 EXTENSIONS: dict[str, str] = {
     "allowed-address-pairs": "Allowed Address Pairs",
     "auto-allocated-topology": "Auto Allocated Topology Services",
@@ -94,26 +94,26 @@ NOT_SERVED: tuple[Absent, ...] = (
            "port_forwardings", target=handlers.showing(FLOATING_IP)),
     Absent("/v2.0/default-security-group-rules", "the default group begins with Neutron's four rules"),
 )  # fmt: skip
-"""Parts of Neutron's API that this service does not have. Some lists are empty; everything else answers 404."""
+"""Unimplemented parts of Neutron's API. Some list requests return an empty list; all others return 404."""
 
 
 # -- the operations of each resource -----------------------------------------------------------------------------
 
 
 def _with_default_group(handler: Handler) -> Handler:
-    """The same list of groups or rules; the default group of the project asked about is made first, if missing."""
+    """Wrap a list handler so that it first creates the project's default security group if it is missing."""
 
-    def first(req: Request) -> Any:
-        asked = [*req.query.get("project_id", ()), *req.query.get("tenant_id", ())]
-        groups.ensure_default(caller_of(req), asked[0] if len(asked) == 1 else None)
+    def wrapper(req: Request) -> Any:
+        project_ids = [*req.query.get("project_id", ()), *req.query.get("tenant_id", ())]
+        groups.ensure_default(caller_of(req), project_ids[0] if len(project_ids) == 1 else None)
         return handler(req)
 
-    return first
+    return wrapper
 
 
 def _create(resource: Resource) -> Handler:
-    """Create the resource of the body, or several (`{"networks": […]}`), all or none."""
-    one = handlers.creating(resource)
+    """Return the POST handler of a resource; a bulk request (`{"networks": […]}`) is atomic."""
+    create_one = handlers.creating(resource)
 
     def handler(req: Request) -> Any:
         bodies = req.body.get(resource.plural)
@@ -122,7 +122,7 @@ def _create(resource: Resource) -> Handler:
             return {resource.plural: resource.view.many(rows, req, "create")}
         if resource.name not in req.body:
             raise errors.HTTPBadRequest(f"The body must have the key '{resource.name}'.")
-        return one(req)
+        return create_one(req)
 
     return handler
 
@@ -133,13 +133,19 @@ _OPEN = Obj(open=True)
 
 def _ops_of(resource: Resource) -> tuple[Op, ...]:
     path, listing = _path(resource), handlers.listing(resource)
-    one, named = path + "/{id}", Obj(Field(resource.name, Any_, required=True), open=True)
+    item_path, update_body = path + "/{id}", Obj(Field(resource.name, Any_, required=True), open=True)
     rows = (
         Op("GET", path, _with_default_group(listing) if resource in (GROUP, RULE) else listing, query=_QUERY),
         Op("POST", path, _create(resource), body=_OPEN, ok=201, errors=(409,)),
-        Op("GET", one, handlers.showing(resource), query=_QUERY),
-        Op("PUT", one, handlers.updating(resource), body=named, errors=(409, 500) if resource is PORT else (409,)),
-        Op("DELETE", one, handlers.deleting(resource), ok=204, errors=(409,)),
+        Op("GET", item_path, handlers.showing(resource), query=_QUERY),
+        Op(
+            "PUT",
+            item_path,
+            handlers.updating(resource),
+            body=update_body,
+            errors=(409, 500) if resource is PORT else (409,),
+        ),
+        Op("DELETE", item_path, handlers.deleting(resource), ok=204, errors=(409,)),
     )
     return tuple(op for op in rows if op.method != "PUT" or resource is not RULE)
 
@@ -185,10 +191,10 @@ def _topology(req: Request) -> dict[str, Any]:
     caller, project = caller_of(req), req.path["project"]
     if "dry-run" in handlers.fields_of(req):
         topology.can_allocate(caller, project)
-        found = "dry-run=pass"
+        network_id = "dry-run=pass"
     else:
-        found = topology.allocate(caller, project)
-    return {"auto_allocated_topology": {"id": found, "tenant_id": project, "project_id": project}}
+        network_id = topology.allocate(caller, project)
+    return {"auto_allocated_topology": {"id": network_id, "tenant_id": project, "project_id": project}}
 
 
 _QUOTA = Obj(Field("quota", Obj(open=True), required=True))
@@ -229,15 +235,15 @@ REFUSED = refused_creates(NOT_SERVED, errors.HTTPNotFound)
 
 @dataclass(frozen=True, slots=True)
 class NetworkApp(AppWithEvents):
-    """The application with its context."""
+    """The network service's WSGI application, which also wakes the data plane after each write request."""
 
     api: NetworkContext
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
-        answer = self.app(environ, start_response)
+        response = self.app(environ, start_response)
         if self.api.wired and environ["REQUEST_METHOD"] != "GET":
             self.api.changed.set()
-        return answer
+        return response
 
 
 def make_app(
@@ -249,9 +255,10 @@ def make_app(
     guaranteed: Callable[[], None] = lambda: None,
     wired: bool = False,
 ) -> NetworkApp:
-    """Return the network service on a database. Creates its tables, and corrects the usage of quotas.
+    """Create the network service's tables, correct its quota usage, and return its WSGI application.
 
-    Events go to `notifier` once the service is started. guaranteed, wired: see `NetworkContext`.
+    notifier: receives the events once the service is started. guaranteed: called when a port needs guaranteed
+    bandwidth. wired: whether a data plane carries real traffic.
     """
     open_tables(database, METADATA, "network")
     quotas.LIMITS.correct_usage(database)

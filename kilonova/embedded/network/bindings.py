@@ -40,10 +40,10 @@ def _bindings(c: Connection, port: Row) -> list[Row]:
 
 
 def _on_host(c: Connection, port: Row, host: str) -> Row:
-    found = next((binding for binding in _bindings(c, port) if binding["host"] == host), None)
-    if found is None:
+    match = next((binding for binding in _bindings(c, port) if binding["host"] == host), None)
+    if match is None:
         raise errors.PortBindingNotFound(port=port["id"], host=host)
-    return found
+    return match
 
 
 def _check_owner(port: Row) -> None:
@@ -52,7 +52,7 @@ def _check_owner(port: Row) -> None:
 
 
 def _bind(c: Connection, caller: Caller, port: Row, binding: Row) -> None:
-    """Make this the port's active binding, with the status and the events that follow."""
+    """Make `binding` the port's active binding, update the port's status and queue the resulting events."""
     changes = {
         "binding_host_id": binding["host"],
         "binding_vnic_type": binding["vnic_type"],
@@ -66,7 +66,7 @@ def _bind(c: Connection, caller: Caller, port: Row, binding: Row) -> None:
 
 
 def _shown(req: Request, port: Row, binding: Row) -> Row:
-    """Return a binding that was active once is no longer bound."""
+    """Return a port binding's API representation; a deactivated binding is shown as unbound."""
     vif = ports.vif(req.api, port | {"binding_vnic_type": binding["vnic_type"]})
     return {name: binding[name] for name in (*_STORED, "status")} | (ports.UNBOUND if binding["was_active"] else vif)
 
@@ -76,7 +76,7 @@ def _sees_bindings(req: Request) -> bool:
 
 
 def _hide(req: Request) -> None:
-    """A binding does not exist for callers who may not see it."""
+    """Raise HTTPNotFound if the caller may not see port bindings."""
     if not _sees_bindings(req):
         raise errors.HTTPNotFound("The resource could not be found.")
 
@@ -85,9 +85,9 @@ def _list(req: Request) -> Row:
     with req.api.database.read() as c:
         port = fetch(c, caller_of(req), ports.PORT, req.path["id"])
         _check_owner(port)
-        found = [_shown(req, port, binding) for binding in _bindings(c, port) if _sees_bindings(req)]
-    asked = [name for name in _FILTERS if name in req.query]
-    return {"bindings": [binding for binding in found if all(binding[name] in req.query[name] for name in asked)]}
+        bindings = [_shown(req, port, binding) for binding in _bindings(c, port) if _sees_bindings(req)]
+    filters = [name for name in _FILTERS if name in req.query]
+    return {"bindings": [binding for binding in bindings if all(binding[name] in req.query[name] for name in filters)]}
 
 
 def _show(req: Request) -> Row:
@@ -97,10 +97,10 @@ def _show(req: Request) -> Row:
 
 
 def _create(c: Connection, caller: Caller, port: Row, req: Request) -> Row:
-    """Return a new binding, which is active only if the port has no active one."""
+    """Create a port binding, which is active only if the port has no active binding yet."""
     _check_owner(port)
-    given = req.body["binding"]
-    new = {"host": given["host"], "vnic_type": given.get("vnic_type", "normal"), "profile": given.get("profile") or {}}
+    body = req.body["binding"]
+    new = {"host": body["host"], "vnic_type": body.get("vnic_type", "normal"), "profile": body.get("profile") or {}}
     if any(binding["host"] == new["host"] for binding in _bindings(c, port)):
         raise errors.PortBindingAlreadyExists(port=port["id"], host=new["host"])
     if not ports.can_bind(new["vnic_type"]):
@@ -113,7 +113,7 @@ def _create(c: Connection, caller: Caller, port: Row, req: Request) -> Row:
 
 
 def _activate(c: Connection, caller: Caller, port: Row, req: Request) -> Row:
-    """Return the binding that was active becomes inactive. Neutron's answer has no outer key."""
+    """Activate a port binding and deactivate the previous one. As in Neutron, the response has no wrapper key."""
     _check_owner(port)
     binding = _on_host(c, port, req.path["host"])
     if binding["status"] == ACTIVE:
@@ -125,7 +125,7 @@ def _activate(c: Connection, caller: Caller, port: Row, req: Request) -> Row:
 
 
 def _delete(c: Connection, caller: Caller, port: Row, req: Request) -> None:
-    """Without its active binding a port is unbound."""
+    """Delete a port binding. Deleting the active binding leaves the port unbound."""
     binding = _on_host(c, port, req.path["host"])
     if binding["status"] == ACTIVE:
         _bind(c, caller, port, binding | {"host": "", "profile": {}})
@@ -134,7 +134,7 @@ def _delete(c: Connection, caller: Caller, port: Row, req: Request) -> None:
 
 
 def _changing(change: Callable[[Connection, Caller, Row, Request], Any]) -> Handler:
-    """Return a handler that makes the change in one transaction, with the port locked."""
+    """Return a handler that runs `change` in one transaction, with the port locked."""
 
     def handler(req: Request) -> Any:
         caller = caller_of(req)

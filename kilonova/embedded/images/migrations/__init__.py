@@ -1,1 +1,1 @@
-"""Revisions of the tables of the embedded image service."""
+"""Alembic migrations of the embedded image service's database schema."""

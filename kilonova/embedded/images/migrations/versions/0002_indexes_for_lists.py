@@ -1,4 +1,4 @@
-"""indexes for lists"""
+"""Replace the single-column indexes with composite indexes for listing images."""
 
 from __future__ import annotations
 

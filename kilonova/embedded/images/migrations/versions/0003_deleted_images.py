@@ -1,4 +1,4 @@
-"""deleted images"""
+"""Add the `deleted_images` table, which prevents the reuse of image ids."""
 
 from __future__ import annotations
 

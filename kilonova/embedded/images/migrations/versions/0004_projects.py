@@ -1,4 +1,4 @@
-"""projects"""
+"""Add the `projects` table, whose rows are locked during quota checks."""
 
 from __future__ import annotations
 
