@@ -18,10 +18,10 @@ from kilonova.core.errors import KINDS, KilonovaError
 from tests import provoked
 
 UNREACHABLE: Final[dict[str, str]] = {
-    "core.threads.ProcessMustEnd": "it ends the process, so tests/unit/core/test_threads.py starts another one",
+    "core.concurrency.threads.ProcessMustEnd": "it ends the process, so tests/unit/core/test_threads.py starts another one",
     "bus.bus.NoBroker": "a broker goes away below a service that runs: tests/deploy/test_broker_away.py",
-    "core.errors.TryAgain": "the base of sql.shortage.Shortage",
-    "workflows.step.StepFailed": "the base of the errors with which steps fail",
+    "core.errors.TryAgain": "the base of sql.transient_errors.Shortage",
+    "workflows.engine.step.StepFailed": "the base of the errors with which steps fail",
 }
 """Errors without a line in errors.txt, with the reason."""
 
