@@ -14,9 +14,9 @@ RUN apt-get update && apt-get install -y --no-install-recommends python3-venv
 # Another package index than PyPI, if you need one.
 ARG PIP_INDEX_URL
 WORKDIR /source
-COPY requirements.lock .
+COPY requirements/runtime.lock requirements/
 RUN python3 -m venv /opt/kilonova \
-    && /opt/kilonova/bin/pip install --no-cache-dir --no-deps --require-hashes -r requirements.lock
+    && /opt/kilonova/bin/pip install --no-cache-dir --no-deps --require-hashes -r requirements/runtime.lock
 COPY pyproject.toml README.md LICENSE ./
 COPY kilonova kilonova
 RUN /opt/kilonova/bin/pip install --no-cache-dir --no-deps --no-build-isolation .

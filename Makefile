@@ -198,17 +198,17 @@ release: $(VENV)/.dev  ## Commit and tag a version, and write its files to dist/
 	$(VENV)/bin/python -m tools.release $(VERSION)
 
 lock:  ## Write the lock files from pyproject.toml (needs uv); UPGRADE=1 also takes newer versions of what is there
-	$(UV_COMPILE) --group build pyproject.toml -o requirements.lock
-	$(UV_COMPILE) $(TEST_PACKAGES) -c requirements.lock pyproject.toml -o requirements-test.lock
-	$(UV_COMPILE) $(TEST_PACKAGES) --group dev -c requirements-test.lock pyproject.toml -o requirements-dev.lock
-	$(UV_COMPILE) --extra libvirt -c requirements.lock pyproject.toml -o requirements-libvirt.lock
-	$(UV_COMPILE) --extra volumes -c requirements-dev.lock pyproject.toml -o requirements-volumes.lock
-	$(UV_COMPILE) --group client -o requirements-client.lock
-	$(UV_COMPILE) --group peers -o requirements-peers.lock
-	$(UV_COMPILE) --group openstack -o requirements-openstack.lock
-	$(UV_COMPILE) --group suites -o requirements-suites.lock
-	$(UV_COMPILE) --group interop -o requirements-interop.lock
-	$(UV_COMPILE) --group examples -o requirements-examples.lock
+	$(UV_COMPILE) --group build pyproject.toml -o requirements/runtime.lock
+	$(UV_COMPILE) $(TEST_PACKAGES) -c requirements/runtime.lock pyproject.toml -o requirements/test.lock
+	$(UV_COMPILE) $(TEST_PACKAGES) --group dev -c requirements/test.lock pyproject.toml -o requirements/dev.lock
+	$(UV_COMPILE) --extra libvirt -c requirements/runtime.lock pyproject.toml -o requirements/libvirt.lock
+	$(UV_COMPILE) --extra volumes -c requirements/dev.lock pyproject.toml -o requirements/volumes.lock
+	$(UV_COMPILE) --group client -o requirements/client.lock
+	$(UV_COMPILE) --group peers -o requirements/peers.lock
+	$(UV_COMPILE) --group openstack -o requirements/openstack.lock
+	$(UV_COMPILE) --group suites -o requirements/suites.lock
+	$(UV_COMPILE) --group interop -o requirements/interop.lock
+	$(UV_COMPILE) --group examples -o requirements/examples.lock
 
 clean:  ## Remove virtual environments and caches (never a cloud's state)
 	rm -rf $(VENV) $(CLIENT) $(PEERS) $(SUITES) $(INTEROP) $(EXAMPLES) $(TOOLS) .venv-openstack .venv-pythons .pytest_cache .mypy_cache .ruff_cache .import_linter_cache build *.egg-info
@@ -219,40 +219,40 @@ $(VENV)/.python: $(if $(PYTHON),always)
 	@sh tools/venv.sh $(VENV)
 	@test -e $@ || touch $@
 
-$(VENV)/.runtime: $(VENV)/.python requirements.lock pyproject.toml tools/venv.sh
-	@sh tools/venv.sh $(VENV) requirements.lock editable
+$(VENV)/.runtime: $(VENV)/.python requirements/runtime.lock pyproject.toml tools/venv.sh
+	@sh tools/venv.sh $(VENV) requirements/runtime.lock editable
 	@touch $@
 
-$(VENV)/.test: $(VENV)/.runtime requirements-test.lock
-	@sh tools/venv.sh $(VENV) requirements-test.lock
+$(VENV)/.test: $(VENV)/.runtime requirements/test.lock
+	@sh tools/venv.sh $(VENV) requirements/test.lock
 	@touch $@
 
-$(VENV)/.dev: $(VENV)/.test requirements-dev.lock
-	@sh tools/venv.sh $(VENV) requirements-dev.lock
+$(VENV)/.dev: $(VENV)/.test requirements/dev.lock
+	@sh tools/venv.sh $(VENV) requirements/dev.lock
 	@touch $@
 
-$(VENV)/.volumes: $(VENV)/.dev requirements-volumes.lock
-	@sh tools/venv.sh $(VENV) requirements-volumes.lock
+$(VENV)/.volumes: $(VENV)/.dev requirements/volumes.lock
+	@sh tools/venv.sh $(VENV) requirements/volumes.lock
 	@touch $@
 
-$(CLIENT)/.done: requirements-client.lock tools/venv.sh
-	@sh tools/venv.sh $(CLIENT) requirements-client.lock
+$(CLIENT)/.done: requirements/client.lock tools/venv.sh
+	@sh tools/venv.sh $(CLIENT) requirements/client.lock
 	@touch $@
 
-$(PEERS)/.done: requirements-peers.lock tools/venv.sh
-	@sh tools/venv.sh $(PEERS) requirements-peers.lock
+$(PEERS)/.done: requirements/peers.lock tools/venv.sh
+	@sh tools/venv.sh $(PEERS) requirements/peers.lock
 	@touch $@
 
-$(SUITES)/.done: requirements-suites.lock tools/venv.sh
-	@sh tools/venv.sh $(SUITES) requirements-suites.lock
+$(SUITES)/.done: requirements/suites.lock tools/venv.sh
+	@sh tools/venv.sh $(SUITES) requirements/suites.lock
 	@touch $@
 
-$(INTEROP)/.done: requirements-interop.lock tools/venv.sh
-	@sh tools/venv.sh $(INTEROP) requirements-interop.lock
+$(INTEROP)/.done: requirements/interop.lock tools/venv.sh
+	@sh tools/venv.sh $(INTEROP) requirements/interop.lock
 	@touch $@
 
-$(EXAMPLES)/.done: requirements-examples.lock tools/venv.sh
-	@sh tools/venv.sh $(EXAMPLES) requirements-examples.lock
+$(EXAMPLES)/.done: requirements/examples.lock tools/venv.sh
+	@sh tools/venv.sh $(EXAMPLES) requirements/examples.lock
 	@touch $@
 
 $(TOOLS)/.done: tools/environment.yml

@@ -36,10 +36,10 @@ runs:
         mkdir -p "$home/bin"
         # The job may use this variable for something else, such as a version in its matrix.
         "${PYTHON:-false}" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || unset PYTHON
-        sh "$GITHUB_ACTION_PATH/tools/venv.sh" "$home/cloud" requirements.lock editable
+        sh "$GITHUB_ACTION_PATH/tools/venv.sh" "$home/cloud" requirements/runtime.lock editable
         ln -sf "$home/cloud/bin/kilonova" "$home/bin"
         if [ "$CLIENT" = true ]; then
-          sh "$GITHUB_ACTION_PATH/tools/venv.sh" "$home/client" requirements-client.lock
+          sh "$GITHUB_ACTION_PATH/tools/venv.sh" "$home/client" requirements/client.lock
           ln -sf "$home/client/bin/openstack" "$home/bin"
         fi
         echo "$home/bin" >>"$GITHUB_PATH"

@@ -22,7 +22,7 @@ def release_names() -> list[str]:
 def export(release: str, directory: Path) -> Path:
     """Write the code of a release into a directory, and return that. Raises Failure if git does not have it."""
     revision = f"v{release}" if "." in release else release
-    command = ["git", "archive", revision, "kilonova", "tools", "pyproject.toml", "docs/operate/examples"]
+    command = ["git", "archive", revision, "--", ".", ":!tests", ":!docs/images"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True)
     if done.returncode:
         raise Failure(
@@ -32,6 +32,11 @@ def export(release: str, directory: Path) -> Path:
     with tarfile.open(fileobj=io.BytesIO(done.stdout)) as archive:
         archive.extractall(directory, filter="data")
     return directory
+
+
+def find_example_configurations(directory: Path) -> list[Path]:
+    """Return the example configuration files of an exported release. The first two releases had them in `docs/`."""
+    return [*directory.glob("examples/config/*.conf"), *directory.glob("docs/operate/examples/*.conf")]
 
 
 def environment_of(directory: Path) -> dict[str, str]:

@@ -1,6 +1,6 @@
 """The software bill of materials of a release, in the format CycloneDX 1.6.
 
-It lists the Python packages of requirements.lock, and the browser libraries inside the wheel, whose versions and
+It lists the Python packages of requirements/runtime.lock, and the browser libraries inside the wheel, whose versions and
 licences are in the table "Programs for browsers" of docs/decisions/dependencies.md.
 """
 
@@ -41,7 +41,7 @@ def bill_of_materials(root: Path, version: str, timestamp: int) -> dict[str, Any
 
 
 def _python_packages(root: Path) -> Iterator[Component]:
-    for name, version, marker in _LOCKED.findall((root / "requirements.lock").read_text()):
+    for name, version, marker in _LOCKED.findall((root / "requirements/runtime.lock").read_text()):
         condition = {"properties": [{"name": "kilonova:environment-marker", "value": marker}]} if marker else {}
         yield _library("pypi", name, version, _declared_licences(name, version)) | condition
 

@@ -1,4 +1,4 @@
-"""A real Keystone and a real Placement, of the versions in requirements-peers.lock, as processes of a deployment."""
+"""A real Keystone and a real Placement, of the versions in requirements/peers.lock, as processes of a deployment."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """OpenStack Placement's own tests of its API, each file on each kind of database, over HTTP.
 
-They come with the package in requirements-peers.lock (`make peers`) and are run as they are.
+They come with the package in requirements/peers.lock (`make peers`) and are run as they are.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The operator's checks of a decision (docs/operate/scheduler-checks.sh) against a cloud of `kilonova up`."""
+"""The operator's checks of a decision (examples/scheduler-checks.sh) against a cloud of `kilonova up`."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.deploy import peers
 from tests.scenario.test_command import NETWORKS, Command, call, login
 
 ROOT = Path(__file__).parents[2]
-SCRIPT = ROOT / "docs/operate/scheduler-checks.sh"
+SCRIPT = ROOT / "examples/scheduler-checks.sh"
 CONFIG = """
 [DEFAULT]
 debug = True

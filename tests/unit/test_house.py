@@ -242,13 +242,13 @@ def test_16_only_the_kit_compares_versions() -> None:
 
 
 LOCKS = {
-    "runtime": "requirements.lock", "build": "requirements.lock", "client": "requirements-client.lock",
-    "peers": "requirements-peers.lock", "suites": "requirements-suites.lock", "interop": "requirements-interop.lock",
-    "examples": "requirements-examples.lock", "libvirt": "requirements-libvirt.lock",
-    "volumes": "requirements-volumes.lock", "test": "requirements-test.lock",
-    "openstack": "requirements-openstack.lock",
+    "runtime": "requirements/runtime.lock", "build": "requirements/runtime.lock", "client": "requirements/client.lock",
+    "peers": "requirements/peers.lock", "suites": "requirements/suites.lock", "interop": "requirements/interop.lock",
+    "examples": "requirements/examples.lock", "libvirt": "requirements/libvirt.lock",
+    "volumes": "requirements/volumes.lock", "test": "requirements/test.lock",
+    "openstack": "requirements/openstack.lock",
 }  # fmt: skip
-LOCK_FILES = sorted({*LOCKS.values(), "requirements-dev.lock"})
+LOCK_FILES = sorted({*LOCKS.values(), "requirements/dev.lock"})
 
 
 _PINNED = re.compile(r"[a-z0-9-]+==[\w.]+( ; .+)?( --hash=sha256:[0-9a-f]{64})+")
@@ -264,6 +264,6 @@ def test_10_a_lock_file_pins_every_package_with_hashes_and_names_no_place_to_loa
 def test_10_every_dependency_is_locked() -> None:
     locked = {lock: set(re.findall(r"^([a-z0-9-]+)==", (ROOT / lock).read_text(), re.MULTILINE)) for lock in LOCK_FILES}
     missing = [
-        name for name, where in declared().items() if name not in locked[LOCKS.get(where, "requirements-dev.lock")]
+        name for name, where in declared().items() if name not in locked[LOCKS.get(where, "requirements/dev.lock")]
     ]
     assert missing == []

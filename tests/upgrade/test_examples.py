@@ -5,13 +5,13 @@ import pytest
 from kilonova.clients.auth import SERVICES
 from kilonova.conf.load import load
 from kilonova.wiring.service_users import ServiceUsers
-from tools.released import release_names
+from tools.released import find_example_configurations, release_names
 
 
 @pytest.mark.integration
 @pytest.mark.parametrize("release", release_names())
 def test_all_options_are_read_and_one_user_calls_all_services(release, code_of, caplog):
-    files = {path.stem: path for path in (code_of(release) / "docs/operate/examples").glob("*.conf")}
+    files = {path.stem: path for path in find_example_configurations(code_of(release))}
     assert {"kilonova", "agent", "placement"} <= files.keys()
     for name, path in files.items():
         conf = load([path], application="placement" if name == "placement" else "compute")

@@ -120,7 +120,7 @@ def _prepare_shell(state_dir: Path, env_command: str) -> list[str]:
 def _get_client(state_dir: Path) -> str:
     """`make client` in a source checkout; for an installed package, a virtual environment in the state directory."""
     checkout = Path(__file__).resolve().parents[3]
-    if (checkout / "Makefile").is_file() and (checkout / "requirements-client.lock").is_file():
+    if (checkout / "Makefile").is_file() and (checkout / "requirements/client.lock").is_file():
         root = shlex.quote(str(checkout))
         return f'make -C {root} client && export PATH="$PATH":{root}/.venv-client/bin'
     venv = shlex.quote(str(state_dir / CLIENT))

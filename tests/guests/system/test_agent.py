@@ -24,7 +24,7 @@ from tests.scenario.stage import becomes, create, delete
 
 pytestmark = [pytest.mark.root, pytest.mark.full]
 
-EXAMPLE = ROOT / "docs/operate/examples/libvirt-agent.conf"
+EXAMPLE = ROOT / "examples/config/libvirt-agent.conf"
 IMAGE, HOST = "/image/v2", "OS-EXT-SRV-ATTR:host"
 STATE = "/var/lib/kilonova-compute"
 WORDS = "written by the guest"

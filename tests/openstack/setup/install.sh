@@ -22,7 +22,7 @@ install_debian() ( # install_debian PACKAGE...: without starting their services
 )
 
 install_services() { # with Debian's Python, for which Ceph's bindings are built
-    local venv=$ROOT/.venv-openstack lock=$ROOT/requirements-openstack.lock uv=$ROOT/.venv/bin/uv
+    local venv=$ROOT/.venv-openstack lock=$ROOT/requirements/openstack.lock uv=$ROOT/.venv/bin/uv
     cmp -s "$lock" "$venv/.installed" && return
     [ -x "$venv/bin/python" ] || "$uv" venv --quiet --python /usr/bin/python3.11 "$venv"
     "$uv" pip sync --quiet --python "$venv" --require-hashes "$lock"

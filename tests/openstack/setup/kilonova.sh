@@ -9,7 +9,7 @@ example() { # example FILE [HOST'S NUMBER]: prints a file of the manual with thi
         s|^#? ?cafile = .*|cafile = $ETC/ca.pem|; s|PASSWORD_KEY|$(cat "$ETC/key")|
         s/(DATABASE|RABBIT|SERVICE)_PASSWORD|METADATA_SECRET/$PASSWORD/
         s|= compute1|= host${2:-}|; s|192\.0\.2\.11|198.51.100.${2:-}|; s|= kvm|= qemu|; /^(log_dir|swtpm_enabled)/d" \
-        "$STATE/checkout/docs/operate/examples/$1"
+        "$STATE/checkout/examples/config/$1"
 }
 
 configure_kilonova() { # etc/extra.conf, if somebody has written it, overrides the examples

@@ -23,7 +23,7 @@ class _Files(SimpleHTTPRequestHandler):
 def index(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """The URL of the index. Listings of a folder for each project are all that PEP 503 asks for."""
     folder = tmp_path_factory.mktemp("index")
-    for wanted in (f"--requirement={ROOT}/requirements.lock", "pip"):  # pipx installs a pip of its own
+    for wanted in (f"--requirement={ROOT}/requirements/runtime.lock", "pip"):  # pipx installs a pip of its own
         run(folder, sys.executable, "-m", "pip", "download", "--no-deps", wanted)
     for file in list(folder.iterdir()):
         project = folder / canonicalize_name(file.name.partition("-")[0])

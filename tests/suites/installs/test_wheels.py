@@ -13,7 +13,7 @@ pytestmark = pytest.mark.full
 
 @pytest.mark.parametrize("python", unlocked.PYTHONS)
 @pytest.mark.parametrize(
-    "name", ["pyproject.toml", "requirements.lock", "requirements-client.lock", "requirements-test.lock"]
+    "name", ["pyproject.toml", "requirements/runtime.lock", "requirements/client.lock", "requirements/test.lock"]
 )
 def test_every_package_has_a_wheel(tmp_path, name, python):
     # With an interpreter given, uv does not download one of the version that it resolves for.

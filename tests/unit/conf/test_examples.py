@@ -1,4 +1,4 @@
-"""The example files and units of docs/operate: every option is read, every command and file that they name exists."""
+"""The example configuration files and systemd units: every option is read, every command and file that they name exists."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ import pytest
 from kilonova.cmd.main import COMMANDS
 from kilonova.conf.load import load
 
-OPERATE = Path(__file__).parents[3] / "docs/operate"
-FILES = sorted((OPERATE / "examples").glob("*.conf"))
-UNITS = sorted((OPERATE / "systemd").glob("*.service"))
+EXAMPLES = Path(__file__).parents[3] / "examples"
+FILES = sorted((EXAMPLES / "config").glob("*.conf"))
+UNITS = sorted((EXAMPLES / "systemd").glob("*.service"))
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.name)
@@ -36,7 +36,7 @@ def test_a_unit_runs_a_command_that_is_there_with_an_example_that_is_there(path:
 
 
 def test_the_page_names_every_example_and_only_files_that_are_there() -> None:
-    page = (OPERATE / "processes.md").read_text(encoding="utf-8")
+    page = (EXAMPLES / "processes.md").read_text(encoding="utf-8")
     linked = set(re.findall(r"\]\(([^)]+)\)", page))
     assert {f"examples/{file.name}" for file in FILES} <= linked
-    assert [link for link in linked if not (OPERATE / link.partition("#")[0]).exists()] == []
+    assert [link for link in linked if not (EXAMPLES / link.partition("#")[0]).exists()] == []

@@ -17,7 +17,7 @@ from kilonova.scheduler.settings import ALL_WEIGHERS, SchedulerSettings
 from kilonova.scheduler.weighing import Ranking
 from tests.scheduler.states import aggregate, request, state
 
-PACKAGE = Path(__file__).parents[3] / "docs/extend/example_plugin"
+PACKAGE = Path(__file__).parents[3] / "examples/scheduler-plugin"
 
 
 def installed(directory: Path, name: str, entries: dict[str, dict[str, str]]) -> None:

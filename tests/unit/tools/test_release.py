@@ -82,7 +82,9 @@ def test_a_release_is_refused_while_changes_are_not_committed(tmp_path: Path) ->
 def test_the_bill_of_materials_lists_each_locked_package_and_each_browser_library() -> None:
     components = bill_of_materials(ROOT, "1.0.0", 0)["components"]
     registries = [component["purl"].partition("/")[0] for component in components]
-    assert registries.count("pkg:pypi") == len(re.findall(r"^\w", (ROOT / "requirements.lock").read_text(), re.M))
+    assert registries.count("pkg:pypi") == len(
+        re.findall(r"^\w", (ROOT / "requirements/runtime.lock").read_text(), re.M)
+    )
     assert registries.count("pkg:npm") == len(list(ROOT.glob("kilonova/*/browser/vendor/*/")))
     licences = {component["name"]: component["licenses"] for component in components}
     assert licences["@xterm/xterm"] == licences["alembic"] == [{"expression": "MIT"}]

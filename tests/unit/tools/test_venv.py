@@ -30,9 +30,10 @@ class Machine:
         self.root = root
         self.path: list[Path] = []
         (root / "tools").mkdir()
+        (root / "requirements").mkdir()
         shutil.copy(SCRIPT, root / "tools")
         shutil.copy(SCRIPT.parents[1] / "Makefile", root)
-        for name in ("some.lock", "pyproject.toml", "requirements.lock", "requirements-test.lock"):
+        for name in ("some.lock", "pyproject.toml", "requirements/runtime.lock", "requirements/test.lock"):
             (root / name).touch()
 
     def add(self, name: str, *, new: bool = True, venv: bool = True, pip: bool = True) -> None:
@@ -147,7 +148,7 @@ def test_a_named_python_that_is_unusable_is_refused_and_the_environment_is_kept(
 def test_make_replaces_the_environment_only_if_another_python_is_named(machine: Machine) -> None:
     machine.add("python3")
     machine.add("python3.15")
-    locks = ["requirements.lock", "requirements-test.lock"]
+    locks = ["requirements/runtime.lock", "requirements/test.lock"]
     assert (machine.make("env/.test"), machine.made_by()) == (locks, "python3-0")
     assert (machine.make("env/.test", "PYTHON=python3.15"), machine.made_by()) == (locks, "python3.15-1")
     assert machine.make("env/.test", "PYTHON=python3.15") == []
