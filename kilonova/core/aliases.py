@@ -1,20 +1,40 @@
 """Former names of the public API, which keep working for code that was written for an earlier release.
 
-A module with former names ends with `aliases.install(globals())`. They are resolved when they are first used, and type
-checkers do not see them, so Kilonova's own code cannot use them.
+Moved modules are found by an import hook. A module with renamed members ends with `aliases.install(globals())`. Former
+names are resolved when they are first used, and type checkers do not see them, so Kilonova's own code cannot use them.
 """
 
 from __future__ import annotations
 
-import pkgutil
+import importlib
+import sys
 from collections.abc import Mapping
+from importlib.machinery import ModuleSpec
+from types import ModuleType
 from typing import Any, Final
+
+MOVED_MODULES: Final[Mapping[str, str]] = {
+    "kilonova.core.group_policy": "kilonova.core.scheduling.group_policy",
+    "kilonova.core.host_fit": "kilonova.core.scheduling.host_fit",
+    "kilonova.core.request_spec": "kilonova.core.scheduling.request_spec",
+    "kilonova.virt.simulated_settings": "kilonova.virt.simulated.settings",
+}
+"""The present name of each released module that has moved."""
 
 ALIASES: Final[Mapping[str, Mapping[str, str]]] = {
     "kilonova.core.host_fit": {
         "NO_WISHES": "NO_HARDWARE",
         "Wanted": "HardwareRequest",
         "wanted_of": "hardware_request",
+    },
+    "kilonova.core.scheduling": {
+        "NoValidHost": "kilonova.core.scheduling.errors:NoValidHost",
+        "RequestFilterFailed": "kilonova.core.scheduling.errors:RequestFilterFailed",
+        "UnknownPlugin": "kilonova.core.scheduling.errors:UnknownPlugin",
+        "PluginBroken": "kilonova.core.scheduling.errors:PluginBroken",
+        "UnsupportedPolicy": "kilonova.core.scheduling.errors:UnsupportedPolicy",
+        "UnknownAggregate": "kilonova.core.scheduling.errors:UnknownAggregate",
+        "BoardBusy": "kilonova.core.scheduling.errors:BoardBusy",
     },
     "kilonova.scheduler.aggregate_values": {
         "by_aggregates": "cached_by_aggregates",
@@ -34,20 +54,38 @@ ALIASES: Final[Mapping[str, Mapping[str, str]]] = {
         "Surroundings": "SchedulingContext",
     },
     "kilonova.scheduler.topology": {"wanted_by": "requested_hardware"},
+    "kilonova.virt.simulated": {"SimulatedDriver": "kilonova.virt.simulated.driver:SimulatedDriver"},
 }
-"""By module, each former name with what it stands for: a name in the same module, or `module:name`."""
+"""By released module, each former name with its present one: a name in the same module, or `module:name`."""
 
 
 def install(namespace: dict[str, Any]) -> None:
-    """Make the former names of a module available in it. namespace: the module's `globals()`."""
+    """Make the former names of a module available in it.
+
+    namespace: the module's `globals()`.
+    """
     module = namespace["__name__"]
-    former = ALIASES[module]
+    released_as = next((old for old, new in MOVED_MODULES.items() if new == module), module)
+    former = ALIASES[released_as]
 
     def resolve(name: str) -> Any:
         if name not in former:
             raise AttributeError(f"module {module!r} has no attribute {name!r}", name=name)
-        target = former[name]
-        namespace[name] = pkgutil.resolve_name(target) if ":" in target else namespace[target]
+        source, _, member = former[name].rpartition(":")
+        namespace[name] = getattr(importlib.import_module(source or module), member)
         return namespace[name]
 
     namespace["__getattr__"] = resolve
+
+
+class MovedModuleFinder:
+    """An entry of `sys.meta_path` that imports a moved module under its former name too."""
+
+    def find_spec(self, name: str, _path: object = None, _target: object = None) -> ModuleSpec | None:
+        return ModuleSpec(name, self) if name in MOVED_MODULES else None  # type: ignore[arg-type]
+
+    def create_module(self, _spec: ModuleSpec) -> None:
+        return None
+
+    def exec_module(self, module: ModuleType) -> None:
+        sys.modules[module.__name__] = importlib.import_module(MOVED_MODULES[module.__name__])
