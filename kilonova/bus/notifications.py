@@ -7,37 +7,15 @@ is dropped and counted. Without a driver nothing is made at all. It must not kno
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
+from kilonova.bus.notification_sender import Notification, Sender
 from kilonova.core.concurrency.background_queue import BackgroundQueue
 from kilonova.core.context import Context
 
 QUEUED: Final = 1000
 
 Payload = Callable[[], Mapping[str, Any]]
-
-
-@dataclass(frozen=True, slots=True)
-class Notification:
-    """One of them. versioned: which of the two formats, and so which topics. context: who asked. error: whether its
-    priority is ERROR and not INFO.
-    """
-
-    event_type: str
-    publisher: str
-    payload: Mapping[str, Any]
-    versioned: bool
-    context: Mapping[str, Any]
-    error: bool = False
-
-
-class Sender(Protocol):
-    """What brings them to others; `notifier` has the one of oslo.messaging."""
-
-    def send(self, notification: Notification) -> None: ...
-
-    def close(self) -> None: ...
 
 
 class _Nobody:

@@ -11,7 +11,7 @@ from oslo_config import cfg
 
 from kilonova.bus import transient_queues
 from kilonova.bus.amqp import check, library_options
-from kilonova.bus.notifications import Notification
+from kilonova.bus.notification_sender import Notification
 from kilonova.conf.load import ConfigError
 from kilonova.core.context import from_message
 

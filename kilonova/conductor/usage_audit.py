@@ -12,7 +12,8 @@ import threading
 from datetime import datetime, timedelta
 from typing import Final
 
-from kilonova.bus.notifications import Notifications, Sender
+from kilonova.bus.notification_sender import Sender
+from kilonova.bus.notifications import Notifications
 from kilonova.compute.servers import notifications as of_servers
 from kilonova.compute.servers.notifications import NOTIFICATIONS, Occasion
 from kilonova.core import clock, context, ids

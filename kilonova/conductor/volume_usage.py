@@ -15,7 +15,8 @@ from typing import Final
 
 from kilonova.bus.calls import DiagnosticsOf, guest_diagnostics
 from kilonova.bus.diagnostics import DiskUse
-from kilonova.bus.notifications import Notification, Notifications, Sender, versioned
+from kilonova.bus.notification_sender import Notification, Sender
+from kilonova.bus.notifications import Notifications, versioned
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import clock, context, ids
 from kilonova.core.concurrency import threads

@@ -8,17 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import Any, Final, Generic, Protocol, TypeVar
 
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError
+from kilonova.http.error_format import ErrorFormat
 from kilonova.http.fields import Query, Type
 from kilonova.http.links import link_base
 from kilonova.http.validate import Body, QueryReader
-from kilonova.http.versions import ALWAYS, Since, Span, Version, at, between, span
-
-if TYPE_CHECKING:
-    from kilonova.http.app import App
+from kilonova.http.versions import ALWAYS, Negotiated, Since, Span, Version, at, between, span
 
 Api = TypeVar("Api")
 """The type of a service's context: its databases, clients and settings."""
@@ -136,6 +134,33 @@ def compile_op(op: AnyOp, version: Version | None, *, relaxed: bool = False) -> 
 _NOT_CHOSEN = CompiledOp()
 
 
+class Service(Protocol):
+    """The attributes of `app.HttpService` that the processing of a request needs."""
+
+    @property
+    def name(self) -> str: ...
+
+    @property
+    def api(self) -> Any: ...
+
+    @property
+    def error_format(self) -> ErrorFormat: ...
+
+    @property
+    def auth_uri(self) -> str: ...
+
+
+class Application(Protocol):
+    """The parts of `app.App` that the processing of a request needs."""
+
+    negotiate: Callable[[Mapping[str, Any]], Negotiated]
+
+    @property
+    def service(self) -> Service: ...
+
+    def compiled(self, op: AnyOp, version: Version | None) -> CompiledOp | None: ...
+
+
 class Request(Generic[Api, Target_co]):
     """A request on its way through the checks to its handler.
 
@@ -149,7 +174,7 @@ class Request(Generic[Api, Target_co]):
         "project_in_url", "query", "relaxed", "rows", "target", "version", "version_headers",
     )  # fmt: skip
 
-    def __init__(self, app: App, environ: dict[str, Any], ctx: Context | None) -> None:
+    def __init__(self, app: Application, environ: dict[str, Any], ctx: Context | None) -> None:
         self.app = app
         self.api: Api = app.service.api
         self.environ = environ

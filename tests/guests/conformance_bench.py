@@ -8,7 +8,7 @@ from dataclasses import replace
 from kilonova.core import ids
 from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.core.numa.wire import guest_text
-from kilonova.virt.conformance.rules import Bench, Rule
+from kilonova.virt.conformance import Bench, Rule
 from kilonova.virt.driver import Passwords, Quiescing
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.guest import domains

@@ -12,8 +12,8 @@ import pytest
 from kilonova.core.errors import KilonovaError
 from kilonova.rootless.client import Yard
 from kilonova.rootless.libvirtd import Libvirtd
-from kilonova.virt.conformance import rules
-from kilonova.virt.conformance.rules import Rule
+from kilonova.virt import conformance
+from kilonova.virt.conformance import Rule
 from kilonova.virt.driver import Shares
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from tests.guests.benches import Hosts
@@ -21,7 +21,7 @@ from tests.guests.conformance_bench import NEED_LINUX, bench_for
 
 RULES = [
     pytest.param(rule, id=rule.name, marks=pytest.mark.full if rule.protocol in NEED_LINUX else ())
-    for rule in rules.RULES
+    for rule in conformance.RULES
     if rule.protocol != Shares  # only root mounts
 ]
 

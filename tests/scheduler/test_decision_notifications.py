@@ -8,7 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from kilonova.bus.calls import SelectDestinations
-from kilonova.bus.notifications import Notification, Notifications
+from kilonova.bus.notification_sender import Notification
+from kilonova.bus.notifications import Notifications
 from kilonova.core import ids, json
 from kilonova.core.context import Context
 from kilonova.core.pci.requests import PciRequest

@@ -15,7 +15,8 @@ from typing import Any, Final, Literal, Protocol
 import msgspec
 
 from kilonova.bus.notification_parts import flavor_payload
-from kilonova.bus.notifications import Notification, Notifications, versioned
+from kilonova.bus.notification_sender import Notification
+from kilonova.bus.notifications import Notifications, versioned
 from kilonova.compute.keypairs import fingerprint_of
 from kilonova.core import clock, states
 from kilonova.core.context import Context

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 import msgspec
 
 from kilonova.bus.guest import GuestSpec
 from kilonova.core import ids, states
+from kilonova.virt.conformance.harness import Bench
 from kilonova.virt.driver import Inventory, Moving, need
-
-if TYPE_CHECKING:
-    from kilonova.virt.conformance.rules import Bench
 
 
 def a_guest_goes_back_to_its_original(bench: Bench) -> None:

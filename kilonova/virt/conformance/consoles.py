@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import socket
-from typing import TYPE_CHECKING
 
 from kilonova.bus.consoles import CONSOLE_TYPES, ConsoleAddress
 from kilonova.core.errors import KilonovaError
+from kilonova.virt.conformance.harness import Bench
 from kilonova.virt.driver import ConsoleUnavailable, GuestNotFound, GuestOff, RemoteConsoles, need
-
-if TYPE_CHECKING:
-    from kilonova.virt.conformance.rules import Bench
 
 _SECONDS = 10.0
 

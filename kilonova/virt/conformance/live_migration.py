@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kilonova.bus.guest import GuestSpec
 from kilonova.bus.live_migration import Plan, Progress
 from kilonova.core import clock, ids, states
+from kilonova.virt.conformance.harness import Bench
 from kilonova.virt.driver import Lifecycle, need
 from kilonova.virt.live_migration import LiveMigration, MigrationAborted
-
-if TYPE_CHECKING:
-    from kilonova.virt.conformance.rules import Bench
 
 
 class _Move:

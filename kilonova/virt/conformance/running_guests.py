@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
+from kilonova.virt.conformance.harness import Bench, refused
 from kilonova.virt.driver import CrashDumps, GuestNotFound, GuestUnharmed, Passwords, need
-
-if TYPE_CHECKING:
-    from kilonova.virt.conformance.rules import Bench
 
 
 def only_a_running_guest_changes_its_password(bench: Bench) -> None:
@@ -31,12 +28,3 @@ def _only_while_it_runs(bench: Bench, order: Callable[[str], object]) -> None:
     assert refused(lambda: order(spec.uuid), GuestUnharmed), "a guest that is off carries out an order"
     bench.clean(spec)
     assert refused(lambda: order(spec.uuid), GuestNotFound), "a guest that is gone carries out an order"
-
-
-def refused(call: Callable[[], object], error: type[Exception]) -> bool:
-    """Return whether the call raises the error."""
-    try:
-        call()
-    except error:
-        return True
-    return False

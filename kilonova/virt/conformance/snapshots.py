@@ -2,14 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kilonova.bus.guest import Image
-from kilonova.virt.conformance.running_guests import refused
+from kilonova.virt.conformance.harness import Bench, refused
 from kilonova.virt.driver import GuestNotFound, GuestUnharmed, Quiescing, Snapshots, need
-
-if TYPE_CHECKING:
-    from kilonova.virt.conformance.rules import Bench
 
 
 def a_snapshot_keeps_the_power_state_and_can_be_started(bench: Bench) -> None:

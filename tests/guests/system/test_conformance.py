@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from kilonova.bus.guest import Image
-from kilonova.virt.conformance import rules
-from kilonova.virt.conformance.rules import Rule
+from kilonova.virt import conformance
+from kilonova.virt.conformance import Rule
 from kilonova.virt.driver import Devices, Inventory, RemoteConsoles, Shares
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.live_migration import LiveMigration
@@ -25,7 +25,7 @@ pytestmark = pytest.mark.root
 IN_CI = (Inventory, Devices, RemoteConsoles, LiveMigration)
 RULES = [
     pytest.param(rule, id=rule.name, marks=() if rule.protocol in IN_CI else pytest.mark.full)
-    for rule in rules.RULES
+    for rule in conformance.RULES
     if rule.protocol != Shares  # they need an NFS server
 ]
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from kilonova.bus.guest import Disk, Share
-from kilonova.virt.conformance import rules
+from kilonova.virt import conformance
 from kilonova.virt.driver import ShareFailed, Shares
 from kilonova.virt.libvirt.host.hypervisor import run_here
 from kilonova.virt.libvirt.storage import shared_connections, shares, volumes
@@ -28,7 +28,7 @@ def with_tmpfs(argv: Sequence[str]) -> str:
 def test_an_export_is_mounted_while_any_guest_needs_it(qemu_cache: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shared_connections, "run_here", with_tmpfs)
     with system_hosts(qemu_cache, shared=False) as hosts, closing(hosts.driver()) as driver:
-        (rule,) = (rule for rule in rules.RULES if rule.protocol == Shares)
+        (rule,) = (rule for rule in conformance.RULES if rule.protocol == Shares)
         rule.check(replace(bench_for(rule, hosts, driver), share=SHARE))
 
         host, spec = driver.hypervisor("one"), hosts.guest(shares=(SHARE,))

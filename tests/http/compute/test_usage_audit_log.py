@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from kilonova.bus.notifications import Notification, Notifications
+from kilonova.bus.notification_sender import Notification
+from kilonova.bus.notifications import Notifications
 from kilonova.conductor.usage_audit import UsageAuditor
 from kilonova.core import clock
 from kilonova.core.audit_period import AuditPeriod

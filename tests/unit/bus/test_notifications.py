@@ -14,7 +14,8 @@ from typing import Any
 import pytest
 
 from kilonova.bus import notifications
-from kilonova.bus.notifications import Notification, Notifications, from_conf
+from kilonova.bus.notification_sender import Notification
+from kilonova.bus.notifications import Notifications, from_conf
 from kilonova.conf.load import ConfigError, load
 from kilonova.core.context import Context
 from tests.rabbitmq import virtual_host

@@ -9,7 +9,8 @@ import msgspec
 import pytest
 
 from kilonova.bus.diagnostics import Diagnostics, DiskUse
-from kilonova.bus.notifications import Notification, Notifications
+from kilonova.bus.notification_sender import Notification
+from kilonova.bus.notifications import Notifications
 from kilonova.conductor.volume_usage import VolumeUsage
 from kilonova.core import states
 from kilonova.core.server import BlockDevice, ServerExtra

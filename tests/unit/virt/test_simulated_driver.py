@@ -10,9 +10,9 @@ import pytest
 
 from kilonova.bus.guest import Disk, FixedIp, GuestSpec, Image, Share, Vif
 from kilonova.core import clock, ids, states
+from kilonova.virt import conformance
 from kilonova.virt import driver as protocols
-from kilonova.virt.conformance import rules
-from kilonova.virt.conformance.rules import Bench, Rule
+from kilonova.virt.conformance import Bench, Rule
 from kilonova.virt.driver import (
     Console,
     GuestAborted,
@@ -100,7 +100,7 @@ def bench(driver: SimulatedDriver, tmp_path: Path) -> Bench:
 
 
 @pytest.mark.parametrize(
-    "rule", [one for one in rules.RULES if one.protocol != protocols.Health], ids=lambda rule: rule.name
+    "rule", [one for one in conformance.RULES if one.protocol != protocols.Health], ids=lambda rule: rule.name
 )
 def test_the_simulated_driver_keeps_the_rules_of_drivers(rule: Rule, bench: Bench) -> None:
     rule.check(bench)
@@ -123,7 +123,7 @@ def test_a_driver_that_does_nothing_breaks_the_rules(
     state = GuestState("", "", states.NOSTATE)
     monkeypatch.setattr(SimulatedDriver, method, lambda *_, **__: state)
     with pytest.raises(AssertionError):
-        next(one for one in rules.RULES if one.name == rule).check(bench)
+        next(one for one in conformance.RULES if one.name == rule).check(bench)
 
 
 def test_a_protocol_that_a_driver_leaves_out_is_unsupported() -> None:

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from kilonova.bus.notifications import Notification
+from kilonova.bus.notification_sender import Notification
 from kilonova.compute.servers.actions import ACTIONS, CREATE
 from kilonova.compute.servers.notifications import NOTIFICATIONS, Occasion, made
 from kilonova.core import json
