@@ -27,7 +27,7 @@ class AddressUnusable(Invalid):
 
 
 def parse(text: str) -> URL:
-    """Parse a database URL and add the default driver if it names none. Raises AddressUnusable."""
+    """Parse a database URL and add the default driver if it names none. Raises DatabaseUrlInvalid."""
     try:
         url = make_url(text)
     except (sa.exc.ArgumentError, ValueError) as error:
@@ -43,7 +43,7 @@ def parse(text: str) -> URL:
 
 
 def make_engine(url: URL, **options: Any) -> sa.Engine:
-    """`sa.create_engine`. Raises AddressUnusable if the driver is not installed or rejects an option of the URL."""
+    """Create a SQLAlchemy engine. Raises DatabaseUrlInvalid if the driver is missing or rejects a URL option."""
     if _PREPARE in url.query and url.get_driver_name() == "psycopg":
         options["connect_args"] = {**options.get("connect_args", {}), _PREPARE: _prepare_threshold(url)}
     try:
@@ -61,7 +61,10 @@ def make_engine(url: URL, **options: Any) -> sa.Engine:
 
 
 def _require_encoding(url: URL, connection: Any, _record: Any) -> None:
-    """psycopg would return bytes for all text. A cluster that is created without a UTF-8 locale has this default."""
+    """Reject a PostgreSQL database with SQL_ASCII encoding, for which psycopg returns all text as bytes.
+
+    That encoding is the default of a cluster created without a UTF-8 locale.
+    """
     if connection.info.parameter_status("client_encoding") == "SQL_ASCII":
         connection.close()
         reason = "its encoding is SQL_ASCII; create the database with `createdb -E UTF8 -T template0`"
@@ -69,7 +72,10 @@ def _require_encoding(url: URL, connection: Any, _record: Any) -> None:
 
 
 def _prepare_threshold(url: URL) -> int | None:
-    """psycopg wants a number, or None for no prepared statements. SQLAlchemy would pass the URL's text."""
+    """Convert the URL's `prepare_threshold` to a number, or to None for no prepared statements.
+
+    SQLAlchemy would pass it to psycopg as text.
+    """
     text = str(url.query[_PREPARE])
     if text.lower() == "none":
         return None
@@ -84,7 +90,7 @@ def masked(url: URL) -> str:
 
 
 def sibling(text: str, ending: str) -> str:
-    """Return the URL of another database on the same server, whose name has `ending` appended (cell0's is derived so).
+    """Return the URL with `ending` appended to the database name, as used to derive the URL of cell0.
 
     For SQLite the ending goes before the file's suffix: `nova.sqlite` becomes `nova_cell0.sqlite`.
     """

@@ -1,4 +1,4 @@
-"""A connection that runs prepared statements on the driver, and what a statement returns."""
+"""A lightweight connection that runs precompiled statements directly on the DB-API driver, and its results."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from kilonova.sql.statement import Prepared, PreparedStatements, prepared_statem
 from kilonova.sql.upsert import adding
 
 POSITIONAL: Final = "format"
-"""The `paramstyle` for engines of PostgreSQL and MariaDB whose connections are used here. SQLite's has to stay."""
+"""The `paramstyle` that `Connection` needs on PostgreSQL and MariaDB engines. SQLite keeps its default."""
 NODE_UNUSABLE: Final = frozenset((1047, 1290))
-"""Errors of a MariaDB node that is out of step with its Galera cluster, or read-only after a failover."""
+"""Error codes of a MariaDB node that is out of sync with its Galera cluster, or read-only after a failover."""
 _WITH_COLUMNS = (sa.Insert, sa.Update)  # the names of their parameters are names of columns
 
 
 class Observer(Protocol):
-    """Gets the statements of a database, and COMMIT. Tests count them, or interrupt a transaction between two."""
+    """A hook called around every statement and COMMIT. Tests use it to count statements or inject faults."""
 
     def before(self, connection: Connection, text: str) -> None:
         """Called before the driver executes a statement."""
@@ -31,9 +31,9 @@ class Observer(Protocol):
 
 
 class Result:
-    """What a statement returned. Rows are named tuples.
+    """The result of a statement. Rows are named tuples.
 
-    rowcount: how many rows it changed. inserted_primary_key: the key of a single inserted row that the database chose.
+    rowcount: the number of changed rows. inserted_primary_key: the generated key of a single inserted row.
     """
 
     __slots__ = ("_key", "_rows", "rowcount")
@@ -65,7 +65,7 @@ class Result:
         return self._rows[0][0] if self._rows else None
 
     def scalar_one(self) -> Any:
-        """Return the first value of the only row. Raises as `one` does."""
+        """Return the first value of the only row. Raises NoResultFound and MultipleResultsFound."""
         return self.one()[0]
 
     def scalars(self) -> list[Any]:
@@ -82,11 +82,11 @@ class Result:
 
 
 class Connection:
-    """A connection of a database's pool, for one thread.
+    """A pooled database connection, for use by one thread.
 
-    driver: the driver's connection. info: a dictionary that stays with it, also when others use it later. announced:
-    what `announce` was told. after_commit: functions for `Database.write` to call when the transaction is committed and
-    closed. added: what `add` was told, by table and key.
+    driver: the DB-API connection. info: a dictionary that persists with the connection across pool checkouts.
+    announced: the ids passed to `announce`. after_commit: callbacks that `Database.write` runs once the transaction is
+    committed and closed. added: the pending increments from `add`, by table and key.
     """
 
     __slots__ = (
@@ -102,7 +102,7 @@ class Connection:
     )
 
     def __init__(self, pooled: Any, dialect: sa.Dialect, observer: Observer | None = None) -> None:
-        """pooled: what SQLAlchemy's pool gives."""
+        """Wrap `pooled`, a raw connection checked out from SQLAlchemy's pool."""
         self._pooled, self.observer, self.dialect = pooled, observer, dialect
         self.driver: Any = pooled.driver_connection
         self.info: dict[Any, Any] = pooled.info
@@ -112,30 +112,30 @@ class Connection:
         self._statements: PreparedStatements = prepared_statements(dialect)
 
     def announce(self, uuid: str) -> None:
-        """Have `Database.on_announced` called with this id after the commit: a task on the object has ended."""
+        """Signal that a task on an object has ended: `Database.on_announced` gets its uuid after the commit."""
         self.announced.append(uuid)
 
     def add(self, table: sa.Table, key: tuple[Any, ...], amount: int) -> None:
-        """Add to the column `used` of the row with this primary key, which is created if it is missing.
+        """Increment the column `used` of the row with this primary key, creating the row if it is missing.
 
-        That happens at the end of the transaction, for all rows in order. So transactions that change the same sums
-        wait for each other as briefly as possible, and never in a circle.
+        All increments are written just before the commit, in sorted order. So transactions that update the same rows
+        block each other as briefly as possible and cannot deadlock.
         """
         self.added[table, key] = self.added.get((table, key), 0) + amount
 
     def _write_sums(self) -> None:
         rows: dict[sa.Table, list[dict[str, Any]]] = {}
-        for (table, key), amount in sorted(self.added.items(), key=lambda one: (one[0][0].name, one[0][1])):
+        for (table, key), amount in sorted(self.added.items(), key=lambda item: (item[0][0].name, item[0][1])):
             if amount:
                 names = table.primary_key.columns.keys()
                 rows.setdefault(table, []).append({**dict(zip(names, key, strict=True)), "used": amount})
-        for table, several in rows.items():
-            self.execute(adding(table, ("used",), self.dialect.name), several)
+        for table, table_rows in rows.items():
+            self.execute(adding(table, ("used",), self.dialect.name), table_rows)
 
     def execute(
         self, statement: Any, parameters: Mapping[str, Any] | Sequence[Mapping[str, Any]] | None = None
     ) -> Result:
-        """Run a statement, with a list of parameters once for each. Raises SQLAlchemy's errors."""
+        """Run a statement; with a list of parameter sets, run it once for each. Raises SQLAlchemy's errors."""
         if isinstance(parameters, Sequence):
             if len(parameters) != 1:
                 return self._execute_many(statement, parameters)
@@ -192,7 +192,7 @@ class Connection:
             observer.after(self, "COMMIT")
 
     def rollback(self) -> None:
-        """Roll the transaction back. After an error here the connection is not used again."""
+        """Roll back the transaction. If that fails, the connection is discarded."""
         if self._pooled.dbapi_connection is None:
             return  # it is broken
         try:
@@ -201,13 +201,13 @@ class Connection:
             self._pooled.invalidate(error)
 
     def close(self) -> None:
-        """Give the connection back to the pool."""
+        """Return the connection to the pool."""
         self._pooled.close()
 
     def _translated(self, error: Any, text: str, values: Any = None, cursor: Any = None) -> BaseException:
-        """SQLAlchemy's error for a driver's. A broken connection is not used again.
+        """Convert a driver error to SQLAlchemy's, and discard the connection if it is broken.
 
-        Nor is one to an unusable node, so that the load balancer can choose another.
+        A connection to an unusable MariaDB node is discarded too, so that the load balancer can choose another node.
         """
         lost = self.dialect.is_disconnect(error, self.driver, cursor) or next(iter(error.args), None) in NODE_UNUSABLE
         if lost:

@@ -39,10 +39,10 @@ def wait(
     report: Callable[[str], object] = LOG.warning,
     stop: threading.Event | None = None,
 ) -> bool:
-    """Wait until the database answers. Returns True then, and False if `stop` was set before.
+    """Wait until the database is reachable and return True, or return False if `stop` is set first.
 
-    `report` gets the reason after the first failed attempt and every REPORT_INTERVAL. Raises DatabaseUnreachable after
-    `seconds`; 0 means one attempt.
+    `report` is called with the reason after the first failed attempt and then every REPORT_INTERVAL. Raises
+    DatabaseUnreachable after `seconds`; 0 means a single attempt.
     """
     deadline = clock.monotonic() + seconds
     delay, reported_at = _FIRST_DELAY, -REPORT_INTERVAL
@@ -65,7 +65,7 @@ def wait(
 
 
 def why_unreachable(database: Database) -> str | None:
-    """Send one query. Returns the driver's message if the database is unreachable, None if it answers."""
+    """Send one test query. Returns the driver's error message if the database is unreachable, otherwise None."""
     try:
         with database.read() as connection:
             connection.execute(_PING)
@@ -92,7 +92,7 @@ def is_database_error(error: BaseException) -> bool:
 
 @contextmanager
 def translated_errors(database: Database) -> Iterator[None]:
-    """Raises DatabaseUnreachable or DatabaseRefuses, with the driver's message, in place of SQLAlchemy's errors."""
+    """Convert SQLAlchemy's errors to DatabaseUnreachable or DatabaseRejected, with the driver's message."""
     try:
         yield
     except sa.exc.SQLAlchemyError as error:

@@ -1,7 +1,7 @@
-"""Repeats work whose transaction the database has rolled back in favour of another one.
+"""Retries of work whose transaction the database rolled back because of a deadlock.
 
-Galera reports a conflict between nodes as a deadlock, also at COMMIT. Work is repeated only if it has had no effect
-yet: transactions and HTTP transports tell of theirs with `note_effect`.
+Galera reports a conflict between nodes as a deadlock, even at COMMIT. Work is retried only if it has had no side effect
+yet; transactions and HTTP transports record their side effects with `note_effect`.
 """
 
 from __future__ import annotations
@@ -29,19 +29,22 @@ _effects = _Effects()
 
 
 def is_deadlock(error: BaseException) -> bool:
-    """Return whether the error says that the whole transaction was rolled back, and may succeed if it is run again."""
+    """Return whether the error is a deadlock or serialization failure, after which a retry may succeed."""
     if not isinstance(error, sa.exc.DBAPIError) or error.orig is None:
         return False
     return getattr(error.orig, "sqlstate", None) in _SQLSTATES or error.orig.args[:1] == (_MARIADB_DEADLOCK,)
 
 
 def note_effect() -> None:
-    """This thread has committed a transaction, or asks another service for a change."""
+    """Record a side effect of this thread (a commit or a modifying HTTP request), which prevents retries."""
     _effects.count += 1
 
 
 def repeated(work: Callable[[], T]) -> T:
-    """Return the result of `work`. Raises the deadlock if it comes after an effect, or in each of several attempts."""
+    """Call `work` and return its result, retrying after a deadlock.
+
+    The deadlock error is raised if `work` has already had a side effect, or if all attempts fail.
+    """
     before, attempt = _effects.count, 0
     while True:
         try:

@@ -1,8 +1,9 @@
-"""Tables whose rows are computed from other rows, such as sums. A migration fills them, and each write updates them.
+"""Consistency checks of tables whose rows are computed from other tables, such as sums.
 
-Processes of a release that is older than such a table do not update it during a rolling upgrade. Therefore `kilonova db
-sync` and the start of each process that writes to the table correct it: the last old process is replaced by one that
-starts after it has stopped. A correction is safe while other processes write.
+A migration populates such a table, and each write updates it. During a rolling upgrade, processes of a release older
+than the table do not update it. Therefore `kilonova db sync` repairs it, and so does each writing process at startup:
+the successor of the last old process starts after that process has stopped. A repair is safe while other processes
+write.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ LOG = logging.getLogger(__name__)
 
 
 class DerivedTable(NamedTuple):
-    """A derived table of an open database. find: returns the wrong entries. repair: corrects those."""
+    """A table computed from other tables. find: returns its wrong entries. repair: corrects the given entries."""
 
     name: str
     find: Callable[[], Collection[Any]]
@@ -35,7 +36,7 @@ class TableCheck(NamedTuple):
 
 
 def check(tables: Iterable[DerivedTable], *, repair: bool) -> list[TableCheck]:
-    """Compare tables with their sources, and return the results of those that were wrong or could not be checked."""
+    """Compare derived tables with their sources. Returns results only for wrong or uncheckable tables."""
     results = []
     for table in tables:
         try:
@@ -50,7 +51,7 @@ def check(tables: Iterable[DerivedTable], *, repair: bool) -> list[TableCheck]:
 
 
 def correct_at_start(tables: Iterable[DerivedTable]) -> None:
-    """Correct tables and log the results. A database that is down does not keep the process from starting."""
+    """Repair derived tables at startup and log the results. An unreachable database does not prevent startup."""
     for name, wrong, error in check(tables, repair=True):
         if error:
             LOG.warning("Table %s could not be checked; run `kilonova db sync` later: %s", name, error)

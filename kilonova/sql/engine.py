@@ -1,4 +1,4 @@
-"""A database has two engines: one for reads in autocommit mode, one for writes, each write being one transaction.
+"""The Database class: one connection pool for autocommit reads, and one for write transactions.
 
 SQLite runs in WAL mode. Writers of this process queue at a lock (`write_lock`), because SQLite's busy handler polls and
 can starve a writer; transactions begin IMMEDIATE, so they never have to upgrade a read lock. PostgreSQL and MariaDB use
@@ -39,10 +39,10 @@ def transaction_open() -> bool:
 
 
 def unreachable(error: BaseException) -> bool:
-    """Whether the database did not answer, refused the connection or dropped it; the statement itself is not at fault.
+    """Return whether an error means that the database is unreachable, not that the statement is faulty.
 
-    OperationalError alone does not say so: PyMySQL raises it for a missing column value, psycopg for a deadlock, SQLite
-    for a missing table.
+    That covers timeouts and refused or dropped connections. OperationalError alone is not enough: PyMySQL raises it for
+    a missing column value, psycopg for a deadlock, SQLite for a missing table.
     """
     if not isinstance(error, sa.exc.OperationalError):
         return isinstance(error, sa.exc.InterfaceError | sa.exc.TimeoutError)
@@ -63,12 +63,12 @@ _MARIADB_CONNECTION_REFUSED = (
 )
 """Server errors: too many connections, unknown user or database, host blocked, shutdown, connection killed."""
 _SQLSTATE_UNREACHABLE = ("08", "28", "3D", "53", "57")
-"""Classes: connection, authorization, unknown database, insufficient resources, operator intervention."""
+"""SQLSTATE classes: connection, authorization, unknown database, insufficient resources, operator intervention."""
 _QUERY_CANCELED = "57014"  # a statement time-out or a cancel request
 
 
 _SPARE: Final = 4
-"""Connections for reading an SQLite file that are kept outside the pool, whose bookkeeping costs more than a SELECT."""
+"""The number of SQLite read connections cached outside the pool, whose bookkeeping costs more than a SELECT."""
 
 
 class Database:
@@ -84,7 +84,7 @@ class Database:
         synchronous: str = "normal",
         small: bool = False,
     ) -> None:
-        """Open no connection yet. Raises AddressUnusable.
+        """Set up the connection pools without connecting. Raises DatabaseUrlInvalid.
 
         pool_size: connections that stay open. max_overflow: additional ones under load. pool_timeout: seconds to wait
         for a free one. synchronous: SQLite's PRAGMA, `normal` or `full`. small: for an SQLite file, use little memory
@@ -95,7 +95,7 @@ class Database:
         self._lock = WriteLock() if self.dialect == "sqlite" else None
         self.observer: Observer | None = None
         self.on_announced: Callable[[Sequence[str]], None] | None = None
-        """Gets the ids that a transaction has announced, on its thread and after its commit."""
+        """Called after a commit, on the same thread, with the ids passed to `Connection.announce`."""
         self._watch = None if self.dialect == "sqlite" else ServerWatch(self.url)
         self._spare: list[Connection] = []
         self._most_spare = _SPARE if self.dialect == "sqlite" and not small else 0
@@ -108,7 +108,7 @@ class Database:
 
     @contextmanager
     def read(self) -> Iterator[Connection]:
-        """A connection in autocommit mode: each statement sees the data committed when it starts."""
+        """Yield a connection in autocommit mode: each statement sees the data committed when it starts."""
         try:
             connection = self._spare.pop()
             connection.observer = self.observer
@@ -126,13 +126,13 @@ class Database:
 
     @contextmanager
     def inspected(self) -> Iterator[sa.Connection]:
-        """A connection of SQLAlchemy's own, which `sa.inspect` needs to look at the tables."""
+        """Yield a regular SQLAlchemy connection, which `sa.inspect` needs to examine the schema."""
         with self._reader.connect() as connection:
             yield connection
 
     @contextmanager
     def write(self) -> Iterator[Connection]:
-        """A connection in a transaction that commits at the end and rolls back on any exception. Must not be nested.
+        """Yield a connection in a transaction that commits on exit and rolls back on error. Must not be nested.
 
         Raises DatabaseLocked or OperationalError if another process keeps an SQLite file locked for two seconds.
         """
@@ -153,13 +153,13 @@ class Database:
             try:
                 function()
             except Exception:  # the transaction is committed, so its caller must not see an error
-                LOG.exception("A function has failed that was to be called after a commit")
+                LOG.exception("An after-commit callback failed")
 
     @contextmanager
     def _transaction(self, lock: WriteLock | None) -> Iterator[Connection]:
         connection = connect(self._writer, self.observer)
         try:
-            if lock is not None:  # the other drivers begin by themselves
+            if lock is not None:  # the other drivers begin transactions implicitly
                 lock.begin(connection.driver)
             yield connection
             connection.commit()
@@ -172,7 +172,7 @@ class Database:
 
     @property
     def in_use(self) -> int:
-        """How many connections are in use now."""
+        """The number of connections currently in use."""
         pools: set[Any] = {self._writer.pool, self._reader.pool}
         taken: int = sum(pool.checkedout() for pool in pools)
         return taken - len(self._spare)
@@ -187,7 +187,7 @@ class Database:
         self._reader.dispose()
 
     def retire(self) -> None:
-        """`dispose`, and refuse new connections: a thread that is late must not open another file of the same name."""
+        """Close all connections and refuse new ones, so that a late thread cannot open a new file of the same name."""
 
         def refuse(*_: object) -> None:
             raise sa.exc.TimeoutError("the database is closed")
@@ -197,12 +197,12 @@ class Database:
         self.dispose()
 
     def now(self) -> sa.sql.expression.ColumnElement[Any]:
-        """SQL expression for the database's current time in milliseconds since 1970, which all hosts can compare."""
+        """Return an SQL expression for the database's time in milliseconds since 1970, a clock shared by all hosts."""
         return self.clock(self.dialect)
 
     @staticmethod
     def clock(dialect: str) -> sa.sql.expression.ColumnElement[Any]:
-        """`now` for a dialect's name, for statements that are built once per dialect."""
+        """Return the SQL expression for the database's time in milliseconds since 1970, for the named dialect."""
         return sa.literal_column(_NOW_MS[dialect], sa.BigInteger)
 
 
@@ -283,7 +283,7 @@ def _ping_idle_connections(engine: sa.Engine) -> None:
 
 
 def _use_utc(connection: Any, _record: object) -> None:
-    """SYSDATE is in local time, which names two moments in the hour when daylight saving time ends."""
+    """Set the session's time zone to UTC. SYSDATE uses local time, which is ambiguous when DST ends."""
     cursor = connection.cursor()
     cursor.execute("SET time_zone = '+00:00'")
     cursor.close()

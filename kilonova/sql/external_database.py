@@ -22,10 +22,10 @@ _DRIVER = re.compile(r"^([a-z]+)\+\w+:")
 
 @contextmanager
 def snapshot(address: str) -> Iterator[Connection]:
-    """A connection in a read-only transaction whose snapshot is taken by its first query.
+    """Yield a connection in a read-only transaction whose snapshot is taken by its first query.
 
-    A driver that the address names is replaced by Kilonova's default, as the other service's may not be installed here.
-    Raises AddressUnusable, DatabaseUnreachable and DatabaseRefuses.
+    A driver named in the URL is replaced by Kilonova's default, because the other service's driver may not be installed
+    here. Raises DatabaseUrlInvalid, DatabaseUnreachable and DatabaseRejected.
     """
     url = parse(_DRIVER.sub(r"\1:", address))
     engine = _engine(url)
@@ -38,7 +38,7 @@ def snapshot(address: str) -> Iterator[Connection]:
 
 @contextmanager
 def translated_errors(url: URL) -> Iterator[None]:
-    """Raises DatabaseUnreachable or DatabaseRefuses, with the driver's message, in place of SQLAlchemy's errors."""
+    """Convert SQLAlchemy's errors to DatabaseUnreachable or DatabaseRejected, with the driver's message."""
     try:
         yield
     except sa.exc.SQLAlchemyError as error:

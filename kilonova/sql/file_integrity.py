@@ -19,7 +19,7 @@ from kilonova.sql.connectivity import reason
 from kilonova.sql.write_lock import LOCK_TIMEOUT
 
 SMALL_FILE: Final = 8 * 1024**2
-"""Bytes up to which a file is checked as a whole at every start; that takes 5 ms a megabyte."""
+"""Files up to this size in bytes are fully checked at every start, which takes 5 ms per megabyte."""
 _MAGIC: Final = b"SQLite format 3\0"
 _HEADER_SIZE: Final = 100  # bytes
 _USER_VERSION: Final = slice(60, 64)  # its position in the header
@@ -36,10 +36,11 @@ class DatabaseFileUnusable(Conflict):
 
 
 def cloud_id(path: Path) -> int:
-    """The id of the cloud that a file belongs to, 0 if it has none. Raises DatabaseFileDamaged, DatabaseFileUnusable.
+    """Return the id of the cloud that an SQLite file belongs to, or 0 if it has none.
 
-    Must not be called for a database that this process has open: closing any descriptor of the file drops the POSIX
-    locks that SQLite holds on it, and another process could then delete the write-ahead log.
+    Raises DatabaseFileDamaged and DatabaseFileUnusable. Must not be called for a database that this process has open:
+    closing any descriptor of the file drops the POSIX locks that SQLite holds on it, and another process could then
+    delete the write-ahead log.
     """
     try:
         with open(path, "r+b") as file:
@@ -63,16 +64,16 @@ def check(path: Path) -> None:
     mode = "mode=ro" if _has_wal(path) else "immutable=1"
     try:
         with closing(sqlite3.connect(f"file:{quote(str(path))}?{mode}", uri=True, timeout=LOCK_TIMEOUT)) as connection:
-            found = str(connection.execute("PRAGMA quick_check(1)").fetchone()[0])
+            verdict = str(connection.execute("PRAGMA quick_check(1)").fetchone()[0])
     except sqlite3.DatabaseError as error:
-        found = reason(error)
-    if found != "ok":
-        problem = f"is damaged ({' '.join(found.removeprefix('*** in database main ***').split())})"
+        verdict = reason(error)
+    if verdict != "ok":
+        problem = f"is damaged ({' '.join(verdict.removeprefix('*** in database main ***').split())})"
         raise DatabaseFileDamaged(path=str(path), problem=problem)
 
 
 def set_cloud_id(paths: Iterable[Path], cloud: int) -> None:
-    """Write the id of the cloud to the files that lack it, into the main file and not only its write-ahead log."""
+    """Write the cloud's id to SQLite files that lack it, and checkpoint so that it reaches the main file."""
     for path in paths:
         with closing(sqlite3.connect(path, isolation_level=None, timeout=LOCK_TIMEOUT)) as connection:
             if connection.execute("PRAGMA user_version").fetchone()[0] != cloud:

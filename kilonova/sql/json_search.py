@@ -13,13 +13,13 @@ from sqlalchemy.sql.functions import FunctionElement
 
 
 class array_contains(FunctionElement[bool]):
-    """`array_contains(column, text)`: a JSON array of strings contains the text."""
+    """The SQL condition `array_contains(column, text)`: a JSON array of strings contains the text."""
 
     name, type, inherit_cache = "array_contains", sa.Boolean(), True
 
 
 class object_contains(FunctionElement[bool]):
-    """`object_contains(column, key, text)`: a JSON object has the text as the value of the key."""
+    """The SQL condition `object_contains(column, key, text)`: a JSON object maps the key to the text."""
 
     name, type, inherit_cache = "object_contains", sa.Boolean(), True
 

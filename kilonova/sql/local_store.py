@@ -47,21 +47,21 @@ class OwnFile:
         try:
             os.close(os.open(path, os.O_CREAT | os.O_RDWR, 0o600))
             self._db = sqlite3.connect(path, isolation_level=None, check_same_thread=False, timeout=LOCK_TIMEOUT)
-            found = _stored_format(self._db)
-            if found > version:
+            stored_version = _stored_format(self._db)
+            if stored_version > version:
                 self._db.close()
-                raise FileNewer(path=str(path), found=found, known=version)
+                raise FileNewer(path=str(path), found=stored_version, known=version)
             for pragma in (f"synchronous={synchronous}", "journal_mode=WAL"):
                 self._db.execute(f"PRAGMA {pragma}")
             self._db.executescript(schema)
-            if found != version:
+            if stored_version != version:
                 self._db.executescript(_STORE_FORMAT.format(version))
         except (OSError, sqlite3.Error) as error:
             raise FileUnusable(path=str(path), reason=reason(error).lower()) from error
 
     @contextmanager
     def connection(self) -> Iterator[sqlite3.Connection]:
-        """The connection in autocommit mode, reserved for the calling thread."""
+        """Yield the connection in autocommit mode, reserved for the calling thread."""
         with self._lock:
             try:
                 yield self._db
@@ -73,7 +73,7 @@ class OwnFile:
 
     @contextmanager
     def transaction(self) -> Iterator[sqlite3.Connection]:
-        """The connection in a write transaction, reserved for the calling thread."""
+        """Yield the connection in a write transaction, reserved for the calling thread."""
         with self.connection() as db:
             db.execute("BEGIN IMMEDIATE")
             try:
@@ -91,7 +91,7 @@ class OwnFile:
 
 
 def _stored_format(db: sqlite3.Connection) -> int:
-    """Return the format that a file states; 0 if it states none."""
+    """Return the format version stored in the file, or 0 if there is none."""
     if db.execute("SELECT 1 FROM sqlite_master WHERE name = 'file_format'").fetchone() is None:
         return 0
     return int(db.execute("SELECT coalesce(max(version), 0) FROM file_format").fetchone()[0])

@@ -1,4 +1,4 @@
-"""Creates database schemas, and upgrades them with alembic revisions.
+"""Creation of database schemas, and upgrades with Alembic revisions.
 
 A new database gets all tables from their definitions and is stamped with the newest revision; an existing one runs the
 missing revisions. alembic is imported only for an upgrade. Several processes may prepare one database concurrently.
@@ -29,7 +29,7 @@ from kilonova.sql.engine import JSON_CODEC, Database
 
 VERSION_TABLE = "alembic_version"
 INCOMPLETE = "making"
-"""Stamp of a database whose tables are being created. It outlives a crash where DDL commits implicitly (MariaDB)."""
+"""The revision stored while the tables are being created. It remains after a crash on MariaDB, where DDL commits."""
 _LOCK_SECONDS = 60
 _JOURNAL_MODE, _WAL = slice(18, 20), b"\2\2"  # in the header of an SQLite file; a database in memory cannot set it
 _POSTGRESQL_LOCK = sa.text("SELECT pg_advisory_xact_lock(hashtext('kilonova.tables'))")
@@ -107,9 +107,9 @@ def prepare(
 
 
 def template(metadata: sa.MetaData, scripts: str, seed: Callable[[own.Connection], None] | None = None) -> bytes:
-    """Return the content of an SQLite file as `prepare` creates it.
+    """Return the bytes of a new SQLite file with the schema that `prepare` creates.
 
-    To write it is much faster than to create the tables.
+    Writing these bytes is much faster than creating the tables.
     """
     engine = sa.create_engine("sqlite://", poolclass=StaticPool, **JSON_CODEC)
     try:
@@ -124,7 +124,7 @@ def template(metadata: sa.MetaData, scripts: str, seed: Callable[[own.Connection
 
 
 def create_missing(database: Database, metadata: sa.MetaData) -> None:
-    """Create the missing tables of `metadata`, in a database without revisions. Raises DatabaseBusy."""
+    """Create the missing tables of `metadata` in a database that does not use Alembic. Raises DatabaseBusy."""
     with database.inspected() as connection:
         if metadata.tables.keys() <= set(sa.inspect(connection).get_table_names()):
             return
@@ -139,7 +139,7 @@ def create_missing(database: Database, metadata: sa.MetaData) -> None:
 
 
 def require(database: Database, scripts: str) -> None:
-    """Raises DatabaseEmpty, DatabaseOlder or DatabaseNewer unless the database is at the newest revision."""
+    """Raise DatabaseEmpty, DatabaseOlder or DatabaseNewer unless the database is at the newest revision."""
     known, current = revisions(scripts), stamp(database)
     masked = database.url.render_as_string(hide_password=True)
     if current in (None, INCOMPLETE):
@@ -235,10 +235,10 @@ def _engine(database: Database) -> sa.Engine:
 
 @contextmanager
 def _locked_transaction(connection: Connection) -> Iterator[None]:
-    """A transaction under an advisory lock, so that one process at a time prepares the database.
+    """Open a transaction under an advisory lock, so that only one process at a time changes the schema.
 
-    SQLite's write lock is sufficient. PostgreSQL's lock belongs to the transaction, since PgBouncer gives the session
-    to other clients afterwards. MariaDB's belongs to the session, since each change of a table commits.
+    On SQLite the write lock is sufficient. On PostgreSQL the lock is scoped to the transaction, since PgBouncer hands
+    the session to other clients afterwards. On MariaDB it is scoped to the session, since each DDL statement commits.
     """
     if connection.dialect.name in ("sqlite", "postgresql"):
         with connection.begin():

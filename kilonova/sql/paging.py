@@ -18,12 +18,12 @@ _PLUS: custom_op[Any] = custom_op("+")
 
 
 def unindexed(column: sa.Column[Any]) -> sa.ColumnElement[Any]:
-    """Return the column's value, for which SQLite uses no index of the column."""
+    """Return the column with a unary plus, which stops SQLite from using the column's index."""
     return sa.UnaryExpression(column, operator=_PLUS, type_=column.type)
 
 
 def ordered(statement: sa.Select[Any], columns: Any, keys: Keys, *, never_null: str = "") -> sa.Select[Any]:
-    """Add the ORDER BY clause for the keys. never_null: a key that no row of the result lacks."""
+    """Add the ORDER BY clause for the sort keys. never_null: a key that is not NULL in any row of the result."""
     for name, descending in keys:
         column = columns[name]
         if name != never_null and _nullable(column):
@@ -36,9 +36,10 @@ def ordered(statement: sa.Select[Any], columns: Any, keys: Keys, *, never_null: 
 def after(
     columns: Any, keys: Keys, marker: Sequence[Any], *, including: bool = False, never_null: str = ""
 ) -> sa.ColumnElement[bool]:
-    """Return the condition for rows that sort after the marker, which has one value for each key; None stands for NULL.
+    """Build the condition for rows that sort after the marker, which has one value per key (None for NULL).
 
-    including: also select the row with the marker's values. never_null: see `ordered`.
+    including: also select the row with the marker's values. never_null: a key that is not NULL in any row of the
+    result.
     """
     options: list[Any] = []
     equal: list[Any] = []
@@ -66,9 +67,10 @@ def after(
 def from_values(
     columns: Sequence[sa.ColumnElement[Any]], values: Sequence[Any], *, descending: bool, dialect: str
 ) -> sa.ColumnElement[bool]:
-    """Return the condition for rows from these values on, without NULLs, in an index of these columns.
+    """Build the condition `(columns) >= (values)`, or `<=` if descending, for an index range scan.
 
-    MariaDB and MySQL find no range of an index for a comparison of rows, but for the same condition with OR they do.
+    The values must not be NULL. MariaDB and MySQL use no index range for a row comparison, so they get the equivalent
+    condition with OR.
     """
     if dialect in ("sqlite", "postgresql"):
         row, start = sa.tuple_(*columns), sa.tuple_(*values)
@@ -76,8 +78,10 @@ def from_values(
     options = []
     for index, (column, value) in enumerate(zip(columns, values, strict=True)):
         beyond = column < value if descending else column > value
-        options.append(sa.and_(*[one == other for one, other in zip(columns[:index], values, strict=False)], beyond))
-    return sa.or_(*options, sa.and_(*[one == other for one, other in zip(columns, values, strict=True)]))
+        options.append(
+            sa.and_(*[key == key_value for key, key_value in zip(columns[:index], values, strict=False)], beyond)
+        )
+    return sa.or_(*options, sa.and_(*[key == key_value for key, key_value in zip(columns, values, strict=True)]))
 
 
 def _nullable(column: Any) -> bool:

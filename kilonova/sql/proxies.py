@@ -1,4 +1,4 @@
-"""Finds a load balancer or a pooler before a database server that is set up in a way that Kilonova cannot use."""
+"""Checks for a database load balancer or connection pooler whose configuration Kilonova cannot work with."""
 
 from __future__ import annotations
 
@@ -16,22 +16,22 @@ _BACKEND: Final = sa.text("SELECT pg_backend_pid()")
 
 
 def galera_nodes(url: URL) -> list[str]:
-    """Return the names of the nodes that several new connections reach; empty if the server is not Galera."""
+    """Open several connections and return the names of the Galera nodes they reach; empty if it is not Galera."""
     if url.get_backend_name() not in ("mysql", "mariadb"):
         return []
     engine, nodes = make_engine(url, poolclass=sa.NullPool), set()
     for _ in range(_CONNECTIONS):
         with engine.connect() as connection:
-            found = {name: value for name, value in connection.execute(_GALERA)}  # noqa: C416 - a result has `keys`
-        if found.get("wsrep_on") != "ON":
+            variables = {name: value for name, value in connection.execute(_GALERA)}  # noqa: C416 - a result has `keys`
+        if variables.get("wsrep_on") != "ON":
             return []
-        nodes.add(str(found["wsrep_node_name"]))
+        nodes.add(str(variables["wsrep_node_name"]))
     return sorted(nodes)
 
 
 def prepares_through_pooler(database: Database) -> bool:
-    """Return whether psycopg uses prepared statements although it does not talk to PostgreSQL itself."""
+    """Return whether psycopg would use prepared statements through a connection pooler such as PgBouncer."""
     if database.url.get_driver_name() != "psycopg" or "prepare_threshold" in database.url.query:
         return False
-    with database.read() as connection:  # a pooler makes up the process id that it announces
+    with database.read() as connection:  # a pooler reports a fake backend process id
         return bool(connection.execute(_BACKEND).scalar_one() != connection.driver.info.backend_pid)

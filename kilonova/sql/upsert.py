@@ -1,4 +1,4 @@
-"""Adds numbers to a row that may not exist yet, in one statement: with two, concurrent first writers could deadlock."""
+"""An upsert that increments counters. With two statements, concurrent first writers could deadlock."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from sqlalchemy.dialects import mysql, sqlite
 
 @cache
 def adding(table: sa.Table, names: Sequence[str], dialect: str) -> sa.Insert:
-    """Inserts a row, or adds its values of these columns to the row with the same primary key."""
+    """Build a statement that inserts a row or, if its primary key exists, adds its values to the columns `names`."""
     if dialect in ("mysql", "mariadb"):
         new = mysql.insert(table)
         return new.on_duplicate_key_update({name: table.c[name] + new.inserted[name] for name in names})

@@ -1,8 +1,8 @@
-"""Stops the wait for a database server that hangs.
+"""A watchdog that breaks connections to a hung database server.
 
-A driver waits for an answer without a limit, and a server that stands still keeps its connections open. Requests that
-need it would take one thread after the other. So a thread looks for connections that are in use for long, and opens a
-new one to see whether the server still answers. A slow statement alone is never interrupted.
+Drivers wait for a response without a timeout, and a hung server keeps its connections open, so requests that need it
+would use up all threads. A watchdog thread therefore looks for connections that have been in use for long, and opens a
+new one to test whether the server still responds. A statement that is merely slow is never interrupted.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ from kilonova.sql.address import make_engine, masked
 LOG = logging.getLogger(__name__)
 
 PATIENCE: Final = 2.0
-"""Seconds for which a connection is in use before the server is checked."""
+"""Seconds that a connection may be in use before the watchdog probes the server."""
 CONNECT_TIMEOUT: Final = 5
-"""Seconds that the server has to accept a new connection. After a refusal it counts as answering."""
+"""Timeout in seconds for a new connection. A server that refuses the connection does not count as hung."""
 _INTERVAL: Final = 1.0  # seconds
 
 _TIMEOUTS: Final = {
@@ -39,12 +39,12 @@ _TIMEOUTS: Final = {
 
 
 def connect_timeouts(url: URL) -> dict[str, int]:
-    """Arguments for the driver's `connect`. Time limits in the URL have precedence."""
+    """Return the timeout arguments for the driver's `connect`. Timeouts set in the URL take precedence."""
     return {name: CONNECT_TIMEOUT for name in _TIMEOUTS.get(url.get_driver_name(), ()) if name not in url.query}
 
 
 class ServerWatch:
-    """Watches the connections of one database, and refuses new ones while its server hangs."""
+    """A watchdog for the connections of one database. It refuses new connections while the server hangs."""
 
     def __init__(self, url: URL) -> None:
         self.hangs = False
@@ -62,7 +62,7 @@ class ServerWatch:
         event.listen(engine, "checkin", self._end)
 
     def stop(self) -> None:
-        """End the thread, until a connection is used again."""
+        """Stop the watchdog thread. It restarts when a connection is next used."""
         with self._lock:
             if self._stopped is not None:
                 self._stopped.set()
@@ -86,7 +86,7 @@ class ServerWatch:
             raise
 
     def _lift_timeouts(self, connection: Any, _record: Any) -> None:
-        """PyMySQL has one limit for the handshake and for all later answers, and no function to change it."""
+        """Clear PyMySQL's read and write timeouts after the handshake; it has no public way to change them."""
         for name in self._timeouts.keys() & {"read_timeout", "write_timeout"}:
             setattr(connection, f"_{name}", None)
 
@@ -136,16 +136,16 @@ class ServerWatch:
 
 
 def _timed_out(began: float) -> bool:
-    """Return whether an attempt to connect failed because there was no answer. A refusal comes earlier."""
+    """Return whether a failed connection attempt timed out. A refused connection fails sooner."""
     return clock.monotonic() - began > 0.9 * CONNECT_TIMEOUT
 
 
 def _disconnect(connection: Any) -> None:
-    """Close the connection for the thread that waits for its answer, which then gets the driver's error."""
+    """Shut down a connection's socket, so that the thread blocked on it gets the driver's error."""
     with suppress(OSError, AttributeError):
-        own = getattr(connection, "_sock", None)  # PyMySQL's; the other drivers have fileno()
-        if own is not None:
-            own.shutdown(socket.SHUT_RDWR)
+        driver_socket = getattr(connection, "_sock", None)  # PyMySQL's; the other drivers have fileno()
+        if driver_socket is not None:
+            driver_socket.shutdown(socket.SHUT_RDWR)
         else:
             with socket.socket(fileno=os.dup(connection.fileno())) as duplicate:
                 duplicate.shutdown(socket.SHUT_RDWR)

@@ -1,8 +1,8 @@
-"""Queries of quota usage: the instances, cores and ram that a project, and each of its users, has in use.
+"""Queries of quota usage: the instances, cores and RAM in use by a project and by each of its users.
 
-`requests` changes the usage in the transaction that changes a server's mapping, so one query can prove that both agree.
-Every change begins with the row of the project. Changes of one project therefore wait for each other, and no two of
-them can wait for each other's rows.
+The `requests` module updates the usage in the transaction that changes a server's instance mapping, so a single query
+can verify that the two agree. Every update locks the project's row first. Updates within a project are therefore
+serialized and cannot deadlock.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from kilonova.db.api_schema import cell_mappings, instance_mappings, quota_usage
 from kilonova.sql.connection import Connection
 
 ALL_USERS: Final = ""
-"""The user_id in the row of a whole project."""
+"""The user_id of the row that holds a project's total."""
 
 _MARIADB: Final = ("mysql", "mariadb")
 _U, _M = quota_usages.c, instance_mappings.c
@@ -31,7 +31,7 @@ _FIRST_CELL_LOCKED = sa.select(cell_mappings.c.id).order_by(cell_mappings.c.id).
 
 
 class Used(NamedTuple):
-    """The resources that servers use. ram in MiB."""
+    """Quota usage: the number of instances, cores, and RAM in MiB."""
 
     instances: int
     cores: int
@@ -39,7 +39,10 @@ class Used(NamedTuple):
 
 
 class Difference(NamedTuple):
-    """What must be added to a row so that it agrees with the mappings. user_id: ALL_USERS for the project's row."""
+    """The amount to add to a usage row so that it matches the instance mappings.
+
+    user_id: ALL_USERS for the project's total.
+    """
 
     project_id: str
     user_id: str
@@ -52,30 +55,30 @@ def used(connection: Connection, project_id: str, user_id: str = ALL_USERS) -> U
 
 
 def lock(connection: Connection, project_id: str) -> Used:
-    """Return the usage of a project, which no other transaction changes until this one ends."""
-    found = None
+    """Lock a project's usage row until the transaction ends, and return the usage."""
+    usage = None
     # On MariaDB, waiting for a row that is just being inserted would deadlock if that transaction is rolled back.
     if connection.dialect.name not in _MARIADB or _read(connection, _USED, project_id, ALL_USERS):
-        found = _read(connection, _USED_LOCKED, project_id, ALL_USERS)
-    return found or _insert_and_lock(connection, project_id)
+        usage = _read(connection, _USED_LOCKED, project_id, ALL_USERS)
+    return usage or _insert_and_lock(connection, project_id)
 
 
 def _insert_and_lock(connection: Connection, project_id: str) -> Used:
-    """Insert the row of a project that never had a server, because a row that does not exist cannot be locked.
+    """Insert and lock the usage row of a project that never had a server; a missing row cannot be locked.
 
-    A lock on a row that always exists lets one transaction at a time do so. On MariaDB, transactions that insert the
-    same row deadlock if the first one is rolled back, and this one is if the quota does not allow the server.
+    These inserts are serialized by locking a row that always exists (the first cell mapping). On MariaDB, transactions
+    that insert the same row deadlock if the first is rolled back, as happens when the request is over quota.
     """
     connection.execute(_FIRST_CELL_LOCKED)
     _add(connection, [Difference(project_id, ALL_USERS, Used(0, 0, 0))])
-    found = _read(connection, _USED_LOCKED, project_id, ALL_USERS)
-    assert found is not None
-    return found
+    usage = _read(connection, _USED_LOCKED, project_id, ALL_USERS)
+    assert usage is not None
+    return usage
 
 
-def change(connection: Connection, project_id: str, user_id: str, more: Used) -> None:
-    """Add to the usage of a user and of the project. Negative numbers subtract."""
-    _add(connection, [Difference(project_id, owner, more) for owner in (ALL_USERS, user_id)])
+def change(connection: Connection, project_id: str, user_id: str, delta: Used) -> None:
+    """Add `delta` to the usage of a user and of the project. Negative numbers subtract."""
+    _add(connection, [Difference(project_id, owner, delta) for owner in (ALL_USERS, user_id)])
 
 
 def _read(connection: Connection, statement: sa.Select[Any], project_id: str, user_id: str) -> Used | None:
@@ -90,7 +93,7 @@ def _add(connection: Connection, rows: Sequence[Difference]) -> None:
 
 @cache
 def _adding(dialect: str) -> sa.Insert:
-    """Insert a row, or add to the existing one. With two statements, concurrent first requests could deadlock."""
+    """Build an upsert that adds to a usage row. With two statements, concurrent first requests could deadlock."""
     names = Used._fields
     if dialect in _MARIADB:
         new = mysql.insert(quota_usages)
@@ -108,13 +111,13 @@ def _adding(dialect: str) -> sa.Insert:
     )
 
 
-# -- the proof against the mappings
+# -- verification against the instance mappings
 
 
 def _differences(project: sa.BindParameter[str] | None = None) -> sa.Select[Any]:
-    """Return the rows that do not agree with the mappings. One statement sees both as they were at one moment."""
+    """Build the query for usage rows that differ from the mappings. One statement reads both consistently."""
     sums = {"instances": sa.func.count(), "cores": sa.func.sum(_M.vcpus), "ram": sa.func.sum(_M.memory_mb)}
-    by_user = sa.select(_M.project_id, _M.user_id, *(one.label(name) for name, one in sums.items()))
+    by_user = sa.select(_M.project_id, _M.user_id, *(total.label(name) for name, total in sums.items()))
     by_user = by_user.where(_M.queued_for_delete == sa.false()).group_by(_M.project_id, _M.user_id)
     recorded = sa.select(_U.project_id, _U.user_id, -_U.instances, -_U.cores, -_U.ram)
     if project is not None:
@@ -123,24 +126,26 @@ def _differences(project: sa.BindParameter[str] | None = None) -> sa.Select[Any]
     of_projects = sa.select(counted.project_id, sa.literal(ALL_USERS), counted.instances, counted.cores, counted.ram)
     both = sa.union_all(sa.select(*counted), of_projects, recorded).subquery().c
     owner, missing = (both.project_id, both.user_id), [sa.func.sum(both[name]) for name in Used._fields]
-    return sa.select(*owner, *missing).group_by(*owner).having(sa.or_(*(one != 0 for one in missing))).order_by(*owner)
+    return (
+        sa.select(*owner, *missing).group_by(*owner).having(sa.or_(*(total != 0 for total in missing))).order_by(*owner)
+    )
 
 
 _WRONG, _WRONG_OF_PROJECT = _differences(), _differences(_PROJECT)
 
 
 def differences(connection: Connection) -> list[Difference]:
-    """Return the rows of all projects that do not agree with the mappings."""
+    """Return the usage rows of all projects that differ from the sums over their instance mappings."""
     return [_difference(row) for row in connection.execute(_WRONG)]
 
 
 def correct(connection: Connection, project_id: str) -> list[Difference]:
-    """Make the usage of a project agree with the mappings; returns what was added to which rows."""
+    """Recompute a project's usage from its instance mappings. Returns the corrections that were applied."""
     lock(connection, project_id)
-    found = [_difference(row) for row in connection.execute(_WRONG_OF_PROJECT, {"b_project": project_id})]
-    if found:
-        _add(connection, found)
-    return found
+    drift = [_difference(row) for row in connection.execute(_WRONG_OF_PROJECT, {"b_project": project_id})]
+    if drift:
+        _add(connection, drift)
+    return drift
 
 
 def _difference(row: Any) -> Difference:

@@ -1,4 +1,4 @@
-"""Queries of quota limits, and the lock for changes of limits and of what is counted. `quota_usage` has the usage."""
+"""Queries of quota limits, and the per-project quota lock. For usage, see `quota_usage`."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ _LOCK_ROW = {"project_id": sa.bindparam("b_project"), "taken": 1}
 
 @cache
 def _lock(dialect: str) -> sa.Executable | None:
-    """One statement that inserts or updates a row, and so locks it. With two, concurrent first requests could deadlock.
+    """Build an upsert that locks a `quota_locks` row. With two statements, first requests could deadlock.
 
-    None on SQLite, where the transaction has locked the file already.
+    Returns None for SQLite, where the transaction has already locked the file.
     """
     if dialect == "sqlite":
         return None
@@ -62,7 +62,7 @@ def user_limits(connection: Connection, project_id: str, user_id: str) -> dict[s
 
 
 def class_limits(connection: Connection, name: str) -> dict[str, int]:
-    """Return the limits of a quota class. Those of `default` apply to all projects without limits of their own."""
+    """Return the limits of a quota class. The class `default` applies to projects without their own limits."""
     return _by_resource(connection.execute(_CLASS_LIMITS, {"b_class": name}))
 
 
@@ -95,17 +95,17 @@ _DROP_USERS = sa.delete(project_user_quotas).where(_U.project_id == sa.bindparam
 _DROP_USER = _DROP_USERS.where(_U.user_id == sa.bindparam("b_user"))
 
 
-def set_limits(connection: Connection, project_id: str, wanted: Mapping[str, int]) -> None:
-    """Set limits of a project. Requires `lock`, so that no other request inserts the same rows."""
-    for resource, limit in sorted(wanted.items()):
+def set_limits(connection: Connection, project_id: str, new_limits: Mapping[str, int]) -> None:
+    """Set limits of a project. Call `lock` first, so that no concurrent request inserts the same rows."""
+    for resource, limit in sorted(new_limits.items()):
         values = {"b_project": project_id, "b_resource": resource, "b_limit": limit, "b_now": clock.utcnow()}
         if connection.execute(_SET, values).rowcount == 0:
             connection.execute(_ADD, {"project_id": project_id, "resource": resource, "hard_limit": limit})
 
 
-def set_user_limits(connection: Connection, project_id: str, user_id: str, wanted: Mapping[str, int]) -> None:
-    """Set limits of a user in a project. Requires `lock` of the project."""
-    for resource, limit in sorted(wanted.items()):
+def set_user_limits(connection: Connection, project_id: str, user_id: str, new_limits: Mapping[str, int]) -> None:
+    """Set limits of a user in a project. Call `lock` for the project first."""
+    for resource, limit in sorted(new_limits.items()):
         values = {
             "b_project": project_id,
             "b_user": user_id,
@@ -118,9 +118,9 @@ def set_user_limits(connection: Connection, project_id: str, user_id: str, wante
             connection.execute(_ADD_USER, row)
 
 
-def set_class_limits(connection: Connection, name: str, wanted: Mapping[str, int]) -> None:
-    """Set limits of a quota class. Requires `lock` of its name."""
-    for resource, limit in sorted(wanted.items()):
+def set_class_limits(connection: Connection, name: str, new_limits: Mapping[str, int]) -> None:
+    """Set limits of a quota class. Call `lock` with the class name first."""
+    for resource, limit in sorted(new_limits.items()):
         values = {"b_class": name, "b_resource": resource, "b_limit": limit, "b_now": clock.utcnow()}
         if connection.execute(_SET_CLASS, values).rowcount == 0:
             connection.execute(_ADD_CLASS, {"class_name": name, "resource": resource, "hard_limit": limit})

@@ -1,4 +1,4 @@
-"""The address of the region's message broker, for conductors of cells that have a broker of their own."""
+"""Queries of the top-level message broker's transport URL, for conductors of cells with their own broker."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ _CHANGE = (
 
 
 def transport_url(db: Database) -> str | None:
-    """Return the published address, or None if no process of the region has been started yet."""
+    """Return the published transport URL, or None if no top-level service has started yet."""
     with db.read() as connection:
-        found = connection.execute(_READ).scalar()
-    return None if found is None else str(found)
+        url = connection.execute(_READ).scalar()
+    return None if url is None else str(url)
 
 
 def publish_transport_url(db: Database, url: str) -> None:
-    """Publish the address, unless it is published already."""
+    """Store the top-level transport URL in the API database, unless it is unchanged."""
     if transport_url(db) == url:
         return
     values = {"b_url": url, "b_now": clock.utcnow()}

@@ -1,4 +1,7 @@
-"""Read-only queries for the records on which reconcilers base a removal: journals, migrations and the archive."""
+"""Read-only queries of the records that reconcilers check before deleting an orphaned resource.
+
+These are the workflow journal, migrations, instance mappings and the archive of deleted servers.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,7 @@ _FAILED_BOOTS = sa.select(_API_WORKFLOWS.subject, _API_WORKFLOWS.log).where(
 
 
 class JournalEntry(NamedTuple):
-    """A workflow. log: the results and notes of its steps, as JSON."""
+    """A workflow's name, state and log. log: the results and notes of its steps, as JSON."""
 
     name: str
     state: str
@@ -51,7 +54,7 @@ def hosts_of_last_migration(connection: Connection, server: str) -> tuple[str | 
 
 
 def migrations(connection: Connection, uuids: Sequence[str]) -> set[str]:
-    """Return the uuids that belong to migrations."""
+    """Return the subset of `uuids` that identify migrations."""
     return _matching(connection, _MIGRATIONS, uuids)
 
 
@@ -61,12 +64,12 @@ def archived(connection: Connection, uuids: Sequence[str]) -> set[str]:
 
 
 def queued_for_delete(connection: Connection, uuids: Sequence[str]) -> set[str]:
-    """API database: the servers whose mapping says that they were deleted."""
+    """Return the subset of servers whose instance mapping (API database) is queued for deletion."""
     return _matching(connection, _QUEUED, uuids)
 
 
 def of_failed_boots(connection: Connection, uuids: Collection[str]) -> set[str]:
-    """API database: the servers that a `boot` workflow in the journal names which did not succeed."""
+    """Return the subset of servers that appear in a failed or undone `boot` workflow in the API database."""
     rows = connection.execute(_FAILED_BOOTS).all()
     return {uuid for uuid in uuids if any(uuid == row.subject or uuid in row.log for row in rows)}
 

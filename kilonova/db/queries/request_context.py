@@ -1,4 +1,4 @@
-"""Queries for scheduling besides host states: versions of compute services, image properties of servers on hosts."""
+"""Scheduler queries other than host states: compute service versions, and image properties of servers."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ _images = sa.select(instances.c.host, instances.c.system_metadata).where(
 def lowest_compute_version(cell: Database) -> int | None:
     """Return the lowest version of the cell's compute services; None if it has none."""
     with cell.read() as connection:
-        found = connection.execute(_lowest).scalar()
-    return None if found is None else int(found)
+        version = connection.execute(_lowest).scalar()
+    return None if version is None else int(version)
 
 
 def image_properties(cell: Database) -> dict[str, Counter[tuple[str, str]]]:
-    """For each host, the number of its servers with each image property (name, value)."""
-    counted: dict[str, Counter[tuple[str, str]]] = {}
+    """Count, for each host, how many of its servers have each image property (name, value)."""
+    counts: dict[str, Counter[tuple[str, str]]] = {}
     with cell.read() as connection:
         for host, metadata in connection.execute(_images):
-            of_image = {key: str(value) for key, value in metadata.items() if key.startswith(_PREFIX)}
-            counted.setdefault(host, Counter()).update(
-                (key.removeprefix(_PREFIX), value) for key, value in of_image.items()
+            properties = {key: str(value) for key, value in metadata.items() if key.startswith(_PREFIX)}
+            counts.setdefault(host, Counter()).update(
+                (key.removeprefix(_PREFIX), value) for key, value in properties.items()
             )
-    return counted
+    return counts

@@ -1,7 +1,7 @@
 """Queries of instance mappings, build requests and request specs in the API database.
 
-A server without a cell has a build request, which also decides races: whoever deletes it, the user's delete request or
-the conductor, may proceed.
+A server has a build request until it has a cell. The build request also resolves the race between a user's delete
+request and the conductor: only the one that deletes the row may proceed.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ _SET_SPEC = (
 
 
 class Mapping(NamedTuple):
-    """The cell, owner and size of a server. cell_uuid is None until the scheduler has selected a host."""
+    """An instance mapping: a server's cell, owner and size. cell_uuid is None until it is scheduled."""
 
     uuid: str
     cell_uuid: str | None
@@ -152,7 +152,7 @@ def _insert_mappings(connection: Connection, servers: Sequence[Server], cell: st
 
 
 def restore_mapping(connection: Connection, server: Server, devices: Iterable[BlockDevice], cell: str) -> None:
-    """Insert the lost mapping of a server, and a request spec that is derived from the server and its devices."""
+    """Recreate a server's lost instance mapping, with a request spec derived from the server and its devices."""
     now = clock.utcnow()
     spec = RequestSpec(
         project_id=server.project_id,
@@ -186,7 +186,10 @@ def mappings(connection: Connection, uuids: Sequence[str]) -> dict[str, Mapping]
 
 
 def mappings_of_cell(database: Database, cell: str, project_id: str | None, limit: int) -> list[Mapping]:
-    """Mappings of servers in a cell that are not being deleted, of a project or of all, newest first."""
+    """Return up to `limit` instance mappings of a cell's non-deleted servers, newest first.
+
+    project_id: None for all projects.
+    """
     values = {"b_cell": cell, "b_limit": limit}
     with database.read() as connection:
         if project_id is None:
@@ -196,10 +199,10 @@ def mappings_of_cell(database: Database, cell: str, project_id: str | None, limi
 
 
 def unwanted(database: Database, uuids: Sequence[str]) -> list[str]:
-    """Return the servers that do not exist or are being deleted."""
+    """Return the subset of `uuids` whose server does not exist or is queued for deletion."""
     with database.read() as connection:
-        wanted = {uuid for (uuid,) in connection.execute(_NOT_DELETED, {"b_uuids": list(uuids)})}
-    return [uuid for uuid in uuids if uuid not in wanted]
+        existing = {uuid for (uuid,) in connection.execute(_NOT_DELETED, {"b_uuids": list(uuids)})}
+    return [uuid for uuid in uuids if uuid not in existing]
 
 
 def _mapping(row: Any) -> Mapping:
@@ -237,7 +240,7 @@ def _request(row: Any) -> BuildRequest:
 
 
 def drop_request(connection: Connection, uuid: str) -> bool:
-    """Delete a build request. False if another request has done so: then the caller must not proceed."""
+    """Delete a build request. Returns False if it is already deleted; the caller must then not proceed."""
     return connection.execute(_DROP_REQUEST, {"b_uuid": uuid}).rowcount == 1
 
 
@@ -246,20 +249,20 @@ def set_cell(connection: Connection, uuid: str, cell: str) -> bool:
     return connection.execute(_SET_CELL, {"b_uuid": uuid, "b_cell": cell, "b_now": clock.utcnow()}).rowcount == 1
 
 
-def change_cell(connection: Connection, seen: Mapping, cell: str) -> bool:
-    """Give a server another cell; False if its mapping has changed since it was seen."""
-    row = connection.execute(_MAPPING_LOCKED, {"b_uuid": seen.uuid}).first()
-    if row is None or _mapping(row) != seen:
+def change_cell(connection: Connection, expected: Mapping, cell: str) -> bool:
+    """Remap a server to another cell. Returns False if its mapping no longer equals `expected`."""
+    row = connection.execute(_MAPPING_LOCKED, {"b_uuid": expected.uuid}).first()
+    if row is None or _mapping(row) != expected:
         return False
-    connection.execute(_CHANGE_CELL, {"b_uuid": seen.uuid, "b_cell": cell, "b_now": clock.utcnow()})
+    connection.execute(_CHANGE_CELL, {"b_uuid": expected.uuid, "b_cell": cell, "b_now": clock.utcnow()})
     return True
 
 
 def queue_delete(connection: Connection, uuid: str, *, queued: bool = True) -> None:
-    """Mark a server as being deleted, or not. Marked ones do not count against quotas."""
+    """Set or clear a server's `queued_for_delete` flag, and adjust quota usage: queued servers do not count."""
     values = {"b_uuid": uuid, "b_queued": queued, "b_now": clock.utcnow()}
     if connection.execute(_QUEUE_DELETE, values).rowcount == 0:
-        return  # it is marked so already, and counted accordingly
+        return  # the flag already has this value, so the usage is right
     row = _mapping(connection.execute(_MAPPING, {"b_uuid": uuid}).one())
     size = Used(-1, -row.vcpus, -row.memory_mb) if queued else Used(1, row.vcpus, row.memory_mb)
     quota_usage.change(connection, row.project_id, row.user_id, size)
@@ -271,16 +274,16 @@ def lock_mapping(connection: Connection, uuid: str) -> None:
 
 
 def set_size(connection: Connection, uuid: str, vcpus: int, memory_mb: int) -> None:
-    """Change the cores and the memory in MiB that a server counts with, if it has a mapping."""
-    found = connection.execute(_MAPPING_LOCKED, {"b_uuid": uuid}).first()
-    if found is None:
+    """Change the vCPUs and memory (MiB) that a server counts against quota. Does nothing if it has no mapping."""
+    locked_row = connection.execute(_MAPPING_LOCKED, {"b_uuid": uuid}).first()
+    if locked_row is None:
         return
-    row = _mapping(found)
+    row = _mapping(locked_row)
     values = {"b_uuid": uuid, "b_vcpus": vcpus, "b_memory": memory_mb, "b_now": clock.utcnow()}
     connection.execute(_SET_SIZE, values)
     if not row.queued_for_delete:
-        more = Used(0, vcpus - row.vcpus, memory_mb - row.memory_mb)
-        quota_usage.change(connection, row.project_id, row.user_id, more)
+        delta = Used(0, vcpus - row.vcpus, memory_mb - row.memory_mb)
+        quota_usage.change(connection, row.project_id, row.user_id, delta)
 
 
 def forget(connection: Connection, uuid: str) -> None:
@@ -308,9 +311,9 @@ def set_spec(connection: Connection, uuid: str, spec: RequestSpec) -> None:
 
 def change_spec(connection: Connection, uuid: str, **fields: Any) -> None:
     """Update fields of a server's request spec, if it has one."""
-    found = connection.execute(_SPECS, {"b_uuids": [uuid]}).first()
-    if found is not None:
-        spec = msgspec.json.decode(found.spec, type=RequestSpec)
+    row = connection.execute(_SPECS, {"b_uuids": [uuid]}).first()
+    if row is not None:
+        spec = msgspec.json.decode(row.spec, type=RequestSpec)
         set_spec(connection, uuid, msgspec.structs.replace(spec, **fields))
 
 

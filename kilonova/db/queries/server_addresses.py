@@ -1,4 +1,4 @@
-"""Queries of `instance_addresses`, the index of the fixed addresses in the `network_info` of living servers."""
+"""Queries of `instance_addresses`, the searchable copy of the fixed IPs in servers' `network_info`."""
 
 from __future__ import annotations
 
@@ -30,8 +30,10 @@ _ORPHANED = sa.select(_A.instance_uuid).distinct().where(~sa.exists().where(_I.u
 
 
 def add(connection: Connection, uuid: str, vifs: Iterable[dict[str, Any]]) -> None:
-    """Insert the addresses of a server that has none in the table."""
-    rows = [{"instance_uuid": uuid, "address": one, "version": version} for one, version in _versions(vifs).items()]
+    """Insert the fixed IP addresses of a server that has no rows in the table yet."""
+    rows = [
+        {"instance_uuid": uuid, "address": address, "version": version} for address, version in _versions(vifs).items()
+    ]
     if rows:
         connection.execute(_INSERT, rows)
 
@@ -42,20 +44,23 @@ def remove(connection: Connection, uuid: str) -> None:
 
 
 def differences(connection: Connection) -> list[str]:
-    """Return the servers whose rows do not agree with their `network_info`. One statement sees both at one moment."""
-    wrong, after = list(connection.execute(_ORPHANED).scalars()), 0
+    """Return the servers whose address rows differ from their `network_info`.
+
+    Both are read in one statement, so the comparison is consistent.
+    """
+    drifted, after = list(connection.execute(_ORPHANED).scalars()), 0
     while rows := connection.execute(_NEXT_WITH_ADDRESSES, {"b_after": after}).all():
         after = max(row.id for row in rows)
         stored: dict[str, dict[str, int]] = {row.uuid: {} for row in rows}
         for row in rows:
             if row.address is not None:
                 stored[row.uuid][row.address] = row.version
-        wrong += {row.uuid for row in rows if stored[row.uuid] != _versions(row.network_info)}
-    return wrong
+        drifted += {row.uuid for row in rows if stored[row.uuid] != _versions(row.network_info)}
+    return drifted
 
 
 def correct(connection: Connection, uuid: str) -> None:
-    """Make the rows of a server agree with its `network_info`, under a lock on the server."""
+    """Lock a server and rewrite its address rows from its `network_info`."""
     server = connection.execute(_LOCKED, {"b_uuid": uuid}).first()
     remove(connection, uuid)
     if server is not None:

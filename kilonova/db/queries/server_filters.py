@@ -1,6 +1,7 @@
-"""Conditions of server lists in SQL.
+"""Translation of server list filters into SQL conditions.
 
-A condition is a `Term`, and its values are parameters, so that lists with the same kinds of filters share a statement.
+Each condition is a `Term` whose values are bind parameters, so that lists with the same kinds of filters share a
+statement.
 """
 
 from __future__ import annotations
@@ -21,12 +22,12 @@ _I, _A = instances.c, instance_addresses.c
 
 @dataclass(frozen=True, slots=True)
 class ServerFilter:
-    """Conditions of a server list. None leaves a condition out.
+    """The filters of a server list. A filter that is None or empty does not apply.
 
-    exact: allowed values by column. regex: patterns by column. addresses: patterns by IP version, for one of the
-    server's fixed addresses. deleted: only deleted servers (True), only others (False), or both (None). soft_deleted:
-    include soft-deleted servers; deleted=True has none otherwise, and deleted=False neither. tags: the server has all
-    of these. tags_any: at least one. not_tags: not all. not_tags_any: none.
+    exact: allowed values by column. regex: patterns by column. addresses: patterns by IP version; one of the server's
+    fixed addresses must match. deleted: only deleted servers (True), only non-deleted (False), or both (None).
+    soft_deleted: include soft-deleted servers, which deleted=True and deleted=False otherwise omit. tags: the server
+    has all of these. tags_any: at least one. not_tags: not all. not_tags_any: none.
     """
 
     exact: dict[str, Sequence[Any]] = field(default_factory=dict)
@@ -44,51 +45,54 @@ class ServerFilter:
 
 
 class Term(NamedTuple):
-    """A condition without its values. on: a column, an IP version, or what tells terms of the same kind apart."""
+    """One filter condition of a server list, without its values.
+
+    kind: the comparison. on: a column, an IP version, or a label that distinguishes terms of the same kind.
+    """
 
     kind: str
     on: str
 
 
 Terms = dict[Term, tuple[Any, ...]]
-"""Conditions with their values."""
+"""The conditions of a server list, each with its values."""
 
 _VALUES: Final[dict[str, Sequence[Any]]] = {
     "auto_disk_config": (False, True), "config_drive": (False, True), "power_state": states.POWER_STATES,
     "progress": range(101),
 }  # fmt: skip
-"""All values of some columns. Patterns for these are tried here, so that the database looks for values."""
+"""Columns with few possible values. Patterns are matched against these in Python, and become IN conditions."""
 
 
-def terms(wanted: ServerFilter) -> Terms:
-    """Return the conditions, except for `deleted`."""
-    return dict(_terms(wanted))
+def terms(filters: ServerFilter) -> Terms:
+    """Convert a ServerFilter to terms with their values. The `deleted` filter is not included."""
+    return dict(_terms(filters))
 
 
-def _terms(wanted: ServerFilter) -> Iterator[tuple[Term, tuple[Any, ...]]]:
-    for name, values in wanted.exact.items():
+def _terms(filters: ServerFilter) -> Iterator[tuple[Term, tuple[Any, ...]]]:
+    for name, values in filters.exact.items():
         yield _one_of(name, values)
-    for name, pattern in wanted.regex.items():
+    for name, pattern in filters.regex.items():
         yield _matching(name, pattern)
-    for version, pattern in wanted.addresses.items():
+    for version, pattern in filters.addresses.items():
         yield _address(version, pattern)
-    if wanted.deleted is False and not wanted.soft_deleted:
+    if filters.deleted is False and not filters.soft_deleted:
         yield Term("is_not", "vm_state"), (states.SOFT_DELETED,)
-    if wanted.changed_since is not None:
-        yield Term("changed", "since"), (wanted.changed_since,)
-    if wanted.changed_before is not None:
-        yield Term("changed", "before"), (wanted.changed_before,)
-    if wanted.locked is not None:
-        yield Term("set" if wanted.locked else "unset", "locked_by"), ()
-    for number, tag in enumerate(dict.fromkeys(wanted.tags)):
+    if filters.changed_since is not None:
+        yield Term("changed", "since"), (filters.changed_since,)
+    if filters.changed_before is not None:
+        yield Term("changed", "before"), (filters.changed_before,)
+    if filters.locked is not None:
+        yield Term("set" if filters.locked else "unset", "locked_by"), ()
+    for number, tag in enumerate(dict.fromkeys(filters.tags)):
         yield Term("tagged", str(number)), ([tag],)
-    if wanted.tags_any:
-        yield Term("tagged", "any"), (list(wanted.tags_any),)
-    if wanted.not_tags:
-        names = list(dict.fromkeys(wanted.not_tags))
+    if filters.tags_any:
+        yield Term("tagged", "any"), (list(filters.tags_any),)
+    if filters.not_tags:
+        names = list(dict.fromkeys(filters.not_tags))
         yield Term("not_all_tags", "all"), (names, len(names))
-    if wanted.not_tags_any:
-        yield Term("not_tagged", "any"), (list(wanted.not_tags_any),)
+    if filters.not_tags_any:
+        yield Term("not_tagged", "any"), (list(filters.not_tags_any),)
 
 
 def _one_of(name: str, values: Sequence[Any]) -> tuple[Term, tuple[Any, ...]]:
@@ -107,7 +111,10 @@ def _matching(name: str, pattern: str) -> tuple[Term, tuple[Any, ...]]:
 
 
 def _address(version: int, pattern: str) -> tuple[Term, tuple[Any, ...]]:
-    """Digits and dots are searched for as they are. A whole IPv4 address also finds those that contain it."""
+    """Build the term for an IP address filter.
+
+    Digits and dots match literally. A complete IPv4 address also matches addresses that contain it as a substring.
+    """
     plain, on = regex.plain(pattern, literal="."), str(version)
     if plain is None or plain.at_start != plain.at_end:
         return Term("address_matches", on), (version, pattern)
@@ -120,7 +127,7 @@ def _address(version: int, pattern: str) -> tuple[Term, tuple[Any, ...]]:
 
 
 def _containing(first: str, second: str, third: str, last: str) -> list[str]:
-    """Return the IPv4 addresses that contain this one as a text: 10.0.0.1 is a part of 110.0.0.12."""
+    """Return all IPv4 addresses that contain the given one as a substring: 110.0.0.12 contains 10.0.0.1."""
     numbers = [str(number) for number in range(256)]
     return [
         f"{start}.{second}.{third}.{end}"
@@ -132,45 +139,50 @@ def _containing(first: str, second: str, third: str, last: str) -> list[str]:
 # -- SQL -----------------------------------------------------------------------------------------------------------
 
 
-def parameters(wanted: Terms) -> dict[str, Any]:
-    """Return the values of the conditions by the names of their parameters."""
-    return {_name(term, place): value for term, values in wanted.items() for place, value in enumerate(values)}
+def parameters(conditions: Terms) -> dict[str, Any]:
+    """Return the values of the terms, by bind parameter name."""
+    return {
+        _name(term, position): value for term, values in conditions.items() for position, value in enumerate(values)
+    }
 
 
-def _name(term: Term, place: int) -> str:
-    return f"{term.kind}_{term.on}_{place}"
+def _name(term: Term, position: int) -> str:
+    return f"{term.kind}_{term.on}_{position}"
 
 
-def _value(term: Term, place: int, type_: Any, *, several: bool = False) -> sa.BindParameter[Any]:
-    return sa.bindparam(_name(term, place), type_=type_, expanding=several)
+def _value(term: Term, position: int, type_: Any, *, several: bool = False) -> sa.BindParameter[Any]:
+    return sa.bindparam(_name(term, position), type_=type_, expanding=several)
 
 
 def unindexed(dialect: str) -> Callable[[str], Any]:
-    """Make expressions for columns of `instances` that keep SQLite, which has no statistics, from their indexes."""
+    """Return a function that maps a column name of `instances` to an expression that bypasses its index.
+
+    Only SQLite needs this, because it has no statistics; other dialects get the plain column.
+    """
     if dialect == "sqlite":
         return lambda name: paging.unindexed(_I[name])
     return _I.__getitem__
 
 
 def condition(term: Term, column: Callable[[str], Any], dialect: str) -> Any:
-    """Return the condition for servers. column: makes the expression for a column of `instances`."""
+    """Build the SQL condition for a term. column: maps a column name of `instances` to its expression."""
     if term.kind == "changed":
         return in_time(term, sa.func.coalesce(column("updated_at"), column("created_at")))
     if term.on in _I:
         return _on_column(term, column(term.on), dialect)
-    owner, fits = on_related(term, dialect)
-    fits = sa.and_(owner == _I.uuid, fits)
+    owner, row_condition = on_related(term, dialect)
+    row_condition = sa.and_(owner == _I.uuid, row_condition)
     if term.kind == "not_all_tags":
-        return sa.select(sa.func.count()).where(fits).scalar_subquery() < _value(term, 1, sa.Integer())
-    found = sa.exists(sa.select(1).where(fits))
-    return sa.not_(found) if term.kind == "not_tagged" else found
+        return sa.select(sa.func.count()).where(row_condition).scalar_subquery() < _value(term, 1, sa.Integer())
+    exists = sa.exists(sa.select(1).where(row_condition))
+    return sa.not_(exists) if term.kind == "not_tagged" else exists
 
 
 def in_time(term: Term, moment: Any) -> sa.ColumnElement[bool]:
-    """Return the condition of a term `changed` for the time of the change."""
+    """Build the SQL condition of a changes-since or changes-before term on the timestamp `moment`."""
     value = _value(term, 0, _I.updated_at.type)
-    found: sa.ColumnElement[bool] = moment >= value if term.on == "since" else moment <= value
-    return found
+    clause: sa.ColumnElement[bool] = moment >= value if term.on == "since" else moment <= value
+    return clause
 
 
 def _on_column(term: Term, column: Any, dialect: str) -> Any:
@@ -198,11 +210,11 @@ def _found_in(text: Any, pattern: Any, kind: str, dialect: str) -> Any:
 
 
 def on_related(term: Term, dialect: str) -> tuple[sa.Column[str], Any]:
-    """For a term on a server's tags or addresses: the column with the server's uuid, and the condition for the rows."""
+    """Return (server uuid column, SQL condition) for a term on the tags table or the addresses table."""
     if not term.kind.startswith("address"):
         return tags.c.resource_id, tags.c.tag.in_(_value(term, 0, tags.c.tag.type, several=True))
     if term.kind == "address_is":
-        fits = _A.address.in_(_value(term, 1, _A.address.type, several=True))
+        row_condition = _A.address.in_(_value(term, 1, _A.address.type, several=True))
     else:
-        fits = _found_in(_A.address, _value(term, 1, _A.address.type), term.kind, dialect)
-    return _A.instance_uuid, sa.and_(_A.version == _value(term, 0, _A.version.type), fits)
+        row_condition = _found_in(_A.address, _value(term, 1, _A.address.type), term.kind, dialect)
+    return _A.instance_uuid, sa.and_(_A.version == _value(term, 0, _A.version.type), row_condition)

@@ -47,8 +47,8 @@ def members(database: Database, group_id: int) -> list[str]:
 def group_of(database: Database, server: str) -> str | None:
     """Return the uuid of a server's group, or None."""
     with database.read() as connection:
-        found: str | None = connection.execute(_GROUP_OF, {"b_server": server}).scalar()
-        return found
+        group_uuid: str | None = connection.execute(_GROUP_OF, {"b_server": server}).scalar()
+        return group_uuid
 
 
 def count(connection: Connection, uuid: str) -> int:
@@ -89,11 +89,11 @@ def every(database: Database, project_id: str | None) -> list[Any]:
 
 def members_of(database: Database, group_ids: Sequence[int]) -> dict[int, list[str]]:
     """Return the servers of several groups by group id, in the order in which they were added."""
-    found: dict[int, list[str]] = {}
+    by_group: dict[int, list[str]] = {}
     with database.read() as connection:
         for group, server in connection.execute(_MEMBERS_OF, {"b_ids": list(group_ids)}):
-            found.setdefault(group, []).append(server)
-    return found
+            by_group.setdefault(group, []).append(server)
+    return by_group
 
 
 def count_of(connection: Connection, project_id: str) -> int:

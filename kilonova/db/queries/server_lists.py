@@ -1,7 +1,7 @@
 """Server lists of one cell, with filters, sorting and paging.
 
-A list reads about as many servers as it returns: `server_search` decides where it starts to read, and a page begins at
-the marker's place in an index. Each kind of list has one statement, which is built once.
+A query reads about as many servers as it returns: `server_search` chooses the index to scan, and a page begins at the
+marker's position in that index. The statement for each combination of filters is built once and cached.
 """
 
 from __future__ import annotations
@@ -29,16 +29,16 @@ _I: Final = instances.c
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """Sort keys as (column, descending), most significant first.
+    """The sort order of a server list. keys: (column, descending), most significant first.
 
-    Servers with equal values are sorted by time, in the direction of the first key.
+    Ties are sorted by creation time, in the direction of the first key.
     """
 
     keys: tuple[tuple[str, bool], ...] = (("created_at", True),)
 
     @property
     def complete(self) -> tuple[tuple[str, bool], ...]:
-        """All keys but the uuid, which only tells servers of different cells apart."""
+        """The sort keys plus the tie-breakers created_at and id. The uuid only breaks ties between cells."""
         given, descending = dict(self.keys), self.keys[0][1]
         return (*self.keys, *((name, descending) for name in ("created_at", "id") if name not in given))
 
@@ -47,56 +47,56 @@ class Order:
         return sorted(servers, key=cmp_to_key(self.compare))
 
     def compare(self, left: Server, right: Server) -> int:
-        """Negative if the left server comes first, positive if the right one does."""
+        """Return a negative number if `left` sorts first, a positive number if `right` does, and 0 if equal."""
         for name, descending in (*self.complete, ("uuid", False)):
-            one, other = getattr(left, name), getattr(right, name)
-            if one == other:
+            left_value, right_value = getattr(left, name), getattr(right, name)
+            if left_value == right_value:
                 continue
-            less = other is not None and (one is None or one < other)
+            less = right_value is not None and (left_value is None or left_value < right_value)
             return (1 if less else -1) if descending else (-1 if less else 1)
         return 0
 
 
 def page(
-    database: Database, wanted: ServerFilter, order: Order, limit: int, marker: Server | None = None
+    database: Database, filters: ServerFilter, order: Order, limit: int, marker: Server | None = None
 ) -> list[Server]:
-    """Up to `limit` matching servers after the marker. Raises SearchTooWide."""
+    """Return up to `limit` matching servers after the marker. Raises SearchTooWide."""
     with database.read() as connection:
-        lists = [_page(connection, terms, deleted, order, limit, marker) for deleted, terms in _lists(wanted)]
-    return lists[0] if len(lists) == 1 else order.sorted(server for found in lists for server in found)[:limit]
+        lists = [_page(connection, terms, deleted, order, limit, marker) for deleted, terms in _lists(filters)]
+    return lists[0] if len(lists) == 1 else order.sorted(server for servers in lists for server in servers)[:limit]
 
 
 _SOFT_DELETED: Final = Term("is", "vm_state"), (states.SOFT_DELETED,)
 
 
-def _lists(wanted: ServerFilter) -> Iterator[tuple[bool, Terms]]:
-    """Yield the lists that make up the wanted one: whether their servers are deleted, and the other conditions."""
-    terms = server_filters.terms(wanted)
-    if wanted.deleted is not False:
+def _lists(filters: ServerFilter) -> Iterator[tuple[bool, Terms]]:
+    """Split a filter into separate queries for deleted and non-deleted servers. Yields (deleted, terms)."""
+    terms = server_filters.terms(filters)
+    if filters.deleted is not False:
         yield True, terms
-    if not wanted.deleted:
+    if not filters.deleted:
         yield False, terms
-    elif wanted.soft_deleted and terms.get(_SOFT_DELETED[0], _SOFT_DELETED[1]) == _SOFT_DELETED[1]:
+    elif filters.soft_deleted and terms.get(_SOFT_DELETED[0], _SOFT_DELETED[1]) == _SOFT_DELETED[1]:
         yield False, dict([*terms.items(), _SOFT_DELETED])
 
 
 def _page(
-    connection: Connection, wanted: Terms, deleted: bool, order: Order, limit: int, marker: Server | None
+    connection: Connection, conditions: Terms, deleted: bool, order: Order, limit: int, marker: Server | None
 ) -> list[Server]:
-    found: list[Server] = []
-    parts = _parts(Order(tuple(key for key in order.complete if Term("is", key[0]) not in wanted)))
+    servers: list[Server] = []
+    parts = _parts(Order(tuple(key for key in order.complete if Term("is", key[0]) not in conditions)))
     if marker is not None:
         parts = parts[next(place for place, (within, _) in enumerate(parts) if _is_in(marker, within)) :]
     for within, part in parts:
-        found += _read(connection, wanted | within, deleted, part, limit - len(found), marker)
-        if len(found) == limit:
+        servers += _read(connection, conditions | within, deleted, part, limit - len(servers), marker)
+        if len(servers) == limit:
             break
         marker = None
-    return found
+    return servers
 
 
 def _parts(order: Order) -> list[tuple[Terms, Order]]:
-    """Return the parts of a list, in this order: servers without a value of the first sort key, and those with one.
+    """Split a list into the servers whose first sort key is NULL and the rest, in result order.
 
     Databases sort NULL differently, and comparisons with it are never true.
     """
@@ -113,30 +113,30 @@ def _is_in(marker: Server, within: Terms) -> bool:
 
 
 def _read(
-    connection: Connection, wanted: Terms, deleted: bool, order: Order, limit: int, marker: Server | None
+    connection: Connection, conditions: Terms, deleted: bool, order: Order, limit: int, marker: Server | None
 ) -> list[Server]:
     keys = order.complete
     by_time = keys[0][0] == "created_at" and _has_index(keys)
-    start, wanted = choose(connection, wanted, deleted=deleted, by_time=by_time, limit=limit)
-    values = parameters(wanted) | {"limit": limit}
+    start, conditions = choose(connection, conditions, deleted=deleted, by_time=by_time, limit=limit)
+    values = parameters(conditions) | {"limit": limit}
     nulls = None
     if marker is not None:
         values |= {f"marker_{name}": getattr(marker, name) for name, _ in keys} | {"limit": limit + 1}
         nulls = tuple(getattr(marker, name) is None for name, _ in keys)
-    statement = _statement(tuple(wanted), deleted, start, keys, nulls, connection.dialect.name)
-    found = [from_row(row) for row in connection.execute(statement, values)]
-    if marker is not None and found and _is_before(found[0], marker, keys):
-        del found[0]
-    return found[:limit]
+    statement = _statement(tuple(conditions), deleted, start, keys, nulls, connection.dialect.name)
+    servers = [from_row(row) for row in connection.execute(statement, values)]
+    if marker is not None and servers and _is_before(servers[0], marker, keys):
+        del servers[0]
+    return servers[:limit]
 
 
 def _is_before(server: Server, marker: Server, keys: paging.Keys) -> bool:
-    """Return whether a server with the marker's sort keys is the marker itself, or comes before it by its uuid."""
+    """Return whether a server has the marker's sort keys and is the marker itself or precedes it by uuid."""
     return server.uuid <= marker.uuid and all(getattr(server, name) == getattr(marker, name) for name, _ in keys)
 
 
 def _has_index(keys: paging.Keys) -> bool:
-    """Return whether an index has the servers in this order: one key, and the time in the same direction."""
+    """Return whether an index provides this order: at most one key, then creation time in the same direction."""
     descending = keys[0][1]
     return len(keys) <= 3 and tuple(keys[-2:]) == (("created_at", descending), ("id", descending))
 
@@ -146,19 +146,22 @@ def _has_index(keys: paging.Keys) -> bool:
 
 @lru_cache(256)
 def _statement(
-    wanted: tuple[Term, ...],
+    conditions: tuple[Term, ...],
     deleted: bool,
     start: Start,
     keys: paging.Keys,
     nulls: tuple[bool, ...] | None,
     dialect: str,
 ) -> sa.Select[Any]:
-    """nulls: for each sort key whether the marker has no value; None for the first page."""
+    """Build the SELECT for one page of a server list.
+
+    nulls: for each sort key, whether the marker's value is NULL; None for the first page.
+    """
     if start.few:
-        return _sorted(wanted, deleted, start, keys, nulls, dialect)
+        return _sorted(conditions, deleted, start, keys, nulls, dialect)
     index = start.term.on if start.term else keys[0][0]
     other = unindexed(dialect)
-    where = [condition(term, _I.__getitem__ if term.on == index else other, dialect) for term in wanted]
+    where = [condition(term, _I.__getitem__ if term.on == index else other, dialect) for term in conditions]
     if nulls is not None:
         where.append(_from_marker(_I, keys, nulls, dialect))
     statement = paging.ordered(_servers(COLUMNS, deleted, where), _I, keys, never_null=keys[0][0])
@@ -168,17 +171,17 @@ def _statement(
 
 
 def _sorted(
-    wanted: tuple[Term, ...],
+    conditions: tuple[Term, ...],
     deleted: bool,
     start: Start,
     keys: paging.Keys,
     nulls: tuple[bool, ...] | None,
     dialect: str,
 ) -> sa.Select[Any]:
-    """Sorts the ids of the few servers that match a filter, and reads the rows of the page."""
+    """Build a SELECT that sorts the ids of the few servers matching a filter, then reads the page's rows."""
     other = unindexed(dialect)
     columns = {name: other(name) for name, _ in keys}
-    where = [condition(term, other, dialect) for term in wanted if term != start.term]
+    where = [condition(term, other, dialect) for term in conditions if term != start.term]
     if start.term == FOUND:
         where.append(condition(FOUND, _I.__getitem__, dialect))
     elif start.term:
@@ -188,8 +191,8 @@ def _sorted(
     ids = paging.ordered(_servers([_I.id], deleted, where), columns, keys, never_null=keys[0][0])
     if dialect in ("mysql", "mariadb"):
         ids = ids.with_hint(instances, "FORCE INDEX (PRIMARY)")
-    found = ids.subquery()
-    page = sa.select(*COLUMNS).join(found, found.c.id == _I.id)
+    page_ids = ids.subquery()
+    page = sa.select(*COLUMNS).join(page_ids, page_ids.c.id == _I.id)
     return paging.ordered(page, columns, keys, never_null=keys[0][0])
 
 

@@ -1,6 +1,6 @@
-"""Queries that find servers by name, for deployments in which names are unique (`compute.servers.unique_names`).
+"""Queries that find servers by name, to enforce unique server names (`compute.servers.unique_names`).
 
-Letters are compared without their case, by the rules of the database: SQLite knows only those from A to Z.
+Names are compared case-insensitively by the database's rules; SQLite folds only A to Z.
 """
 
 from __future__ import annotations
@@ -32,38 +32,42 @@ class _Stored(msgspec.Struct, frozen=True):
 
 
 def lock(connection: Connection, project_id: str | None) -> None:
-    """Wait for other transactions that lock the names of this project, or of all projects, and keep others out.
+    """Lock the server names of a project (of all projects if None) until the transaction ends.
 
     Call this before the transaction locks anything else.
     """
     if project_id is None:
-        connection.execute(_FIRST_CELL)  # a row that is always there; only new projects and new cells need it, too
+        connection.execute(_FIRST_CELL)  # always exists; otherwise locked only for new projects and cells
     else:
         quota_usage.lock(connection, project_id)
 
 
 def waiting(connection: Connection, names: Collection[str], project_id: str | None) -> dict[str, str]:
-    """Return the servers without a cell that have one of these names, in a project or in all: uuid to name."""
-    wanted = {name.lower() for name in names}
+    """Return {uuid: name} of the not yet scheduled servers with one of these names. project_id: None for all."""
+    lowered = {name.lower() for name in names}
     statement, values = (_PENDING, {}) if project_id is None else (_PENDING_OF, {"b_project": project_id})
     stored = {uuid: msgspec.json.decode(text, type=_Stored) for uuid, text in connection.execute(statement, values)}
-    return {uuid: one.server.display_name for uuid, one in stored.items() if one.server.display_name.lower() in wanted}
+    return {
+        uuid: request.server.display_name
+        for uuid, request in stored.items()
+        if request.server.display_name.lower() in lowered
+    }
 
 
 @cache
 def _named(count: int, of_project: bool) -> sa.Select[Any]:
-    """Return the inner query needs only columns that the index of `display_name` has."""
+    """Build the query for servers with one of `count` names. Its subquery reads only the `display_name` index."""
     names = [sa.func.lower(sa.bindparam(f"b_name{number}", type_=sa.String)) for number in range(count)]
-    found = sa.select(_I.id).where(_I.deleted == sa.false(), sa.func.lower(_I.display_name).in_(names))
+    matching_ids = sa.select(_I.id).where(_I.deleted == sa.false(), sa.func.lower(_I.display_name).in_(names))
     if of_project:
-        found = found.where(_I.project_id == sa.bindparam("b_project"))
-    return sa.select(_I.uuid, _I.display_name).where(_I.id.in_(found))
+        matching_ids = matching_ids.where(_I.project_id == sa.bindparam("b_project"))
+    return sa.select(_I.uuid, _I.display_name).where(_I.id.in_(matching_ids))
 
 
 def in_cell(connection: Connection, names: Sequence[str], project_id: str | None) -> dict[str, str]:
-    """Return the servers of a cell that have one of these names, in a project or in all: uuid to name."""
+    """Return {uuid: name} of the cell's servers with one of these names. project_id: None for all projects."""
     values = {f"b_name{number}": name for number, name in enumerate(names)}
     if project_id is not None:
         values["b_project"] = project_id
-    found = connection.execute(_named(len(names), project_id is not None), values)
-    return dict(found)
+    rows = connection.execute(_named(len(names), project_id is not None), values)
+    return dict(rows)

@@ -1,4 +1,4 @@
-"""Reads, inserts and deletes all rows of a server, which changes its cell. They get new numeric ids there."""
+"""Queries that copy all rows of a server to another cell's database, where they get new numeric ids."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _WHERE = {table: owner == _UUID for table, owner in _OWNERS.items()} | {
 }
 _READ = {table: sa.select(table).where(own).order_by(*table.primary_key) for table, own in _WHERE.items()}
 _INSERT = {table: sa.insert(table) for table in _READ}
-_DELETE = [sa.delete(table).where(_WHERE[table]) for table in _OWNERS]  # events go with their actions
+_DELETE = [sa.delete(table).where(_WHERE[table]) for table in _OWNERS]  # events are deleted by cascade
 
 
 def read(connection: Connection, uuid: str) -> Rows:
@@ -35,7 +35,7 @@ def read(connection: Connection, uuid: str) -> Rows:
 
 
 def insert(connection: Connection, uuid: str, rows: Rows) -> None:
-    """Insert the rows of a server that this cell does not have. It has no task here."""
+    """Insert the rows of a server from another cell, with its task_state cleared. It must not exist here yet."""
     for table in _OWNERS:
         _insert(
             connection,
@@ -54,6 +54,6 @@ def _insert(connection: Connection, table: sa.Table, rows: list[dict[str, Any]])
 
 
 def delete(connection: Connection, uuid: str) -> None:
-    """Delete the rows of a server that another cell has."""
+    """Delete all rows of a server from this cell, because the server belongs to another cell."""
     for statement in _DELETE:
         connection.execute(statement, {"b_uuid": uuid})

@@ -1,4 +1,4 @@
-"""The servers that ran in a span of time, also deleted ones, for usage reports."""
+"""Queries for usage reports (os-simple-tenant-usage): the servers that ran in a period, even if deleted."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _ORDER: Final = (("created_at", False), ("uuid", False))
 
 
 class RanServer(NamedTuple):
-    """A server that was launched. Memory is in MiB, disks are in GiB. terminated_at: None if it is not deleted."""
+    """A server in a usage report. Memory is in MiB, disks in GiB. terminated_at: None if it is not deleted."""
 
     uuid: str
     display_name: str
@@ -34,7 +34,7 @@ class RanServer(NamedTuple):
 
 
 class Marker(NamedTuple):
-    """The position of a server in the list."""
+    """The pagination marker of a usage report: a server's position in the sort order."""
 
     created_at: datetime
     uuid: str
@@ -44,7 +44,10 @@ _MARKER = sa.select(_I.created_at, _I.uuid, _I.project_id).where(_I.uuid == sa.b
 
 
 def marker(connection: Connection, uuid: str, project: str | None) -> Marker | None:
-    """The position of a server, also of a deleted one; None if the cell, or else the project, does not have it."""
+    """Return the pagination marker for a server, even a deleted one.
+
+    Returns None if the server is not in this cell or, if `project` is given, not in that project.
+    """
     row = connection.execute(_MARKER, {"b_uuid": uuid}).first()
     return None if row is None or project not in (None, row.project_id) else Marker(row.created_at, row.uuid)
 
@@ -67,7 +70,7 @@ def _statement(of_project: bool, paged: bool) -> sa.Select[Any]:
 def ran_between(
     connection: Connection, start: datetime, end: datetime, project: str | None, after: Marker | None, limit: int
 ) -> list[RanServer]:
-    """Up to `limit` servers that ran at a time between start and end, oldest first. project: None for all projects."""
+    """Return up to `limit` servers that ran between `start` and `end`, oldest first. project: None for all."""
     values = {"b_start": start, "b_end": end, "b_limit": limit}
     if project is not None:
         values["b_project"] = project

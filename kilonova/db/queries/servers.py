@@ -46,24 +46,24 @@ _INSERT_FAULT = sa.insert(instance_faults)
 
 
 class ChangingCell(TryAgain):
-    """A change of the server would be lost, because its rows are being copied to another cell."""
+    """An update was rejected because the server's rows are being copied to another cell and it would be lost."""
 
     code, message = "changing_cell", "Instance {server} is moving to another cell; try again in a moment."
 
 
 def from_row(row: Sequence[Any]) -> Server:
-    """Convert a row of COLUMNS."""
+    """Convert a row selected with COLUMNS to a Server."""
     return Server(**dict(zip(FIELDS, row, strict=True)))
 
 
 def read(connection: Connection, uuid: str, *, deleted: bool = False) -> Server | None:
-    """Return a server by uuid, or None. deleted: also find deleted servers."""
+    """Return a server by uuid, or None, on an open connection. deleted: also find deleted servers."""
     row = connection.execute(_BY_UUID_DELETED if deleted else _BY_UUID, {"b_uuid": uuid}).first()
     return None if row is None else from_row(row)
 
 
 def get(database: Database, uuid: str, *, deleted: bool = False) -> Server | None:
-    """`read` on a new connection."""
+    """Return a server by uuid, or None. deleted: also find deleted servers."""
     with database.read() as connection:
         return read(connection, uuid, deleted=deleted)
 
@@ -74,7 +74,7 @@ def lock(connection: Connection, uuid: str) -> None:
 
 
 def several(database: Database, uuids: Sequence[str]) -> list[Server]:
-    """Servers by uuid, including deleted ones, in no particular order."""
+    """Return the servers with these uuids, including deleted ones, in no particular order."""
     with database.read() as connection:
         return [from_row(row) for row in connection.execute(_BY_UUIDS, {"b_uuids": list(uuids)})]
 
@@ -160,10 +160,11 @@ def change(
     version: int | None = None,
     host: str | None = None,
 ) -> bool:
-    """Update columns of a server if it is in an expected state. Returns False if not, or if it is deleted or missing.
+    """Update columns of a server if it is in an expected state (compare-and-swap).
 
-    tasks, states: allowed values of task_state and vm_state. not_tasks: forbidden task states. version, host: the
-    expected ones. None leaves a condition out. Raises ChangingCell.
+    Returns False if it is not, or if it is deleted or missing. tasks, states: allowed values of task_state and
+    vm_state. not_tasks: forbidden task states. version, host: the expected values. None omits a condition. Raises
+    ChangingCell during a move to another cell.
     """
     if tasks is None:
         not_tasks += (CHANGING_CELL,)
@@ -224,7 +225,7 @@ _CHANGE_EXTRA = {
 
 
 def change_extra(connection: Connection, uuid: str, values: Mapping[str, Any]) -> None:
-    """Update extra data of a server. values: by the fields of `ServerExtra`."""
+    """Update a server's row in `instance_extra`. values: new values by field name of `ServerExtra`."""
     for name, value in values.items():
         text = value if name in ("user_data", "pci_requests") else _text(value)
         connection.execute(_CHANGE_EXTRA[name], {"b_uuid": uuid, "b_value": text, "b_now": clock.utcnow()})
@@ -232,11 +233,11 @@ def change_extra(connection: Connection, uuid: str, values: Mapping[str, Any]) -
 
 def tags_of(database: Database, uuids: Sequence[str]) -> dict[str, list[str]]:
     """Return the sorted tags of servers by uuid."""
-    found: dict[str, list[str]] = {}
+    by_server: dict[str, list[str]] = {}
     with database.read() as connection:
         for uuid, tag in connection.execute(_TAGS, {"b_uuids": list(uuids)}):
-            found.setdefault(uuid, []).append(tag)
-    return found
+            by_server.setdefault(uuid, []).append(tag)
+    return by_server
 
 
 def faults_of(database: Database, uuids: Sequence[str]) -> dict[str, Fault]:
@@ -276,7 +277,7 @@ _DELETE = (
 
 
 def mark_deleted(connection: Connection, uuid: str, now: datetime) -> bool:
-    """Mark a server as deleted, as the last step of a delete; False if it was already."""
+    """Mark a server as deleted, as the last step of a delete. Returns False if it was already deleted."""
     if connection.execute(_DELETE, {"b_uuid": uuid, "v_now": now}).rowcount != 1:
         return False
     connection.announce(uuid)

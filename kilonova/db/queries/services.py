@@ -24,7 +24,10 @@ class ServiceNotFound(NotFound):
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """A service. last_seen_up: the last heartbeat, of its agent if it has one. updated_at: last heartbeat or change."""
+    """A service record, as in the os-services API.
+
+    last_seen_up: the last heartbeat (of its agent, if it has one). updated_at: the last heartbeat or change.
+    """
 
     id: int
     uuid: str
@@ -42,7 +45,7 @@ class Service:
     updated_at: datetime | None
 
     def up(self, now: datetime, down_time: float) -> bool:
-        """Return whether the service is up. down_time: see `core.liveness.down_after`."""
+        """Return whether the service is up. down_time: heartbeat timeout in seconds."""
         return liveness.is_up(self.last_seen_up, now, down_time, forced_down=self.forced_down)
 
 
@@ -82,7 +85,7 @@ _OF_HOSTS = _SELECT.where(services.c.host.in_(sa.bindparam("hosts", expanding=Tr
 
 
 def list_services(connection: Connection, *, host: str | None = None, binary: str | None = None) -> list[Service]:
-    """Services, optionally of a host or binary, ordered by id."""
+    """Return the services ordered by id, optionally filtered by host and binary."""
     statement = _LISTS[(host is not None, binary is not None)]
     values = {name: value for name, value in (("host", host), ("binary", binary)) if value is not None}
     return [_service(row) for row in connection.execute(statement, values)]
@@ -90,8 +93,8 @@ def list_services(connection: Connection, *, host: str | None = None, binary: st
 
 def services_of(connection: Connection, hosts: Sequence[str], binary: str = "nova-compute") -> dict[str, Service]:
     """Return the services of a binary on these hosts, by host."""
-    found = connection.execute(_OF_HOSTS, {"hosts": list(hosts), "binary": binary})
-    return {row.host: _service(row) for row in found}
+    rows = connection.execute(_OF_HOSTS, {"hosts": list(hosts), "binary": binary})
+    return {row.host: _service(row) for row in rows}
 
 
 def get_service(connection: Connection, key: str | int) -> Service | None:
@@ -101,11 +104,11 @@ def get_service(connection: Connection, key: str | int) -> Service | None:
 
 
 def show_service(connection: Connection, key: str | int) -> Service:
-    """`get_service` that raises ServiceNotFound instead of returning None."""
-    found = get_service(connection, key)
-    if found is None:
+    """Return a service by uuid (str) or id (int). Raises ServiceNotFound."""
+    service = get_service(connection, key)
+    if service is None:
         raise ServiceNotFound(service=key)
-    return found
+    return service
 
 
 def find_service(connection: Connection, host: str, binary: str) -> Service:
@@ -150,7 +153,7 @@ def set_disabled(connection: Connection, service: int, *, disabled: bool, reason
 
 
 def set_forced_down(connection: Connection, service: int, *, forced_down: bool) -> None:
-    """Force a service to count as down despite its heartbeats, or end that. Raises ServiceNotFound."""
+    """Set or clear a service's `forced_down` flag, which overrides its heartbeats. Raises ServiceNotFound."""
     _changed(connection.execute(_FORCE, {"row": service, "down": forced_down}).rowcount, service)
 
 

@@ -1,4 +1,4 @@
-"""Queries of the shares that are attached to servers."""
+"""Queries of share mappings: the Manila shares that are attached to servers."""
 
 from __future__ import annotations
 
@@ -51,38 +51,38 @@ def of(database: Database, server: str) -> list[ServerShare]:
 
 
 def read(connection: Connection, server: str) -> list[ServerShare]:
-    """`of` on an existing connection."""
+    """Return the shares of a server in the order in which they were attached, on an open connection."""
     return _shares(connection, _OF, {"b_server": server})
 
 
 def of_share(database: Database, share: str) -> list[ServerShare]:
-    """Return a share as it is attached to each of its servers."""
+    """Return the share mappings of one share, one for each server to which it is attached."""
     with database.read() as connection:
         return _shares(connection, _OF_SHARE, {"b_share": share})
 
 
 def of_deleted(database: Database) -> list[ServerShare]:
-    """Shares of deleted servers, whose access could not be taken back when the servers were deleted."""
+    """Return the share mappings of deleted servers, whose access could not be revoked at deletion."""
     with database.read() as connection:
         return _shares(connection, _OF_DELETED, {})
 
 
 def set_access(connection: Connection, uuid: str, access_to: str | None) -> None:
-    """Store the address or user that needs access, or that none does."""
+    """Record the IP address or CephFS user that needs access to the share; None if no access is needed."""
     connection.execute(_SET_ACCESS, {"b_uuid": uuid, "b_access_to": access_to, "b_now": clock.utcnow()})
 
 
 def set_status(
     connection: Connection, server: str, shares: Collection[str], status: str, *, before: Collection[str]
 ) -> None:
-    """Change the status of those shares of a server that have one of the statuses `before`."""
+    """Set the status of the given shares of a server, if their current status is in `before`."""
     if shares:
         values = {"b_server": server, "b_shares": list(shares), "b_from": list(before)}
         connection.execute(_SET_STATUS, values | {"b_status": status, "b_now": clock.utcnow()})
 
 
 def delete(connection: Connection, uuid: str) -> None:
-    """Delete the row of a share that a server does not have any more."""
+    """Delete a share mapping."""
     connection.execute(_DELETE, {"b_uuid": uuid})
 
 

@@ -24,7 +24,7 @@ _OF_HOST = (_A.host == sa.bindparam("b_host"), *_OF_PERIOD)
 
 
 class UsageAudit(NamedTuple):
-    """The audit of a host's servers. instances: for how many a notification was due. errors: how many were not sent."""
+    """The record of one host's usage audit. instances: notifications due. errors: notifications not sent."""
 
     host: str
     state: str
@@ -70,7 +70,7 @@ _SERVERS = (
 
 
 def of_period(connection: Connection, start: datetime, end: datetime) -> list[UsageAudit]:
-    """Return the records of a period."""
+    """Return the audit records of all hosts for a period."""
     return [UsageAudit(*row) for row in connection.execute(_SELECT, {"b_start": start, "b_end": end})]
 
 
@@ -80,22 +80,22 @@ def hosts(connection: Connection) -> list[str]:
 
 
 def begin(database: Database, host: str, start: datetime, end: datetime) -> UsageAudit | None:
-    """Record that the audit of a host begins; None if another conductor was faster."""
-    made = UsageAudit(host, RUNNING, 0, 0, "", clock.utcnow())
-    values = made._asdict() | {"period_beginning": start, "period_ending": end, "created_at": made.touched_at}
+    """Record the start of a host's audit. Returns None if another conductor has already started it."""
+    audit = UsageAudit(host, RUNNING, 0, 0, "", clock.utcnow())
+    values = audit._asdict() | {"period_beginning": start, "period_ending": end, "created_at": audit.touched_at}
     del values["touched_at"]
     try:
         with database.write() as connection:
             connection.execute(sa.insert(usage_audits), values)
     except sa.exc.IntegrityError:
         return None
-    return made
+    return audit
 
 
 def update(
     connection: Connection, start: datetime, end: datetime, known: UsageAudit, new: UsageAudit
 ) -> UsageAudit | None:
-    """Replace the record `known`; None if another conductor has changed it."""
+    """Replace the audit record `known` with `new`. Returns None if another conductor has changed it."""
     now = max(clock.utcnow(), known.touched_at)
     where = {"b_host": known.host, "b_start": start, "b_end": end, "b_touched": known.touched_at}
     values = {f"v_{name}": getattr(new, name) for name in ("state", "instances", "errors", "message")}
@@ -111,6 +111,6 @@ def delete_before(connection: Connection, moment: datetime) -> None:
 def servers_on(
     connection: Connection, host: str, start: datetime, end: datetime, after: int, limit: int
 ) -> list[Server]:
-    """Up to `limit` servers on a host that existed in the period, also deleted ones. after: `id` of the one before."""
+    """Return up to `limit` servers that ran on a host in the period, even if deleted, with an id above `after`."""
     values = {"b_host": host, "b_start": start, "b_end": end, "b_after": after, "b_limit": limit}
     return [from_row(row) for row in connection.execute(_SERVERS, values)]

@@ -1,4 +1,4 @@
-"""Queries of volume usage: which servers to ask, and sums of the counters that guests begin anew at each start."""
+"""Queries of volume usage: the servers to poll, and totals of I/O counters that reset when a guest starts."""
 
 from __future__ import annotations
 
@@ -45,16 +45,16 @@ class VolumeUser(NamedTuple):
 
 
 def servers(connection: Connection, after: int) -> list[VolumeUser]:
-    """Return the next running servers with volumes and an id above `after`."""
+    """Return the next page of running servers that have volumes and an id above `after`."""
     return [VolumeUser(*row) for row in connection.execute(_WITH_VOLUMES, {"b_after": after})]
 
 
 def add(
     connection: Connection, server: str, volume: str, counters: Mapping[str, int], now: datetime, before: datetime
 ) -> dict[str, int] | None:
-    """Add what the guest has counted since the last time. Returns the sums.
+    """Add the growth of a guest's I/O counters to a volume's totals, and return the totals.
 
-    None if another conductor has done so since `before`.
+    Returns None if another conductor has updated the totals since `before`.
     """
     key = {"b_server": server, "b_volume": volume}
     known: Any = next(iter(connection.execute(_KNOWN, key).mappings()), None)
@@ -77,5 +77,5 @@ def _sum(known: Any, name: str, counted: int) -> int:
 
 
 def delete_before(connection: Connection, before: datetime) -> None:
-    """Delete the sums of volumes that were not seen since a time."""
+    """Delete the totals of volumes that were last refreshed before `before`."""
     connection.execute(_DELETE_OLD, {"b_before": before})

@@ -1,4 +1,4 @@
-"""How far the unfinished workflows of a database have come."""
+"""The query of the current step of each unfinished workflow in a database."""
 
 from __future__ import annotations
 

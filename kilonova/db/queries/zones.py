@@ -16,7 +16,7 @@ _ZONE_OF = _ZONES.where(aggregate_hosts.c.host == sa.bindparam("b_host"))
 
 
 def by_host(database: Database) -> dict[str, str]:
-    """Return the availability zones of hosts by host. Hosts without one are left out."""
+    """Return the availability zone of each host. Hosts without a zone are omitted."""
     with database.read() as connection:
         return {row[0]: row[1] for row in connection.execute(_ZONES)}
 
