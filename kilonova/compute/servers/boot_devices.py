@@ -1,7 +1,7 @@
-"""Decides which disks new servers get: those of the request, of the image and of the flavor.
+"""The block devices of new servers, merged from the request, the image and the flavor.
 
-They are checked against the rules of the API and against the volume service. `boot_volumes` reserves the volumes, and
-the workflow `build` attaches them.
+They are validated against the API's rules and against Cinder. `boot_volumes` reserves the volumes, and the workflow
+`build` attaches them.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ from kilonova.core.server import BlockDevice, boots_from_volume
 
 @dataclass(frozen=True, slots=True)
 class Devices:
-    """The block devices of each server of a request.
+    """The validated block devices that each server of a create request gets.
 
-    is_bfv: the root disk is a volume. image: the one that the root disk was or will be made from. zone: the requested
-    availability zone, or the one that the volumes require.
+    is_bfv: the root disk is a volume. image: the source image of the root disk. zone: the requested availability zone,
+    or the zone that the volumes require.
     """
 
     devices: list[BlockDevice]
@@ -49,20 +49,21 @@ def from_request(
     multiattach_allowed: bool,
     count: int,
 ) -> Devices:
-    """Return the disks of a request.
+    """Merge and validate the block devices of a server create request.
 
-    zone: the requested one. Raises DeviceInvalid, VolumeInOtherZone and ImageUnusable.
+    legacy: block_device_mapping. modern: block_device_mapping_v2. zone: the requested availability zone. Raises
+    DeviceInvalid, VolumeInOtherZone and ImageUnusable.
     """
     if legacy and modern:
         raise DeviceInvalid(why="block_device_mapping and block_device_mapping_v2 cannot be used together.")
     root_name = device_syntax.root_name(image)
-    asked = [device_syntax.from_legacy(entry, root_name) for entry in legacy or []]
+    requested = [device_syntax.from_legacy(entry, root_name) for entry in legacy or []]
     for entry in modern or []:
-        asked.append(device_syntax.from_modern(entry, has_image=image is not None))
-        if image is not None and asked[-1].destination_type == "volume" and asked[-1].device_name == root_name:
+        requested.append(device_syntax.from_modern(entry, has_image=image is not None))
+        if image is not None and requested[-1].destination_type == "volume" and requested[-1].device_name == root_name:
             raise DeviceInvalid(why=f"{root_name} is the root disk, which the image {image.id} becomes.")
-    source = image or _source_image(api, ctx, asked)
-    devices = _with_flavors(_with_images(asked, source, root_name), flavor)
+    source = image or _source_image(api, ctx, requested)
+    devices = _with_flavors(_with_images(requested, source, root_name), flavor)
     _check_order(devices)
     _check_local(api, devices, flavor)
     root = next(device for device in devices if device.boot_index == 0)
@@ -79,26 +80,25 @@ def from_request(
     return Devices(devices, is_bfv, boot_image, zone_with(api.settings, zone, volumes.values()))
 
 
-def _source_image(api: ApiContext, ctx: Context, asked: list[BlockDevice]) -> ImageSpec | None:
-    """Return the image of which a request without an image of its own wants the root volume made.
+def _source_image(api: ApiContext, ctx: Context, requested: list[BlockDevice]) -> ImageSpec | None:
+    """Return the source image of the root volume, for a request without imageRef. Raises ImageUnusable."""
+    image_id = next((device.image_id for device in requested if device.boot_index == 0 and device.image_id), None)
+    return for_boot(api, ctx, image_id) if image_id else None
 
-    Raises ImageUnusable.
+
+def _with_images(requested: list[BlockDevice], image: ImageSpec | None, root_name: str) -> list[BlockDevice]:
+    """Add the image's block device mappings, and the image itself as root disk if no device is the root.
+
+    A requested device replaces the image's device of the same name; with no_device it suppresses that device.
     """
-    found = next((device.image_id for device in asked if device.boot_index == 0 and device.image_id), None)
-    return for_boot(api, ctx, found) if found else None
-
-
-def _with_images(asked: list[BlockDevice], image: ImageSpec | None, root_name: str) -> list[BlockDevice]:
-    """Add the devices that the image names, and the image itself if no other device is the root disk.
-
-    A requested device takes the place of the image's device of the same name; with no_device there is none.
-    """
-    named = device_syntax.of_image(image, root_name) if image is not None else []
-    if any(device.boot_index == 0 for device in named):  # clients also request the image itself as the root disk
-        asked = [device for device in asked if not (device.boot_index == 0 and device.source_type == "image")]
-    taken = {device.device_name for device in asked if device.device_name}
-    every = asked + [device for device in named if device.device_name not in taken]
-    devices = [device for device in every if not device.no_device]
+    image_devices = device_syntax.of_image(image, root_name) if image is not None else []
+    if any(
+        device.boot_index == 0 for device in image_devices
+    ):  # clients also request the image itself as the root disk
+        requested = [device for device in requested if not (device.boot_index == 0 and device.source_type == "image")]
+    taken = {device.device_name for device in requested if device.device_name}
+    combined = requested + [device for device in image_devices if device.device_name not in taken]
+    devices = [device for device in combined if not device.no_device]
     if any(device.boot_index == 0 for device in devices):
         return devices
     if image is None:
@@ -117,21 +117,21 @@ def _with_images(asked: list[BlockDevice], image: ImageSpec | None, root_name: s
 
 
 def _with_flavors(devices: list[BlockDevice], flavor: FlavorSpec) -> list[BlockDevice]:
-    """Add the flavor's ephemeral disk and swap, unless the list has one. Disks without a size get the flavor's."""
+    """Add the flavor's ephemeral and swap disks unless already listed, and default their sizes to the flavor's."""
     sizes = {EPHEMERAL: flavor.ephemeral_gb, SWAP: flavor.swap}
     present = {_kind(device) for device in devices}
-    every = devices + [device_syntax.local_disk(kind) for kind in sizes if kind not in present]
+    combined = devices + [device_syntax.local_disk(kind) for kind in sizes if kind not in present]
     sized = [
         msgspec.structs.replace(device, volume_size=sizes[kind])
         if (kind := _kind(device)) and device.volume_size is None
         else device
-        for device in every
+        for device in combined
     ]
     return [device for device in sized if not (_kind(device) and device.volume_size == 0)]
 
 
 def with_swap(devices: list[BlockDevice], size: int) -> list[BlockDevice]:
-    """Return the devices of a server whose new flavor has a swap disk of another size, in MiB; 0 for none."""
+    """Return the devices with the swap disk replaced by one of `size` MiB, or removed if `size` is 0."""
     others = [device for device in devices if _kind(device) != SWAP]
     names = [device.device_name for device in devices if _kind(device) == SWAP]
     name = names[0] if names else next(device_names.free({device.device_name for device in others}))
@@ -139,7 +139,7 @@ def with_swap(devices: list[BlockDevice], size: int) -> list[BlockDevice]:
 
 
 def _kind(device: BlockDevice) -> str | None:
-    """Return whether a device is an ephemeral disk or swap; None for others."""
+    """Return EPHEMERAL or SWAP for a blank local disk, and None for any other device."""
     if device.source_type != "blank" or device.destination_type != "local":
         return None
     return SWAP if device.guest_format == SWAP else EPHEMERAL
@@ -165,7 +165,7 @@ def _check_local(api: ApiContext, devices: list[BlockDevice], flavor: FlavorSpec
 
 
 def _named(devices: list[BlockDevice]) -> list[BlockDevice]:
-    """Give each device a path in boot order. Devices with a requested path keep it."""
+    """Sort the devices in boot order, and assign a free path to each device that has none."""
     free = device_names.free({device.device_name for device in devices})
     ordered = sorted(devices, key=lambda device: (device.boot_index is None, device.boot_index or 0))
     return [
@@ -178,15 +178,15 @@ def _named(devices: list[BlockDevice]) -> list[BlockDevice]:
 
 def _volumes(api: ApiContext, ctx: Context, devices: list[BlockDevice]) -> dict[str, dict[str, Any]]:
     """Return the volumes that the devices name, by id. Raises DeviceInvalid."""
-    found = {}
+    volumes = {}
     for volume in filter(None, (device.volume_id for device in devices)):
-        if volume in found:
+        if volume in volumes:
             raise DeviceInvalid(why=f"volume {volume} is named twice.")
         try:
-            found[volume] = api.volumes.show(ctx, volume)
+            volumes[volume] = api.volumes.show(ctx, volume)
         except VolumeNotFound:
             raise DeviceInvalid(why=f"volume {volume} could not be found.") from None
-    return found
+    return volumes
 
 
 def _check_volume(volume: dict[str, Any], *, multiattach_allowed: bool, count: int, bootable: bool) -> None:
@@ -203,7 +203,7 @@ def _check_volume(volume: dict[str, Any], *, multiattach_allowed: bool, count: i
 
 
 def _sized(api: ApiContext, ctx: Context, device: BlockDevice, volumes: dict[str, dict[str, Any]]) -> BlockDevice:
-    """Return the device with the size of its volume, and of one that will be created from an existing source.
+    """Validate the source of a volume device, and return the device with its size filled in.
 
     Raises DeviceInvalid and ImageUnusable.
     """
@@ -231,19 +231,28 @@ def _sized(api: ApiContext, ctx: Context, device: BlockDevice, volumes: dict[str
 def _recorded_image(
     api: ApiContext, ctx: Context, root: BlockDevice, volumes: dict[str, dict[str, Any]]
 ) -> ImageSpec | None:
-    """The image that a root volume, or the volume of its snapshot, was made from: the volume service records it."""
+    """Return the source image of a root volume or snapshot, from Cinder's volume_image_metadata."""
     if root.volume_id:
         volume = volumes[root.volume_id]
     elif root.snapshot_id:
         volume = api.volumes.show(ctx, api.volumes.show_snapshot(ctx, root.snapshot_id)["volume_id"])
     else:
         return None
-    found: dict[str, Any] = volume.get("volume_image_metadata") or {}
-    known = {"min_ram", "min_disk", "size", "disk_format", "container_format", "image_id", "image_name", "checksum"}
+    metadata: dict[str, Any] = volume.get("volume_image_metadata") or {}
+    image_fields = {
+        "min_ram",
+        "min_disk",
+        "size",
+        "disk_format",
+        "container_format",
+        "image_id",
+        "image_name",
+        "checksum",
+    }
     return ImageSpec(
-        min_ram=int(found.get("min_ram") or 0),
-        min_disk=int(found.get("min_disk") or 0),
-        disk_format=found.get("disk_format"),
-        container_format=found.get("container_format"),
-        properties={key: value for key, value in found.items() if key not in known},
+        min_ram=int(metadata.get("min_ram") or 0),
+        min_disk=int(metadata.get("min_disk") or 0),
+        disk_format=metadata.get("disk_format"),
+        container_format=metadata.get("container_format"),
+        properties={key: value for key, value in metadata.items() if key not in image_fields},
     )

@@ -1,8 +1,8 @@
-"""Reads the networks of a request to create a server, and checks them against the network service.
+"""Parsing of the networks in a server create request, and their validation against Neutron.
 
 The result is a list of interfaces, which the workflow `build` creates later. An interface is a dictionary, because the
 journal stores it: {network: {id, label, mtu}, port: id|None, fixed_ip, tag}. Existing ports may add vnic_type,
-resource_request (as Neutron shows it), and project (see `ports.voucher`). For dns_domain see `port_names`.
+resource_request (as Neutron shows it), and project (see `ports.get_owner_fields`). For dns_domain see `port_names`.
 """
 
 from __future__ import annotations
@@ -86,63 +86,67 @@ class SecurityGroupAmbiguous(Conflict):
 
 
 def interfaces(
-    api: ApiContext, ctx: Context, asked: list[dict[str, Any]] | str | None, *, may_attach_external: bool
+    api: ApiContext, ctx: Context, requested: list[dict[str, Any]] | str | None, *, may_attach_external: bool
 ) -> list[Interface]:
-    """Return the interfaces of each server of a request.
+    """Resolve a request's `networks` to the interfaces that each new server gets.
 
-    asked: the list in the request, `"none"`, `"auto"`, or None. With None the server gets the only network of its
-    project, or no interface if there is no network. Raises NetworkAmbiguous if there are several.
+    requested: the request's list, `"none"`, `"auto"`, or None. With None the server gets the project's only network, or
+    no interface if there is no network. Raises NetworkAmbiguous if there are several.
     """
-    if asked == "none":
+    if requested == "none":
         return []
-    if asked and not isinstance(asked, str):
-        return _named(api, ctx, list(asked), may_attach_external)
-    usable = [_checked(net, may_attach_external) for net in _default_network(api, ctx, auto=asked == "auto")]
-    if not usable and asked == "auto":
+    if requested and not isinstance(requested, str):
+        return _named(api, ctx, list(requested), may_attach_external)
+    usable = [_checked(net, may_attach_external) for net in _default_network(api, ctx, auto=requested == "auto")]
+    if not usable and requested == "auto":
         usable = [api.network.show_network(api.network.auto_allocate(ctx.project_id))]
     return [_from_network(net, {}) for net in usable]
 
 
 def _default_network(api: ApiContext, ctx: Context, *, auto: bool) -> list[dict[str, Any]]:
-    """Return the project's only network, or none. A shared external one counts if there is no internal one."""
-    every = api.network.as_user(ctx).list_networks(ctx.project_id)
+    """Return a list of the project's only network, if any; a shared external network is the fallback."""
+    networks = api.network.as_user(ctx).list_networks(ctx.project_id)
     if auto:  # Neutron keeps a network disabled while it builds or removes an allocated topology
-        every = [net for net in every if net.get("shared") or net.get("admin_state_up", True)]
-    usable = [net for net in every if not net.get("router:external")] or [net for net in every if net.get("shared")]
+        networks = [net for net in networks if net.get("shared") or net.get("admin_state_up", True)]
+    usable = [net for net in networks if not net.get("router:external")] or [
+        net for net in networks if net.get("shared")
+    ]
     if len(usable) > 1:
         raise NetworkAmbiguous
     return usable
 
 
-def _named(api: ApiContext, ctx: Context, asked: list[dict[str, Any]], may_attach_external: bool) -> list[Interface]:
+def _named(
+    api: ApiContext, ctx: Context, requested: list[dict[str, Any]], may_attach_external: bool
+) -> list[Interface]:
     network = api.network.as_user(ctx)
-    wanted = [entry["uuid"] for entry in asked if not entry.get("port") and entry.get("uuid")]
-    found = {net["id"]: net for net in (network.list_networks(ids=wanted) if wanted else [])}
-    chosen: list[Interface] = []
+    network_ids = [entry["uuid"] for entry in requested if not entry.get("port") and entry.get("uuid")]
+    networks = {net["id"]: net for net in (network.list_networks(ids=network_ids) if network_ids else [])}
+    resolved: list[Interface] = []
     seen_ports: set[str] = set()
-    for entry in asked:
+    for entry in requested:
         port_id, uuid = entry.get("port"), entry.get("uuid")
         if port_id:
             if port_id in seen_ports:
                 raise NetworkUnusable(what="Port", id=port_id, why="is named twice")
             seen_ports.add(port_id)
-            chosen.append(_from_port(api, ctx, port_id, entry))
+            resolved.append(_from_port(api, ctx, port_id, entry))
             continue
         if not uuid or not ids.is_uuid_like(uuid):
             raise NetworkUnusable(what="Network", id=uuid, why="is neither a network's nor a port's UUID")
-        if uuid not in found:
+        if uuid not in networks:
             raise NetworkMissing(what="Network", id=uuid, why="could not be found")
-        chosen.append(_from_network(_checked(found[uuid], may_attach_external), entry))
+        resolved.append(_from_network(_checked(networks[uuid], may_attach_external), entry))
         if entry.get("fixed_ip"):
             _check_address(api, ctx, uuid, entry["fixed_ip"])
-    return chosen
+    return resolved
 
 
 def _check_address(api: ApiContext, ctx: Context, net: str, address: str) -> None:
-    """The address must be free and in a subnet. If another port takes it before the build, the build fails."""
+    """Raise an error unless a fixed IP is free and in a subnet. The build fails if it is taken later."""
     network = api.network.as_user(ctx)
-    wanted = ip_address(address)
-    if not any(wanted in ip_network(subnet["cidr"]) for subnet in network.list_subnets(network_id=net)):
+    parsed = ip_address(address)
+    if not any(parsed in ip_network(subnet["cidr"]) for subnet in network.list_subnets(network_id=net)):
         raise NetworkUnusable(what="Fixed IP", id=address, why=f"is in no subnet of network {net}")
     if network.list_ports(network_id=net, fixed_ips=f"ip_address={address}"):
         raise AddressTaken(what="Fixed IP", id=address, why="is in use")
@@ -186,37 +190,37 @@ def _from_port(api: ApiContext, ctx: Context, port_id: str, entry: dict[str, Any
 
 
 def _needs(api: ApiContext, port: dict[str, Any]) -> dict[str, Any]:
-    """A port's demands on the host: its type, and resources, which the network service shows to services only."""
+    """Return a port's vnic_type and resource_request. Neutron shows the latter only to service users."""
     kind = port.get("binding:vnic_type", "normal")
     needs = {} if kind == "normal" else {"vnic_type": kind}
     policies = [port.get(name, "not shown") for name in ("qos_policy_id", "qos_network_policy_id")]
     if any(policies) and QOS_EXTENSIONS & api.network.extensions():
-        asked = api.network.show_port(port["id"]).get("resource_request")
-        needs |= {"resource_request": asked} if asked else {}
+        resource_request = api.network.show_port(port["id"]).get("resource_request")
+        needs |= {"resource_request": resource_request} if resource_request else {}
     return needs
 
 
-def check_quota(api: ApiContext, ctx: Context, wanted: list[Interface], least: int, most: int) -> int:
-    """Return the number of servers that the port quota allows, up to `most`.
+def check_quota(api: ApiContext, ctx: Context, requested: list[Interface], least: int, most: int) -> int:
+    """Return how many servers the port quota allows, up to `most`.
 
     Raises PortsOverQuota if it is below `least`.
     """
-    new = sum(1 for interface in wanted if not interface["port"])
-    if not new:
+    new_ports = sum(1 for interface in requested if not interface["port"])
+    if not new_ports:
         return most
     limit, used = api.network.as_user(ctx).quota_usage(ctx.project_id, "port")
     if limit < 0:
         return most
-    fitting = max(0, limit - used) // new
+    fitting = max(0, limit - used) // new_ports
     if fitting < least:
-        raise PortsOverQuota(requested=new * least, used=used, limit=limit, project=ctx.project_id)
+        raise PortsOverQuota(requested=new_ports * least, used=used, limit=limit, project=ctx.project_id)
     return min(most, fitting)
 
 
 def security_groups(api: ApiContext, ctx: Context, names: list[str]) -> list[str]:
-    """Ids of the security groups with these names or ids. Empty if only `default` is requested.
+    """Resolve security group names or ids to ids; return an empty list if only `default` is requested.
 
-    The project's own groups come first, and then those that others share with it.
+    The project's own groups take precedence over groups shared with it.
     """
     if not names or set(names) == {"default"}:
         return []
@@ -235,11 +239,13 @@ def security_groups(api: ApiContext, ctx: Context, names: list[str]) -> list[str
 
 
 def shared_groups(api: ApiContext, ctx: Context) -> list[dict[str, Any]]:
-    """Ids and names of the security groups that RBAC policies share with the caller's project."""
+    """Return the ids and names of the security groups that RBAC policies share with the caller's project."""
     if "security-groups-shared-filtering" not in api.network.extensions():
         return []
     return api.network.as_user(ctx).list_security_groups(shared=True, fields=["id", "name"])
 
 
 def _matching(groups: list[dict[str, Any]], name: str) -> list[str]:
-    return [one["id"] for one in groups if one["id"] == name] or [one["id"] for one in groups if one["name"] == name]
+    return [group["id"] for group in groups if group["id"] == name] or [
+        group["id"] for group in groups if group["name"] == name
+    ]

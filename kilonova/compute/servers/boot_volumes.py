@@ -1,8 +1,8 @@
-"""What a request for new servers does in the volume service, and how that is undone if they are not built.
+"""The Cinder calls of a server create request, and their rollback if the servers are not built.
 
-The request reserves the user's volumes, so that nobody else takes or deletes them. New volumes belong to the project of
-the token that creates them: the workflow `build` creates them with the user's sealed token, or, without a key to seal
-it, the request does.
+The request reserves the user's volumes, so that nobody else attaches or deletes them. A new volume belongs to the
+project of the token that creates it, so the workflow `build` creates volumes with the user's encrypted token. If no
+encryption key is configured, the request creates them itself.
 """
 
 from __future__ import annotations
@@ -33,57 +33,67 @@ LOG = logging.getLogger(__name__)
 
 
 class DeleteVolumes(msgspec.Struct, frozen=True):
-    """Parameters of the workflow `delete_volumes`. devices: to give back first. volumes: of the user, to delete."""
+    """Parameters of the workflow `delete_volumes`.
+
+    devices: block devices whose volumes are released first. volumes: ids of user-provided volumes to delete.
+    """
 
     volumes: tuple[str, ...]
     devices: tuple[BlockDevice, ...] = ()
 
 
 def has_work(devices: Iterable[BlockDevice], *, creates: bool) -> bool:
-    """Return whether `prepare` calls the volume service."""
+    """Return whether a create request with these devices must reserve or create volumes in Cinder."""
     return any(device.volume_id or creates for device in device_volumes.volumes_of(devices))
 
 
-def prepare(call: JournaledCall, made: Sequence[BuildRequest], *, creates: bool) -> None:
-    """Reserve the user's volumes, and let the workflow `boot` run. creates: also create the other volumes.
+def prepare(call: JournaledCall, build_requests: Sequence[BuildRequest], *, creates: bool) -> None:
+    """Reserve the user's volumes, then release the workflow `boot`. creates: also create the new volumes.
 
-    Raises DeviceInvalid, RequestOverdue and the errors of the volume service. The servers are removed then.
+    Raises DeviceInvalid, RequestHoldTimeout and Cinder's errors, after removing the build requests.
     """
     api, ctx = call.api, call.ctx
 
-    def give_back_deleted(connection: Connection) -> None:
-        there = requests.mappings(connection, [request.server.uuid for request in made])
-        for request in made:
-            if request.server.uuid not in there:
+    def release_for_deleted(connection: Connection) -> None:
+        existing = requests.mappings(connection, [request.server.uuid for request in build_requests])
+        for request in build_requests:
+            if request.server.uuid not in existing:
                 give_back_later(connection, api, ctx, request.server, request.devices, deleted=True)
 
     def remove(connection: Connection) -> None:
-        for request in made:
+        for request in build_requests:
             if requests.drop_request(connection, request.server.uuid):
                 requests.forget(connection, request.server.uuid)
             give_back_later(connection, api, ctx, request.server, request.devices)
 
     try:
         with call.renewed():
-            _reserve_and_create(api, ctx, made, creates=creates)
-        call.go_on(call.params(msgspec.Struct), give_back_deleted)
+            _reserve_and_create(api, ctx, build_requests, creates=creates)
+        call.go_on(call.params(msgspec.Struct), release_for_deleted)
     except KilonovaError as error:
-        if not isinstance(error, Unavailable):  # the user finds the volumes available once the response is there
+        if not isinstance(error, Unavailable):  # release now, so the volumes are available when we respond
             with suppress(KilonovaError):
-                device_volumes.give_back(api, _owner(made[0].server, ctx), made[0].server.uuid, made[0].devices)
+                device_volumes.give_back(
+                    api, _owner(build_requests[0].server, ctx), build_requests[0].server.uuid, build_requests[0].devices
+                )
         call.finish(remove)
         raise
 
 
-def _reserve_and_create(api: ApiContext, ctx: Context, made: Sequence[BuildRequest], *, creates: bool) -> None:
-    """Cinder reserves a multiattach volume for one server at a time, so the others take it in their builds."""
-    for device in device_volumes.volumes_of(made[0].devices):
+def _reserve_and_create(
+    api: ApiContext, ctx: Context, build_requests: Sequence[BuildRequest], *, creates: bool
+) -> None:
+    """Reserve the user's volumes for the first server, and create the new volumes if `creates` is set.
+
+    Cinder reserves a multiattach volume for one server at a time, so the other servers reserve it during their builds.
+    """
+    for device in device_volumes.volumes_of(build_requests[0].devices):
         if device.volume_id:
             try:
-                api.volumes.create_attachment(ctx, device.volume_id, made[0].server.uuid)
+                api.volumes.create_attachment(ctx, device.volume_id, build_requests[0].server.uuid)
             except (VolumeNotFound, VolumeUnusable) as error:
                 raise DeviceInvalid(why=error.text) from None
-    for request in made if creates else ():
+    for request in build_requests if creates else ():
         for device in device_volumes.to_create(request.devices):
             device_volumes.create(api, ctx, request.server, device)
 
@@ -93,12 +103,12 @@ def _owner(server: Server, ctx: Context) -> Context:
 
 
 def give_back(api: ApiContext, ctx: Context, server: Server, devices: Sequence[BlockDevice]) -> None:
-    """Give back the volumes of a server that is not built. A workflow does what cannot be done at once."""
+    """Release the volumes of a server that will not be built, deferring to a workflow if that cannot finish now."""
     try:
         if device_volumes.give_back(api, _owner(server, ctx), server.uuid, devices):
             return
     except KilonovaError as error:
-        LOG.warning("The volumes of server %s are given back later: %s", server.uuid, error.text)
+        LOG.warning("Failed to release the volumes of server %s; will retry: %s", server.uuid, error.text)
     with api.cells.api.write() as connection:
         give_back_later(connection, api, ctx, server, devices)
 
@@ -112,11 +122,18 @@ def give_back_later(
     *,
     deleted: bool = False,
 ) -> None:
-    """Journal that workflow in the API database. deleted: the server was deleted, so delete_on_termination applies."""
-    wanted = tuple(device_volumes.volumes_of(devices))
-    if wanted:
-        doomed = tuple(one.volume_id for one in wanted if deleted and one.volume_id and one.delete_on_termination)
-        params, owner = DeleteVolumes(doomed, wanted), _owner(server, ctx)
-        new = NewWorkflow(ids.new_uuid(), "delete_volumes", server.uuid, params, owner.to_message())
-        journal.insert(connection, api.database(API)[1], new)
-        connection.after_commit.append(lambda: wake(api, API, new.id, ctx))
+    """Journal a `delete_volumes` workflow in the API database to release the volumes of an unbuilt server.
+
+    deleted: the user deleted the server, so delete_on_termination applies.
+    """
+    volume_devices = tuple(device_volumes.volumes_of(devices))
+    if volume_devices:
+        to_delete = tuple(
+            device.volume_id
+            for device in volume_devices
+            if deleted and device.volume_id and device.delete_on_termination
+        )
+        params, owner = DeleteVolumes(to_delete, volume_devices), _owner(server, ctx)
+        workflow = NewWorkflow(ids.new_uuid(), "delete_volumes", server.uuid, params, owner.to_message())
+        journal.insert(connection, api.database(API)[1], workflow)
+        connection.after_commit.append(lambda: wake(api, API, workflow.id, ctx))

@@ -1,6 +1,6 @@
-"""Changes the password of the administrator in a running guest.
+"""The changePassword action: sets the administrator password in a running guest.
 
-The guest's agent answers within the request, so that its user learns whether the password is changed.
+The guest agent is called during the request, so that the response reports whether the password was changed.
 """
 
 from __future__ import annotations
@@ -17,24 +17,21 @@ from kilonova.core.errors import Conflict, KilonovaError, Unavailable, Unsupport
 
 
 class PasswordUnchanged(Conflict):
-    """The guest does not run, or its agent has refused the password."""
+    """The guest is not running, or its guest agent rejected the password."""
 
     code, message = "password_unchanged", "The administrator's password of instance {server} is unchanged: {reason}"
 
 
 class PasswordChange(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Parameters of the workflow `change_password`.
-
-    refusal: why the guest has kept its password; empty if it has changed it.
-    """
+    """Parameters of the workflow `change_password`. refusal: why the change failed; empty on success."""
 
     refusal: str = ""
 
 
 def change(api: ApiContext, ctx: Context, found: FoundServer, password: str) -> None:
-    """Have the guest change the password, and record the result in the server's history.
+    """Change the administrator password in the guest, and record the result as an instance action.
 
-    Raises PasswordUnchanged, NotInDriver where the hypervisor has no way to do it, and the errors of `actions.check`.
+    Raises PasswordChangeFailed, NotInDriver if the hypervisor does not support it, and the errors of `actions.check`.
     """
     server, _ = in_cell(found)
     call = begin_call(api, ctx, found, "changePassword", lambda _connection: PasswordChange())

@@ -10,10 +10,13 @@ from kilonova.core.context import Context
 
 
 def output(api: ApiContext, ctx: Context, found: FoundServer, length: int | None) -> str:
-    """Return the last `length` lines (all for None or -1). Removes control characters except TAB and LF."""
+    """Return the last `length` lines of a server's console log; all lines for None or -1.
+
+    Control characters other than TAB and LF are removed.
+    """
     server, _ = in_cell(found)
     actions.check(api, actions.ROWS["console-output"], server, ctx)
     lines = None if length is None or length < 0 else length
-    question = ConsoleOutput(server.host or "", server.uuid, lines)
-    answer = host_agent.ask(api, ctx, server, console_output, question)
-    return "".join(char for char in answer.output if char in "\t\n" or ord(char) >= 32)
+    request = ConsoleOutput(server.host or "", server.uuid, lines)
+    response = host_agent.ask(api, ctx, server, console_output, request)
+    return "".join(char for char in response.output if char in "\t\n" or ord(char) >= 32)

@@ -1,6 +1,6 @@
-"""Creates servers: checks the request, then stores it and checks the quota in one transaction.
+"""Server creation: validates the request, then checks the quota and stores it in one transaction.
 
-This happens before the user gets the 202. The workflow `boot` does the rest.
+This happens before the 202 response. The workflow `boot` does the rest.
 """
 
 from __future__ import annotations
@@ -56,13 +56,13 @@ class TooManyServers(Invalid):
 
 
 class MultiCreateInvalid(Invalid):
-    """The request creates several servers with something that only one can have."""
+    """A multi-create request has a port, fixed IP or hostname, which only one server can have."""
 
     code, message = "multi_create_invalid", "{what} cannot be used when more than one server is requested."
 
 
 class ZeroDiskFlavor(Forbidden):
-    """A flavor without a root disk needs a root volume, or a policy rule that allows it."""
+    """The flavor has no root disk, the server is not volume-backed, and policy does not allow that."""
 
     code = "zero_disk_flavor"
     message = "Only volume-backed servers are allowed for flavors with zero disk."
@@ -81,14 +81,14 @@ class FilesOverQuota(OverQuota):
 
 
 class CertificatesNeedImage(Invalid):
-    """Trusted certificates verify an image, so the server must boot from one."""
+    """Trusted image certificates were given for a server that boots from a volume."""
 
     code = "certificates_need_image"
     message = "Image certificate validation is not supported when booting from volume"
 
 
 class PortNeedsVersion(Invalid):
-    """The port needs resources of the host, and the request's microversion does not allow that."""
+    """The port has a resource request, which requires microversion 2.72."""
 
     code = "port_needs_version"
     message = (
@@ -99,7 +99,7 @@ class PortNeedsVersion(Invalid):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NewServers:
-    """A request for one or more equal servers. The fields may_… are decisions of the policy."""
+    """A request to create one or more identical servers. The `may_*` fields are policy decisions."""
 
     name: str
     flavor_ref: str
@@ -136,46 +136,48 @@ class NewServers:
 
 @dataclass(frozen=True, slots=True)
 class Created:
-    """The created servers, their reservation id, and the administrator's password that they share, if any."""
+    """The created servers, their reservation id, and their shared administrator password, if any."""
 
     servers: list[Server]
     reservation_id: str
     admin_password: str | None
 
 
-def create(api: ApiContext, ctx: Context, new: NewServers) -> Created:
-    """Check a request, store it, and start the workflow `boot`.
+def create(api: ApiContext, ctx: Context, request: NewServers) -> Created:
+    """Validate a server create request, store it, and start the workflow `boot`.
 
-    Raises the errors of flavors, images, networks, volumes and quotas, and NameTaken. Nothing is stored then.
+    Raises flavor, image, network, volume and quota errors, and NameTaken; nothing is stored in that case.
     """
-    if new.min_count > new.max_count:
+    if request.min_count > request.max_count:
         raise CountsInvalid
-    flavor = flavor_for_boot(api, ctx, new.flavor_ref)
-    placed = destination.resolve(api, new.availability_zone, new.host, new.node, may_force=new.may_force_host, ctx=ctx)
-    image = images.for_boot(api, ctx, new.image_ref) if new.image_ref else None
+    flavor = flavor_for_boot(api, ctx, request.flavor_ref)
+    target = destination.resolve(
+        api, request.availability_zone, request.host, request.node, may_force=request.may_force_host, ctx=ctx
+    )
+    image = images.for_boot(api, ctx, request.image_ref) if request.image_ref else None
     devices = boot_devices.from_request(
         api,
         ctx,
-        legacy=new.legacy_devices,
-        modern=new.devices,
+        legacy=request.legacy_devices,
+        modern=request.devices,
         image=image,
         flavor=flavor,
-        zone=placed.zone,
-        multiattach_allowed=new.multiattach_allowed,
-        count=new.max_count,
+        zone=target.zone,
+        multiattach_allowed=request.multiattach_allowed,
+        count=request.max_count,
     )
-    _check_root(new, flavor, devices)
-    check_limits(api, ctx, new.metadata, new.personality)
+    _check_root(request, flavor, devices)
+    check_limits(api, ctx, request.metadata, request.personality)
     boot_image = devices.image or ImageSpec()
     pci_requests = guest_rules.check(flavor, boot_image, api.settings.pci_aliases)
     profile_groups = accelerators.groups_of(api, ctx, flavor)
-    wanted = boot_networks.interfaces(api, ctx, new.networks, may_attach_external=new.may_attach_external)
-    _check_ports(new, wanted)
-    _check_multi(new, wanted)
-    groups = boot_networks.security_groups(api, ctx, new.security_groups)
-    most = boot_networks.check_quota(api, ctx, wanted, new.min_count, new.max_count)
-    key = key_for_boot(api, ctx, new.key_name)
-    group = group_of_hint(api, ctx, new.hints.get("group"))
+    interfaces = boot_networks.interfaces(api, ctx, request.networks, may_attach_external=request.may_attach_external)
+    _check_ports(request, interfaces)
+    _check_multi(request, interfaces)
+    groups = boot_networks.security_groups(api, ctx, request.security_groups)
+    most = boot_networks.check_quota(api, ctx, interfaces, request.min_count, request.max_count)
+    key = key_for_boot(api, ctx, request.key_name)
+    group = group_of_hint(api, ctx, request.hints.get("group"))
     spec = RequestSpec(
         project_id=ctx.project_id,
         user_id=ctx.user_id,
@@ -183,25 +185,25 @@ def create(api: ApiContext, ctx: Context, new: NewServers) -> Created:
         image=boot_image,
         is_bfv=devices.is_bfv,
         availability_zone=devices.zone,
-        force_hosts=placed.force_hosts,
-        force_nodes=placed.force_nodes,
-        requested_destination=placed.destination,
-        scheduler_hints=new.hints,
+        force_hosts=target.force_hosts,
+        force_nodes=target.force_nodes,
+        requested_destination=target.destination,
+        scheduler_hints=request.hints,
         group=group,
         security_groups=tuple(groups),
-        requested_networks=tuple(wanted),
+        requested_networks=tuple(interfaces),
         pci_requests=pci_requests,
         requested_resources=profile_groups,
     )
-    template = _template(api, ctx, new, flavor, boot_image, devices, key)
-    return _store(api, ctx, new, spec, template, devices, most)
+    template = _template(api, ctx, request, flavor, boot_image, devices, key)
+    return _store(api, ctx, request, spec, template, devices, most)
 
 
 class Boot(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflow `boot`.
 
-    fault: {"code", "text"}, for servers that go to ERROR without scheduling. sealed_password: encrypted. password: in
-    journals of release 0.1.0.
+    fault: {"code", "text"}, for servers that go to ERROR without scheduling. sealed_password: the encrypted
+    administrator password. password: only in journals of release 0.1.0.
     """
 
     servers: tuple[str, ...]
@@ -210,13 +212,13 @@ class Boot(msgspec.Struct, frozen=True, omit_defaults=True):
     password: str | None = None
 
 
-def _check_root(new: NewServers, flavor: FlavorSpec, devices: Devices) -> None:
-    if flavor.root_gb == 0 and not devices.is_bfv and not new.may_zero_disk:
+def _check_root(request: NewServers, flavor: FlavorSpec, devices: Devices) -> None:
+    if flavor.root_gb == 0 and not devices.is_bfv and not request.may_zero_disk:
         raise ZeroDiskFlavor
-    if new.trusted_certs and devices.is_bfv:
+    if request.trusted_certs and devices.is_bfv:
         raise CertificatesNeedImage
     if devices.image is not None:
-        images.check_use(devices.image, is_bfv=devices.is_bfv, resized=new.disk_config == "AUTO")
+        images.check_use(devices.image, is_bfv=devices.is_bfv, resized=request.disk_config == "AUTO")
 
 
 def check_limits(
@@ -235,27 +237,27 @@ def check_limits(
             raise FilesOverQuota(what="file content bytes", limit=limits["injected_file_content_bytes"])
 
 
-def _check_ports(new: NewServers, wanted: list[boot_networks.Interface]) -> None:
-    needy = next((interface["port"] for interface in wanted if "resource_request" in interface), None)
-    if needy and not new.port_resources_allowed:
-        raise PortNeedsVersion(port=needy)
+def _check_ports(request: NewServers, interfaces: list[boot_networks.Interface]) -> None:
+    port_with_request = next((interface["port"] for interface in interfaces if "resource_request" in interface), None)
+    if port_with_request and not request.port_resources_allowed:
+        raise PortNeedsVersion(port=port_with_request)
 
 
-def _check_multi(new: NewServers, wanted: list[boot_networks.Interface]) -> None:
-    if new.max_count == 1:
+def _check_multi(request: NewServers, interfaces: list[boot_networks.Interface]) -> None:
+    if request.max_count == 1:
         return
-    if any(interface["port"] for interface in wanted):
+    if any(interface["port"] for interface in interfaces):
         raise MultiCreateInvalid(what="A port")
-    if any(interface["fixed_ip"] for interface in wanted):
+    if any(interface["fixed_ip"] for interface in interfaces):
         raise MultiCreateInvalid(what="A fixed IP")
-    if new.hostname:
+    if request.hostname:
         raise MultiCreateInvalid(what="A hostname")
 
 
 def _template(
     api: ApiContext,
     ctx: Context,
-    new: NewServers,
+    request: NewServers,
     flavor: FlavorSpec,
     image: ImageSpec,
     devices: Devices,
@@ -267,11 +269,11 @@ def _template(
         uuid="",
         project_id=ctx.project_id,
         user_id=ctx.user_id,
-        display_name=new.name,
-        display_description=new.description,
-        hostname=new.hostname or "",
+        display_name=request.name,
+        display_description=request.description,
+        hostname=request.hostname or "",
         availability_zone=devices.zone,
-        image_ref=new.image_ref,
+        image_ref=request.image_ref,
         kernel_id=str(properties.get("kernel_id", "")),
         ramdisk_id=str(properties.get("ramdisk_id", "")),
         instance_type_id=flavor.id,
@@ -280,38 +282,41 @@ def _template(
         root_gb=flavor.root_gb,
         ephemeral_gb=flavor.ephemeral_gb,
         reservation_id=ids.new_reservation_id(),
-        key_name=new.key_name,
+        key_name=request.key_name,
         key_data=key.public_key if key else None,
         os_type=properties.get("os_type"),
         architecture=properties.get("hw_architecture"),
         root_device_name=root.device_name,
-        access_ip_v4=new.access_ip_v4,
-        access_ip_v6=new.access_ip_v6,
-        config_drive=new.config_drive or properties.get("img_config_drive") == "mandatory",
-        auto_disk_config=_auto_disk_config(new, properties),
-        metadata=new.metadata,
+        access_ip_v4=request.access_ip_v4,
+        access_ip_v6=request.access_ip_v6,
+        config_drive=request.config_drive or properties.get("img_config_drive") == "mandatory",
+        auto_disk_config=_auto_disk_config(request, properties),
+        metadata=request.metadata,
         system_metadata=images.system_metadata(image) | {"boot_roles": ",".join(ctx.roles or ())},
         flavor=msgspec.to_builtins(flavor),
-        security_groups=list(new.security_groups),
+        security_groups=list(request.security_groups),
         created_at=clock.utcnow(),
     )
     keypairs = [{"name": key.name, "type": key.type, "public_key": key.public_key}] if key else []
     extra = ServerExtra(
-        user_data=new.user_data, personality=new.personality, trusted_certs=new.trusted_certs, keypairs=keypairs
+        user_data=request.user_data,
+        personality=request.personality,
+        trusted_certs=request.trusted_certs,
+        keypairs=keypairs,
     )
     return server, extra
 
 
-def _auto_disk_config(new: NewServers, properties: dict[str, Any]) -> bool:
-    if new.disk_config is not None:
-        return new.disk_config == "AUTO"
+def _auto_disk_config(request: NewServers, properties: dict[str, Any]) -> bool:
+    if request.disk_config is not None:
+        return request.disk_config == "AUTO"
     return images.auto_disk_config(properties) is not False
 
 
 def _store(
     api: ApiContext,
     ctx: Context,
-    new: NewServers,
+    request: NewServers,
     spec: RequestSpec,
     template: tuple[Server, ServerExtra],
     devices: Devices,
@@ -321,41 +326,45 @@ def _store(
     if spec.pci_requests:
         extra = msgspec.structs.replace(extra, pci_requests=to_text(spec.pci_requests))
     database, tables = api.database(API)
-    workflow, password = ids.new_uuid(), _password(api, new)
+    workflow, password = ids.new_uuid(), _password(api, request)
     sealed = None if password is None else api.passwords.seal(password)
-    as_user = device_volumes.to_create(devices.devices) or any(one.get("dns_domain") for one in spec.requested_networks)
+    as_user = device_volumes.to_create(devices.devices) or any(
+        item.get("dns_domain") for item in spec.requested_networks
+    )
     token = api.passwords.seal_token(ctx.auth_token) if as_user else None
-    calls = boot_volumes.has_work(devices.devices, creates=token is None)
-    order = Order(answered=not calls, sealed_token=token)
+    calls_cinder = boot_volumes.has_work(devices.devices, creates=token is None)
+    order = Order(answered=not calls_cinder, sealed_token=token)
     fit = quotas.server_fitter(api, ctx, spec)
     read_limits = quotas.limits_reader(api, ctx.project_id) if spec.group is not None else None
     with database.write() as connection:
         unique_names.lock(api, connection, ctx.project_id)
-        count = fit(connection, new.min_count, most)
-        if count > _MOST_AT_ONCE:  # nobody else can write to the database until they are stored
+        count = fit(connection, request.min_count, most)
+        if count > _MOST_AT_ONCE:  # other writers are blocked until these servers are stored
             raise TooManyServers(most=_MOST_AT_ONCE, count=count)
-        servers = [_numbered(server, index, count, new.hostname) for index in range(count)]
-        unique_names.check(api, connection, ctx.project_id, [made.display_name for made in servers])
+        servers = [_numbered(server, index, count, request.hostname) for index in range(count)]
+        unique_names.check(api, connection, ctx.project_id, [build_requests.display_name for build_requests in servers])
         if spec.group is not None and read_limits is not None:
-            join(connection, read_limits, spec.group.uuid, [made.uuid for made in servers])
-        made = [requests.BuildRequest(one, extra, _own(devices.devices), list(new.tags)) for one in servers]
-        requests.insert(connection, made, msgspec.structs.replace(spec, num_instances=count))
-        params = Boot(tuple(one.uuid for one in servers), sealed_password=sealed)
+            join(connection, read_limits, spec.group.uuid, [build_requests.uuid for build_requests in servers])
+        build_requests = [
+            requests.BuildRequest(item, extra, _own(devices.devices), list(request.tags)) for item in servers
+        ]
+        requests.insert(connection, build_requests, msgspec.structs.replace(spec, num_instances=count))
+        params = Boot(tuple(item.uuid for item in servers), sealed_password=sealed)
         row = NewWorkflow(workflow, "boot", servers[0].uuid, params, ctx.to_message(), order)
-        if calls:
+        if calls_cinder:
             call = journaled_call.hold(connection, api, ctx, API, row)
         else:
             journal.insert(connection, tables, row)
-    if calls:
-        boot_volumes.prepare(call, made, creates=token is None)
+    if calls_cinder:
+        boot_volumes.prepare(call, build_requests, creates=token is None)
     else:
         wake(api, API, workflow, ctx)
     return Created(servers, server.reservation_id, password)
 
 
-def _password(api: ApiContext, new: NewServers) -> str | None:
-    """Return the requested password, or a generated one. None if there is no key to encrypt a generated one."""
-    return new.admin_password or (ids.new_server_password(api.settings.password_length) if api.passwords else None)
+def _password(api: ApiContext, request: NewServers) -> str | None:
+    """Return the requested or a generated password; None if no key is configured to encrypt a generated one."""
+    return request.admin_password or (ids.new_server_password(api.settings.password_length) if api.passwords else None)
 
 
 def _numbered(server: Server, index: int, count: int, hostname: str | None) -> Server:

@@ -1,9 +1,9 @@
-"""Deletes a server in any phase of its life.
+"""Server deletion, in any phase of the server's life.
 
-Before the server has a cell, deleting its build request cancels the build. Later, also in cell0, the workflow `delete`
-cancels all other work on the server and removes it. If `[DEFAULT] reclaim_instance_interval` is above 0, a server that
-users may want back is only switched off: the workflow `soft_delete` does that, `restore` starts it again, and the
-reconciler `deleted_servers` deletes it when the time is up.
+Before the server has a cell, deleting its build request cancels the build. After that, and in cell0, the workflow
+`delete` cancels all other work on the server and removes it. If `[DEFAULT] reclaim_instance_interval` is above 0, a
+restorable server is only soft-deleted: the workflow `soft_delete` powers it off, `restore` starts it again, and the
+reconciler `deleted_servers` deletes it when the interval expires.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _TRIES = 5  # other requests may change the server between the read and the clai
 def delete(api: ApiContext, ctx: Context, found: FoundServer, *, forced: bool = False) -> None:
     """Delete a server. Does nothing if it is protected from deletion, or is being deleted already.
 
-    forced: delete it at once, also if deleted servers are kept for some time.
+    forced: delete it immediately, even if soft delete is enabled.
     Raises ServerLocked, and ServerNotFound if another request has deleted it meanwhile.
     """
     if found.server.disable_terminate:
@@ -47,9 +47,9 @@ def delete(api: ApiContext, ctx: Context, found: FoundServer, *, forced: bool = 
 
 
 def _cancel(api: ApiContext, ctx: Context, server: Server, devices: Iterable[BlockDevice]) -> bool:
-    """Delete the build request, which cancels the build. False if a conductor has already taken the request.
+    """Cancel a build by deleting its build request; return False if a conductor has already taken it.
 
-    A workflow gives back its volumes, and deletes those that were to be deleted with the server.
+    A workflow releases the server's volumes and deletes those with delete_on_termination.
     """
     with api.cells.api.write() as connection:
         if not requests.drop_request(connection, server.uuid):
@@ -82,9 +82,9 @@ def _in_cell(api: ApiContext, ctx: Context, uuid: str, cell: str, forced: bool) 
 
 
 def _can_be_kept(api: ApiContext, server: Server) -> bool:
-    """Return whether the server is switched off now and deleted later.
+    """Return whether the server can be soft-deleted.
 
-    Servers that never ran have nothing to keep, and those on a host that is down cannot be switched off.
+    Servers that never ran have nothing to restore, and servers on a down host cannot be powered off.
     """
     if api.settings.reclaim_instance_interval <= 0 or server.launched_at is None or server.host is None:
         return False
@@ -93,14 +93,14 @@ def _can_be_kept(api: ApiContext, server: Server) -> bool:
 
 
 def _is_deleted(server: Server, row: actions.Action) -> bool:
-    """Return whether an earlier request has done what this one asks for."""
+    """Return whether an earlier request has already started or completed this kind of deletion."""
     if row is _SOFT_DELETE and server.vm_state == states.SOFT_DELETED and server.task_state is None:
         return True
     return server.task_state in (_DELETE.task_state, row.task_state)
 
 
 def _uncount(api: ApiContext, uuid: str) -> None:
-    """Take the server out of the count of quotas. The deletion is committed, so the request cannot be repeated."""
+    """Remove the server from quota usage, retrying here on deadlock since the deletion is already committed."""
 
     def write() -> None:
         with api.cells.api.write() as connection:
@@ -110,9 +110,9 @@ def _uncount(api: ApiContext, uuid: str) -> None:
 
 
 def again(api: ApiContext, server: Server, cell: str) -> bool:
-    """Delete a server that its user has deleted before. False if it has changed meanwhile.
+    """Start the real deletion of a server that its user already deleted; return False if it changed meanwhile.
 
-    For servers that are `deleting` without a workflow, and those that were kept for some time.
+    For servers that are `deleting` without a workflow, and for expired soft-deleted servers.
     """
     ctx = Context(user_id=server.user_id, project_id=server.project_id, is_admin=True, overwrite=False)
     try:

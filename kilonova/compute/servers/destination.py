@@ -1,4 +1,4 @@
-"""Reads the requested availability zone and host of a new server."""
+"""Parsing and validation of the availability zone, host and node requested for a new server."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from kilonova.sql.connection import Connection
 
 
 class ZoneInvalid(Invalid):
-    """The availability zone does not exist, or has a wrong form."""
+    """The requested availability zone or host is unknown or malformed."""
 
     code, message = "zone_invalid", "{why}"
 
@@ -30,7 +30,7 @@ class ForcedHostForbidden(Forbidden):
 
 @dataclass(frozen=True, slots=True)
 class Placed:
-    """The zone (None for any), and the hosts that the server is restricted to."""
+    """The availability zone (None for any) and the hosts to which a new server is restricted."""
 
     zone: str | None = None
     force_hosts: tuple[str, ...] = ()
@@ -40,18 +40,19 @@ class Placed:
 
 def resolve(
     api: ApiContext,
-    asked: str | None,
+    requested_zone: str | None,
     host: str | None,
     node: str | None,
     *,
     may_force: bool,
     ctx: Context | None = None,
 ) -> Placed:
-    """Read `availability_zone` (`zone`, `zone:host`, `zone:host:node` or `zone::node`) and the requested host and node.
+    """Parse and validate a new server's `availability_zone`, `host` and `hypervisor_hostname`.
 
-    A forced host (`zone:host`) skips the scheduler's filters and the check of the zone. A requested host does not.
+    requested_zone: `zone`, `zone:host`, `zone:host:node` or `zone::node`. A forced host (`zone:host`) skips the
+    scheduler's filters and the zone check; a host given as `host` does not.
     """
-    zone, forced_host, forced_node = _split(asked)
+    zone, forced_host, forced_node = _split(requested_zone)
     zone = zone or api.settings.default_schedule_zone
     if forced_host or forced_node:
         if not may_force:
@@ -70,14 +71,14 @@ def resolve(
 def check_zone(api: ApiContext, ctx: Context | None, zone: str) -> None:
     """Raise ZoneInvalid unless the caller can have servers in the zone."""
     if zone not in (available := available_zones(api, ctx)):
-        listed = ", ".join(sorted(available)) or "none"
-        raise ZoneInvalid(why=f"The requested availability zone {zone} is not available. Available: {listed}.")
+        zone_names = ", ".join(sorted(available)) or "none"
+        raise ZoneInvalid(why=f"The requested availability zone {zone} is not available. Available: {zone_names}.")
 
 
-def _split(asked: str | None) -> tuple[str | None, str | None, str | None]:
-    if not asked:
+def _split(requested_zone: str | None) -> tuple[str | None, str | None, str | None]:
+    if not requested_zone:
         return None, None, None
-    parts = asked.split(":")
+    parts = requested_zone.split(":")
     if len(parts) > 3:
         raise ZoneInvalid(why="Invalid availability_zone format")
     zone, host, node = [*parts, "", ""][:3]
@@ -92,7 +93,7 @@ def _check_host(api: ApiContext, host: str | None, node: str | None) -> None:
     def read(connection: Connection) -> list[ComputeNode]:
         return compute_nodes.nodes_of(connection, [host]) if host else compute_nodes.named(connection, node or "")
 
-    for _, found in read_each(api, read):
-        if any(node in (None, row.hypervisor_hostname) for row in found or ()):
+    for _, nodes in read_each(api, read):
+        if any(node in (None, row.hypervisor_hostname) for row in nodes or ()):
             return
     raise ZoneInvalid(why=f"Compute host {host or node} could not be found.")

@@ -10,12 +10,12 @@ ROOT = "/dev/vda"
 
 
 def path_of(name: str | None) -> str | None:
-    """Return the path of a device from its name or path; None for none."""
+    """Return the /dev path for a device name or path; None if the name is empty."""
     return None if not name else name if name.startswith("/dev/") else f"/dev/{name}"
 
 
 def free(taken: Collection[str | None]) -> Iterator[str]:
-    """Yield the paths that are not taken, without end."""
+    """Yield unused device paths indefinitely: /dev/vda, /dev/vdb, …"""
     for length in count(1):
         for letters in product(ascii_lowercase, repeat=length):
             path = "/dev/vd" + "".join(letters)

@@ -1,7 +1,7 @@
-"""Reads block devices in the forms in which requests and images name them.
+"""Parsing of block device mappings from requests and from image properties.
 
-Requests have two syntaxes, `block_device_mapping` and `block_device_mapping_v2`. Images have the same two in their
-property `block_device_mapping`, of which `bdm_v2` says which one it is, and `mappings` for the names of local disks.
+Requests have two formats, `block_device_mapping` and `block_device_mapping_v2`. An image's property
+`block_device_mapping` has either format, as indicated by `bdm_v2`; its property `mappings` names local disks.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class DeviceInvalid(Invalid):
 
 
 def from_legacy(entry: dict[str, Any], root: str) -> BlockDevice:
-    """Return a device in the older syntax. root: the path that makes it the boot disk. Raises DeviceInvalid."""
+    """Parse a legacy block_device_mapping entry. root: the root device's path. Raises DeviceInvalid."""
     volume, snapshot = entry.get("volume_id"), entry.get("snapshot_id")
     virtual = entry.get("virtual_name")
     no_device = bool(entry.get("no_device"))
@@ -59,7 +59,7 @@ def _is_local(virtual: str) -> bool:
 
 
 def local_disk(virtual: str, device: str | None = None, size: int | None = None) -> BlockDevice:
-    """Return an ephemeral disk with a size in GiB, or swap with one in MiB.
+    """Build an ephemeral disk (size in GiB) or a swap disk (size in MiB).
 
     virtual: `swap`, or a name like ephemeral0.
     """
@@ -76,10 +76,7 @@ def local_disk(virtual: str, device: str | None = None, size: int | None = None)
 
 
 def from_modern(entry: dict[str, Any], *, has_image: bool) -> BlockDevice:
-    """Return a device in the newer syntax.
-
-    has_image: the request names an image for the server. Raises DeviceInvalid.
-    """
+    """Parse a block_device_mapping_v2 entry. has_image: the request has an imageRef. Raises DeviceInvalid."""
     source, uuid = entry.get("source_type"), entry.get("uuid")
     no_device = bool(entry.get("no_device"))
     if not source and not no_device:
@@ -162,41 +159,41 @@ class _Virtual(msgspec.Struct, frozen=True):
 
 
 def root_name(image: ImageSpec | None) -> str:
-    """Return the path of the root disk, which an image may choose."""
+    """Return the root device's path: the image's root_device_name, or the default."""
     name = _property(image, "root_device_name") if image else None
     return device_names.path_of(str(name)) if name else device_names.ROOT  # type: ignore[return-value]
 
 
 def of_image(image: ImageSpec, root: str) -> list[BlockDevice]:
-    """Return the devices that an image names. Raises DeviceInvalid."""
+    """Parse the block device mappings in an image's properties. Raises DeviceInvalid."""
     entries = _entries(image, "block_device_mapping", list[_ImageDevice])
     if str(_property(image, "bdm_v2")).lower() in ("true", "1"):
-        named = [_from_image(entry) for entry in entries]
+        mapped = [_from_image(entry) for entry in entries]
     else:
-        named = [from_legacy(msgspec.structs.asdict(entry), root) for entry in entries]
-    taken = {device.device_name for device in named}
+        mapped = [from_legacy(msgspec.structs.asdict(entry), root) for entry in entries]
+    taken = {device.device_name for device in mapped}
     local = [
         local_disk(entry.virtual, device_names.path_of(entry.device))
         for entry in _entries(image, "mappings", list[_Virtual])
         if _is_local(entry.virtual)
     ]
-    return named + [device for device in local if device.device_name not in taken]
+    return mapped + [device for device in local if device.device_name not in taken]
 
 
 def _from_image(entry: _ImageDevice) -> BlockDevice:
-    """Return a device in the newer syntax. Images have a key for each kind of source, requests one for all."""
+    """Parse an image's v2 mapping entry, which has `volume_id`, `snapshot_id` or `image_id` instead of `uuid`."""
     given = {key: value for key, value in msgspec.structs.asdict(entry).items() if value is not None}
     source = given.get(f"{entry.source_type}_id")
     return from_modern(given | {"uuid": source} if source else given, has_image=False)
 
 
 def _property(image: ImageSpec, name: str) -> Any:
-    """Return a property by its newer name, or by its older one without the prefix."""
+    """Return the image property `img_<name>`, falling back to the legacy `<name>`."""
     return image.properties.get(f"img_{name}", image.properties.get(name))
 
 
 def _entries(image: ImageSpec, name: str, kind: Any) -> Any:
-    """Return a property that is a list. The image service keeps it as JSON."""
+    """Parse a list-valued image property, which Glance stores as JSON."""
     value = _property(image, name)
     if not value:
         return []

@@ -1,7 +1,7 @@
-"""Creates, finds and gives back the volumes of a server's block devices, for requests and for workflows.
+"""Creation, lookup and release of the volumes of a server's block devices, for requests and workflows.
 
-All but `create` can be repeated: a volume that was created for a block device has the device's uuid in its metadata,
-and an attachment is found by its server and volume.
+All operations except `create` are idempotent: a volume created for a block device has the device's UUID in its
+metadata, and an attachment is found by its server and volume.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ def volumes_of(devices: Iterable[BlockDevice]) -> list[BlockDevice]:
 
 
 def to_create(devices: Iterable[BlockDevice]) -> list[BlockDevice]:
-    """Return the devices whose volumes Compute creates."""
+    """Return the block devices for which a new volume must be created."""
     return [device for device in volumes_of(devices) if device.source_type != "volume"]
 
 
 def create(api: ApiContext, user: Context, server: Server, device: BlockDevice) -> Doc:
-    """Begin to create the volume of a device. user: with a token, whose project will own the volume."""
+    """Start creating the volume of a block device. user: a context with a token; its project owns the volume."""
     fields: Doc = {"name": "", "metadata": {OUR_KEY: device.uuid}, "volume_type": device.volume_type}
     if device.source_type == "image":
         fields["imageRef"] = device.image_id
@@ -43,11 +43,14 @@ def create(api: ApiContext, user: Context, server: Server, device: BlockDevice) 
 
 
 def created_for(api: ApiContext, owner: Context, device: BlockDevice) -> Doc | None:
-    """Return the volume that was created for a device, unless it is being deleted. owner: of the server's project."""
-    # Of two, every conductor chooses the same. Cinder reads the filter as a Python literal.
-    found = api.volumes.list_volumes(owner, metadata=repr({OUR_KEY: device.uuid}), sort="created_at:asc")
-    ours = (volume for volume in found if (volume.get("metadata") or {}).get(OUR_KEY) == device.uuid)
-    return next((volume for volume in ours if volume["status"] != "deleting"), None)
+    """Return the volume created for a block device, unless it is being deleted.
+
+    owner: a context of the server's project.
+    """
+    # Sorted, so that all conductors pick the same duplicate. Cinder parses the filter as a Python literal.
+    candidates = api.volumes.list_volumes(owner, metadata=repr({OUR_KEY: device.uuid}), sort="created_at:asc")
+    matching = (volume for volume in candidates if (volume.get("metadata") or {}).get(OUR_KEY) == device.uuid)
+    return next((volume for volume in matching if volume["status"] != "deleting"), None)
 
 
 def attachments_of(api: ApiContext, volume: str, server: str) -> list[Doc]:
@@ -60,8 +63,8 @@ def detach(api: ApiContext, owner: Context, server: str, device: BlockDevice) ->
     """Delete the server's attachments to the volume of a device. Returns the volume's id, None when there is none."""
     volume = device.volume_id
     if volume is None:
-        found = created_for(api, owner, device)
-        volume = found["id"] if found else None
+        created = created_for(api, owner, device)
+        volume = created["id"] if created else None
     if volume is not None:
         for attachment in attachments_of(api, volume, server):
             api.volumes.delete_attachment(owner, attachment["id"])
@@ -69,9 +72,9 @@ def detach(api: ApiContext, owner: Context, server: str, device: BlockDevice) ->
 
 
 def give_back(api: ApiContext, owner: Context, server: str, devices: Iterable[BlockDevice]) -> bool:
-    """Detach the volumes of a server that is not built, and delete those that were created for it.
+    """Detach the volumes of a server that will not be built, and delete the volumes created for it.
 
-    Returns False if one is still being created: the volume service deletes it only afterwards.
+    Returns False if a volume is still being created, as Cinder cannot delete it until that finishes.
     """
     finished = True
     for device in volumes_of(devices):
@@ -82,7 +85,7 @@ def give_back(api: ApiContext, owner: Context, server: str, devices: Iterable[Bl
 
 
 def delete_created(api: ApiContext, volume: str) -> bool:
-    """Begin to delete a volume, unless that has begun. Returns False while it is being created."""
+    """Start deleting a volume unless it is already being deleted; return False if it is still being created."""
     try:
         status = api.volumes.show(None, volume)["status"]
     except VolumeNotFound:

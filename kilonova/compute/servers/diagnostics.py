@@ -1,4 +1,4 @@
-"""Reads the condition of a running guest from the agent of its host."""
+"""Server diagnostics, fetched from the agent of the server's host."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from kilonova.core.context import Context
 
 
 def of_server(api: ApiContext, ctx: Context, found: FoundServer) -> Diagnostics:
-    """Return the diagnostics.
+    """Fetch the diagnostics of a server's guest from its host's agent.
 
-    Raises WrongState if the guest does not run, and the errors of `actions.check` and `ask`.
+    Raises WrongState if the guest is not running, and the errors of `actions.check` and `host_agent.call_agent`.
     """
     server, _ = in_cell(found)
     row = actions.ROWS["diagnostics"]
     actions.check(api, row, server, ctx)
     if server.power_state != states.RUNNING:
-        shown = states.POWER_NAMES[server.power_state]
-        raise actions.WrongState(action=row.action, server=server.uuid, what="power_state", value=shown)
-    question = DiagnosticsOf(server.host or "", server.uuid)
-    return host_agent.ask(api, ctx, server, guest_diagnostics, question)
+        power_state = states.POWER_NAMES[server.power_state]
+        raise actions.WrongState(action=row.action, server=server.uuid, what="power_state", value=power_state)
+    request = DiagnosticsOf(server.host or "", server.uuid)
+    return host_agent.ask(api, ctx, server, guest_diagnostics, request)

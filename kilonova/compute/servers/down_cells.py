@@ -1,4 +1,4 @@
-"""Servers whose cell does not answer, with the attributes that the API database has of them."""
+"""Partial records of servers in unreachable cells, built from the API database."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ LOG = logging.getLogger(__name__)
 
 
 class CellsDown(Unavailable):
-    """The deployment refuses lists that would lack the servers of a cell."""
+    """A cell is unreachable, and the deployment is configured to reject incomplete server lists."""
 
     code = "cells_down"
     message = "Some servers cannot be listed, because their part of the cloud does not answer."
 
 
 def find(api: ApiContext, ctx: Context, uuid: str) -> FoundServer:
-    """Return the server, or a partial one if its cell does not answer. Raises ServerNotFound."""
+    """Return a server, or a partial record if its cell is unreachable. Raises ServerNotFound."""
     try:
         return lookup.find(api, ctx, uuid)
     except Exception as error:
@@ -46,9 +46,9 @@ def find(api: ApiContext, ctx: Context, uuid: str) -> FoundServer:
 
 
 def of_cells(api: ApiContext, cells: Sequence[Cell], project: str | None, limit: int) -> list[FoundServer]:
-    """Partial servers of these cells, of a project or of all, newest first. limit: for each cell."""
+    """Return up to `limit` partial server records from these cells, newest first. project: None for all."""
     mappings = [
-        found for cell in cells for found in requests.mappings_of_cell(api.cells.api, cell.uuid, project, limit)
+        mapping for cell in cells for mapping in requests.mappings_of_cell(api.cells.api, cell.uuid, project, limit)
     ]
     return _partial(api, sorted(mappings, key=lambda mapping: mapping.created_at, reverse=True)[:limit])
 
@@ -61,7 +61,7 @@ def _partial(api: ApiContext, mappings: Sequence[Mapping]) -> list[FoundServer]:
 
 
 def _server(mapping: Mapping, spec: RequestSpec | None) -> Server:
-    """vm_state is one that no server has, so that the status is UNKNOWN."""
+    """Build a partial Server from its mapping and request spec, with a vm_state that shows as UNKNOWN."""
     flavor = {} if spec is None else msgspec.to_builtins(spec.flavor)
     return Server(
         uuid=mapping.uuid,

@@ -1,4 +1,4 @@
-"""Evacuation: a server whose host is down is built anew on another one."""
+"""Evacuation: rebuilding a server on another host because its host is down."""
 
 from __future__ import annotations
 
@@ -20,20 +20,21 @@ from kilonova.core.server import Server
 
 
 class EvacuationInvalid(Invalid):
-    """The server's host is not down, or members of the request contradict each other."""
+    """The server's host is not down, or the request's fields contradict each other."""
 
     code, message = "evacuation_invalid", "Instance {server} cannot be evacuated: {why}."
 
 
 def evacuate(
-    api: ApiContext, ctx: Context, found: FoundServer, asked: Mapping[str, Any], *, forced: bool, stopped: bool
+    api: ApiContext, ctx: Context, found: FoundServer, body: Mapping[str, Any], *, forced: bool, stopped: bool
 ) -> str | None:
-    """Start an evacuation. Returns the new password of the guest's administrator, if it gets one.
+    """Start an evacuation, and return the guest's new administrator password, if any.
 
-    asked: the members of the request. forced: skip the scheduler's filters for the named host. stopped: the server is
-    stopped afterwards, even if it ran. Raises EvacuationInvalid, HostNotFound, SameHost, and the errors of `begin`.
+    body: the request's fields. forced: skip the scheduler's filters for the named host. stopped: leave the server
+    stopped, even if it was running. Raises EvacuationInvalid, HostNotFound, SameHostInvalid, and the errors of
+    `start_action`.
     """
-    host, password, shared_storage = asked.get("host"), asked.get("adminPass"), asked.get("onSharedStorage")
+    host, password, shared_storage = body.get("host"), body.get("adminPass"), body.get("onSharedStorage")
     server, _ = in_cell(found)
     if forced and not host:
         raise EvacuationInvalid(server=server.uuid, why="force needs a host")
@@ -45,8 +46,10 @@ def evacuate(
         raise actions.WrongState(action="evacuate", server=server.uuid, what="task_state", value=server.task_state)
     agent = hosts.agent_now(api, server.host or "")
     if agent is not None and agent.up:
-        cure = f"When it is switched off, say so: openstack compute service set --down {server.host} nova-compute"
-        raise EvacuationInvalid(server=server.uuid, why=f"the compute service of {server.host} is still in use. {cure}")
+        remedy = f"When it is switched off, say so: openstack compute service set --down {server.host} nova-compute"
+        raise EvacuationInvalid(
+            server=server.uuid, why=f"the compute service of {server.host} is still in use. {remedy}"
+        )
     if password is None and api.passwords and not shared_storage:
         password = ids.new_server_password(api.settings.password_length)
     move = Move(
@@ -62,7 +65,7 @@ def evacuate(
 
 
 def _shelved_image(api: ApiContext, server: Server) -> str | None:
-    """Return the image with the root disk of a server whose host went down while the server was unshelved."""
+    """Return the shelve snapshot of a server whose host went down during an unshelve, if it still exists."""
     image = server.system_metadata.get(SHELVED_IMAGE) if server.vm_state == states.ERROR else None
     try:
         return str(api.images.show(image)["id"]) if image else None

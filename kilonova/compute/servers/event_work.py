@@ -1,7 +1,7 @@
-"""Starts the work that an event of another service causes on a server.
+"""Server actions triggered by the external events `volume-extended` and `power-update`.
 
-A volume has grown, and the guest that uses it learns its new size. Or a machine was switched on or off by somebody
-else, and the server follows it.
+On `volume-extended` the guest is notified of the volume's new size. On `power-update` the server's state follows a
+machine that was powered on or off externally.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ from kilonova.db.queries import servers
 LOG = logging.getLogger(__name__)
 
 EVENTS: Final = frozenset(("volume-extended", "power-update"))
-"""The events that start work. No workflow waits for them."""
+"""The events that trigger an action. No workflow waits for them."""
 _POWER_UPDATES: Final[Mapping[str, tuple[str, int, str]]] = {
     "POWER_OFF": (states.ACTIVE, states.RUNNING, "power-update-off"),
     "POWER_ON": (states.STOPPED, states.SHUTDOWN, "power-update-on"),
 }
-"""The states in which a server follows its machine, by the event's tag, and the action that does it."""
-_TRIES: Final = 3  # other changes of the server's row may come in between
+"""For each power-update tag: the required vm_state and power_state, and the action to start."""
+_TRIES: Final = 3  # the server's row may be changed concurrently
 
 
 class ExtendVolume(msgspec.Struct, frozen=True):
@@ -40,7 +40,7 @@ class ExtendVolume(msgspec.Struct, frozen=True):
 
 
 def start(api: ApiContext, ctx: Context, cell: str, uuid: str, name: str, tag: str) -> None:
-    """Start what the event `name` causes, if anything. A server whose state does not allow it stays as it is."""
+    """Start the action that an external event triggers, if any. Does nothing if the server's state forbids it."""
     for _ in range(_TRIES):
         server = servers.get(api.cells.database(cell), uuid)
         if server is None:
@@ -49,8 +49,8 @@ def start(api: ApiContext, ctx: Context, cell: str, uuid: str, name: str, tag: s
             _start(api, ctx, FoundServer(server, cell), name, tag)
             return
         except Conflict as error:
-            refused = error
-    LOG.warning("The event %s (%s) of server %s has no effect: %s", name, tag, uuid, refused.text)
+            conflict = error
+    LOG.warning("The event %s (%s) of server %s has no effect: %s", name, tag, uuid, conflict.text)
 
 
 def _start(api: ApiContext, ctx: Context, found: FoundServer, name: str, tag: str) -> None:

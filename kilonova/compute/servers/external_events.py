@@ -1,6 +1,6 @@
-"""Passes events of other services, such as `network-vif-plugged`, to the conductors that work on the servers.
+"""Delivery of external events, such as `network-vif-plugged`, to the conductors that wait for them.
 
-Some events start work of their own (`event_work`).
+Some events trigger an action instead (`event_actions`).
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ TAG_REQUIRED = frozenset(("volume-extended", "power-update", "accelerator-reques
 
 @dataclass(frozen=True, slots=True)
 class Told:
-    """An event and its result: 200, 400, 404 or 422."""
+    """An external event and its result code: 200, 400, 404 or 422."""
 
     name: str
     server: str
@@ -33,39 +33,39 @@ class Told:
 
     @property
     def accepted(self) -> bool:
-        """Whether a conductor gets the event."""
+        """Whether the event was accepted for delivery."""
         return self.code == 200
 
 
-def tell(api: ApiContext, ctx: Context, told: Sequence[tuple[str, str, str, str | None]]) -> list[Told]:
-    """Pass on events, each (name, server, status, tag). Returns them with their results."""
-    uuids = sorted({server for _, server, _, _ in told})
+def tell(api: ApiContext, ctx: Context, events: Sequence[tuple[str, str, str, str | None]]) -> list[Told]:
+    """Deliver external events, each (name, server, status, tag), and return the result of each."""
+    uuids = sorted({server for _, server, _, _ in events})
     with api.cells.api.read() as connection:
-        known = requests.mappings(connection, uuids)
-    hosts = _hosts(api, {uuid: mapping.cell_uuid for uuid, mapping in known.items() if mapping.cell_uuid})
-    answers: list[Told] = []
-    passed: list[Event] = []
-    for name, server, status, tag in told:
+        mappings = requests.mappings(connection, uuids)
+    hosts = _hosts(api, {uuid: mapping.cell_uuid for uuid, mapping in mappings.items() if mapping.cell_uuid})
+    results: list[Told] = []
+    accepted: list[Event] = []
+    for name, server, status, tag in events:
         code = 200
         if server not in hosts:
             code = 404
-        elif hosts[server] is None and not _is_unshelving(api, known[server].cell_uuid or "", server):
+        elif hosts[server] is None and not _is_unshelving(api, mappings[server].cell_uuid or "", server):
             code = 422
         elif name in TAG_REQUIRED and not tag:
             code = 400
         else:
-            passed.append(Event(known[server].cell_uuid or "", server, name, tag or "", status))
-        answers.append(Told(name, server, status if code == 200 else "failed", tag, code))
-    awaited = tuple(event for event in passed if event.name not in event_work.EVENTS)
+            accepted.append(Event(mappings[server].cell_uuid or "", server, name, tag or "", status))
+        results.append(Told(name, server, status if code == 200 else "failed", tag, code))
+    awaited = tuple(event for event in accepted if event.name not in event_work.EVENTS)
     if awaited:
         api.bus.cast(deliver_events, Events(awaited), ctx=ctx)
-    for event in passed:
+    for event in accepted:
         event_work.start(api, ctx, event.database, event.server, event.name, event.key)
-    return answers
+    return results
 
 
 def _is_unshelving(api: ApiContext, cell: str, uuid: str) -> bool:
-    """Such a server gets its host only after the events for which it waits."""
+    """Return whether the server is being unshelved; it then waits for events before it has a host."""
     server = query_cell(api.cells.cell(cell), partial(servers.get, uuid=uuid))
     return (
         server is not None and server.vm_state == SHELVED_OFFLOADED and server.task_state in ("unshelving", "spawning")
@@ -73,8 +73,8 @@ def _is_unshelving(api: ApiContext, cell: str, uuid: str) -> bool:
 
 
 def _hosts(api: ApiContext, cells: dict[str, str]) -> dict[str, str | None]:
-    found: dict[str, str | None] = {}
+    hosts: dict[str, str | None] = {}
     for cell in sorted(set(cells.values())):
-        wanted = [uuid for uuid, where in cells.items() if where == cell]
-        found |= query_cell(api.cells.cell(cell), partial(servers.hosts_of, uuids=wanted)) or {}
-    return found
+        uuids = [uuid for uuid, server_cell in cells.items() if server_cell == cell]
+        hosts |= query_cell(api.cells.cell(cell), partial(servers.hosts_of, uuids=uuids)) or {}
+    return hosts

@@ -1,7 +1,7 @@
-"""The message of a fault or of a failed event for those who are not administrators.
+"""Redaction of fault and failed-event messages for users who are not administrators.
 
-Administrators read the stored message. It may have the words of an unexpected exception, such as SQL or a path, and
-names of hosts. They are removed when it is read, which also covers what earlier releases have stored.
+Administrators see the stored message, which may contain host names and the text of an unexpected exception, such as SQL
+or a path. Redaction happens on read, so it also covers messages stored by earlier releases.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _REMOVALS: Final = tuple(
 
 
 def for_owner(message: str) -> str:
-    """Return the message without the internals of the cloud."""
+    """Return a fault message with host names, URLs and exception details removed."""
     for pattern, replacement in _REMOVALS:
         message = pattern.sub(replacement, message)
     return message

@@ -1,4 +1,4 @@
-"""Features of guests that some actions do not support, and the errors that say so."""
+"""Guest features, such as vTPM or shares, that some server actions do not support."""
 
 from __future__ import annotations
 
@@ -32,7 +32,10 @@ class SharesAttached(Conflict):
 
 @dataclass(frozen=True, slots=True)
 class Feature:
-    """A feature as error messages call it, whether a server has it, and the error of actions that do not support it."""
+    """A guest feature that some actions do not support.
+
+    name: as shown in error messages. used_by: tests whether a server has it. error: raised by those actions.
+    """
 
     name: str
     used_by: Callable[[ApiContext, Server], bool]
@@ -40,7 +43,7 @@ class Feature:
 
 
 def setting_of(server: Server, key: str) -> Any:
-    """Return the flavor's extra spec `hw:x`, else the image property `hw_x`."""
+    """Return a server's flavor extra spec `hw:x`, falling back to its image property `hw_x`."""
     value = (server.flavor.get("extra_specs") or {}).get(key)
     return server.image_properties.get(key.replace(":", "_", 1)) if value is None else value
 

@@ -1,4 +1,4 @@
-"""Makes new servers members of the server group that their scheduler hint names."""
+"""Membership of new servers in the server group named by their scheduler hint."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class GroupOverQuota(OverQuota):
 
 
 def group_of_hint(api: ApiContext, ctx: Context, hint: list[str] | None) -> GroupSpec | None:
-    """Return the group in the first entry of the scheduler hint `group`, with the hosts of its members."""
+    """Return the server group named by the scheduler hint `group`, with its members. Raises GroupUnusable."""
     if not hint:
         return None
     row = server_groups.get(api.cells.api, hint[0])

@@ -1,4 +1,4 @@
-"""Checks that flavor and image together describe a possible guest."""
+"""Validation that a flavor's extra specs and an image's properties are compatible."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ class GuestImpossible(Invalid):
 
 
 def check(flavor: FlavorSpec, image: ImageSpec, aliases: Mapping[str, Alias]) -> tuple[PciRequest, ...]:
-    """Check flavor and image. Returns the PCI devices that the server needs.
+    """Validate that a flavor and an image are compatible, and return the server's PCI requests.
 
-    Raises GuestImpossible, TopologyInvalid, AliasUnknown, AliasRequestInvalid.
+    Raises FlavorImageConflict, TopologyInvalid, AliasUnknown, AliasRequestInvalid.
     """
     specs, properties = flavor.extra_specs, image.properties
     guest_topology(flavor.vcpus, flavor.memory_mb, specs, properties)
@@ -70,9 +70,11 @@ def _differ(key: str) -> None:
 
 
 def _check_serial_ports(specs: Mapping[str, str], properties: Mapping[str, Any]) -> None:
-    most, asked = specs.get("hw:serial_port_count"), properties.get("hw_serial_port_count")
-    if most is not None and asked is not None and int(asked) > int(most):
-        raise GuestImpossible(why=f"The image's hw_serial_port_count {asked} is above the flavor's limit of {most}.")
+    limit, requested = specs.get("hw:serial_port_count"), properties.get("hw_serial_port_count")
+    if limit is not None and requested is not None and int(requested) > int(limit):
+        raise GuestImpossible(
+            why=f"The image's hw_serial_port_count {requested} is above the flavor's limit of {limit}."
+        )
 
 
 def _check_tpm(specs: Mapping[str, str], properties: Mapping[str, Any]) -> None:

@@ -27,20 +27,20 @@ def every(
     marker: str | None = None,
     limit: int | None = None,
 ) -> list[Any]:
-    """Return the actions of a server that were updated in a span of time, newest first, after a marker."""
+    """List a server's instance actions updated within a time range, newest first, starting after `marker`."""
     if found.cell is None:
         return []
     rows = actions.every(api.cells.database(found.cell), found.server.uuid)
     if marker is not None:
-        at = next((index for index, row in enumerate(rows) if row.request_id == marker), None)
-        if at is None:
+        position = next((index for index, row in enumerate(rows) if row.request_id == marker), None)
+        if position is None:
             raise MarkerNotFound(marker=marker)
-        rows = rows[at + 1 :]
+        rows = rows[position + 1 :]
     return actions.between(rows, since, before)[:limit]
 
 
 def one(api: ApiContext, found: FoundServer, request_id: str) -> tuple[Any, list[Any]]:
-    """Return an action and its events, newest first. Raises ActionNotFound."""
+    """Return an instance action by request id, with its events, newest first. Raises ActionNotFound."""
     if found.cell is not None:
         row = actions.one(api.cells.database(found.cell), found.server.uuid, request_id)
         if row is not None:

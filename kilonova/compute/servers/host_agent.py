@@ -1,4 +1,4 @@
-"""Asks the agent of a server's host a question that it answers at once."""
+"""Synchronous RPC calls to the agent of a server's host."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ Rep = TypeVar("Rep", bound="msgspec.Struct | None")
 
 
 class HostSilent(Conflict):
-    """The agent of the host does not answer. Users do not learn the host's name."""
+    """The agent of the server's host is unreachable. The message does not reveal the host's name."""
 
     code, message = "host_silent", "The host of instance {server} does not answer."
 
 
-def ask(api: ApiContext, ctx: Context, server: Server, call: Call[Req, Rep], question: Req) -> Rep:
-    """Return the agent's answer. Raises HostSilent and the errors of the driver."""
+def ask(api: ApiContext, ctx: Context, server: Server, call: Call[Req, Rep], request: Req) -> Rep:
+    """Call the agent of a server's host and return its response. Raises HostUnreachable and driver errors."""
     agent = api.agent_of(server.host or "")
     if agent is not None and not agent.up:  # the cache may not know yet that the host is back
         agent = hosts.agent_now(api, server.host or "")
     if agent is None or not agent.up:
         raise HostSilent(server=server.uuid)
-    return api.bus.call(call, question, to=agent.agent, ctx=ctx)
+    return api.bus.call(call, request, to=agent.agent, ctx=ctx)

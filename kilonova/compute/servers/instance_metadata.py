@@ -1,6 +1,6 @@
-"""Data about a server for its own guest, and the administrator's password that the guest may set.
+"""The server data that the metadata service gives to a guest, and the password that a guest may post.
 
-The metadata service has identified the guest before. Functions that need the network service are separate.
+The metadata service has already identified the guest. Data that needs a Neutron call is loaded by separate functions.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from kilonova.sql.connection import Connection
 
 _SEED_BYTES: Final = 512
 _CHUNK: Final = 255
-_PASSWORD_KEYS: Final = ("password_0", "password_1", "password_2", "password_3")  # of system metadata, a chunk each
+_PASSWORD_KEYS: Final = ("password_0", "password_1", "password_2", "password_3")  # system metadata keys
 PASSWORD_MOST: Final = _CHUNK * len(_PASSWORD_KEYS)
 """Maximum length in bytes of a password that a guest may set."""
 
@@ -36,22 +36,22 @@ class AddressNotFound(NotFound):
 
 
 class GuestPasswordSet(Conflict):
-    """The password can be set once: a second request may come from another process in the guest."""
+    """The password is already set. It can be set only once, as any process in the guest could post one."""
 
     code, message = "guest_password_set", "The password has been set already."
 
 
 class GuestPasswordUnusable(Invalid):
-    """The password is empty, too long, or no text."""
+    """The posted password is too long or is not UTF-8 text."""
 
     code, message = "guest_password_unusable", "The password cannot be used: {why}."
 
 
 @dataclass(frozen=True, slots=True)
 class GuestData:
-    """A server as its guest sees it. random_seed: 512 random bytes, new for each request.
+    """A server's data as exposed to its guest by the metadata service.
 
-    shares: those that are mounted when the guest runs.
+    random_seed: 512 random bytes, new for each request. shares: the shares that are mounted while the guest runs.
     """
 
     server: Server
@@ -70,7 +70,7 @@ class GuestData:
 
     @property
     def files(self) -> list[tuple[str, bytes]]:
-        """(path, content) of the injected files."""
+        """The injected files, as (path, content) pairs."""
         return [(file["path"], base64.b64decode(file["contents"])) for file in self.extra.personality]
 
     @property
@@ -85,7 +85,7 @@ def password_of(server: Server) -> str:
 
 
 def by_id(api: ApiContext, uuid: str) -> GuestData:
-    """Return the data of a server that has a cell. Raises ServerNotFound."""
+    """Load the guest metadata of a server. Raises ServerNotFound, also if the server has no cell yet."""
     found = lookup.find(api, service_context(overwrite=False), uuid)
     if found.cell is None:
         raise ServerNotFound(server=uuid)
@@ -102,44 +102,44 @@ def by_id(api: ApiContext, uuid: str) -> GuestData:
 
 
 def server_at(api: ApiContext, address: str) -> str:
-    """Return the uuid of the server whose guest has a fixed address, IPv4 or IPv6.
+    """Return the UUID of the server that has a fixed IPv4 or IPv6 address.
 
-    Raises AddressNotFound, also if servers in several networks have the address, and if the server does not confirm the
-    port (see `ports.may_identify`).
+    Raises AddressNotFound if there is none, if servers on several networks have the address, or if the port cannot be
+    verified to belong to the server (`ports.may_identify`).
     """
     try:
-        wanted = str(ip_address(address))
+        normalized = str(ip_address(address))
     except ValueError:
         raise AddressNotFound(address=address) from None
-    ports = api.network.list_ports(fixed_ips=f"ip_address={wanted}", fields=["id", "device_id", "project_id"])
-    named = {port["device_id"] for port in ports if ids.is_uuid_like(port["device_id"])}
-    found = [
+    ports = api.network.list_ports(fixed_ips=f"ip_address={normalized}", fields=["id", "device_id", "project_id"])
+    device_ids = {port["device_id"] for port in ports if ids.is_uuid_like(port["device_id"])}
+    matches = [
         server.uuid
-        for server in lookup.in_cells(api, named)
+        for server in lookup.in_cells(api, device_ids)
         if any(server_ports.may_identify(port, server) for port in ports)
     ]
-    if len(found) != 1:
+    if len(matches) != 1:
         raise AddressNotFound(address=address)
-    return found[0]
+    return matches[0]
 
 
 def subnets_of(api: ApiContext, data: GuestData) -> dict[str, dict[str, Any]]:
     """Return the subnets of the server's fixed addresses by id, as the network service shows them."""
-    wanted = sorted({fixed["subnet_id"] for vif in data.server.network_info for fixed in vif["fixed_ips"]})
-    return {subnet["id"]: subnet for subnet in api.network.list_subnets(id=wanted)} if wanted else {}
+    subnet_ids = sorted({fixed["subnet_id"] for vif in data.server.network_info for fixed in vif["fixed_ips"]})
+    return {subnet["id"]: subnet for subnet in api.network.list_subnets(id=subnet_ids)} if subnet_ids else {}
 
 
 def security_groups_of(api: ApiContext, data: GuestData) -> list[str]:
-    """Names of the security groups of the server's ports."""
+    """Return the names of the security groups of the server's ports."""
     found = FoundServer(data.server, data.cell)
-    shown = show.one(api, service_context(overwrite=False), found, show.Wants())
-    return list(dict.fromkeys(shown.security_groups or ()))
+    detail = show.one(api, service_context(overwrite=False), found, show.Wants())
+    return list(dict.fromkeys(detail.security_groups or ()))
 
 
 def set_password(api: ApiContext, uuid: str, password: bytes) -> None:
     """Store the password that a guest sends, usually encrypted with the user's public key.
 
-    Raises GuestPasswordUnusable, GuestPasswordSet, ServerNotFound.
+    Raises GuestPasswordUnusable, GuestPasswordExists, ServerNotFound.
     """
     if len(password) > PASSWORD_MOST:
         raise GuestPasswordUnusable(why=f"it has more than {PASSWORD_MOST} bytes")
@@ -163,7 +163,7 @@ def clear_password(api: ApiContext, found: FoundServer) -> None:
 
 
 def _locked(connection: Connection, uuid: str) -> Server:
-    """Return a server whose row no other transaction can change until this one ends. Raises ServerNotFound."""
+    """Lock a server's row until the transaction ends, and return the server. Raises ServerNotFound."""
     servers.lock(connection, uuid)
     server = servers.read(connection, uuid)
     if server is None:
@@ -172,6 +172,6 @@ def _locked(connection: Connection, uuid: str) -> Server:
 
 
 def _store_password(connection: Connection, server: Server, text: str) -> None:
-    kept = {key: value for key, value in server.system_metadata.items() if key not in _PASSWORD_KEYS}
-    kept |= {key: text[index * _CHUNK : (index + 1) * _CHUNK] for index, key in enumerate(_PASSWORD_KEYS) if text}
-    servers.change(connection, server.uuid, {"system_metadata": kept})
+    metadata = {key: value for key, value in server.system_metadata.items() if key not in _PASSWORD_KEYS}
+    metadata |= {key: text[index * _CHUNK : (index + 1) * _CHUNK] for index, key in enumerate(_PASSWORD_KEYS) if text}
+    servers.change(connection, server.uuid, {"system_metadata": metadata})

@@ -1,7 +1,7 @@
-"""Lists, attaches and detaches the network interfaces of a server. `workflows.interfaces` does the guest's part.
+"""List, attach and detach a server's network interfaces. `workflows.interfaces` updates the guest.
 
-An interface is in the server's row from the moment when its port is bound until the guest has let go of it. Each change
-of the row's list locks the row, so that one port cannot be attached twice.
+An interface is in the server's row from when its port is bound until the guest has released it. Every change of that
+list locks the row, so that a port cannot be attached twice.
 """
 
 from __future__ import annotations
@@ -49,13 +49,13 @@ class InterfaceNotFound(NotFound):
 
 
 class InterfaceDetaching(Conflict):
-    """An earlier request detaches the interface already."""
+    """An earlier request is already detaching the interface."""
 
     code, message = "interface_detaching", "Port {port} is already being detached from instance {server}."
 
 
 class InterfaceInvalid(Invalid):
-    """The request names too much or too little."""
+    """The request names both a network and a port, or a fixed IP without a network."""
 
     code, message = "interface_invalid", "{why}"
 
@@ -75,7 +75,7 @@ class PortUnsupported(Invalid):
 
 @dataclass(frozen=True, slots=True)
 class Interface:
-    """A port of the server, as the network service shows it, and the tag that it has for the guest."""
+    """A Neutron port of the server, and its device tag."""
 
     port: Port
     tag: str | None
@@ -83,7 +83,7 @@ class Interface:
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """A request for an interface. Without network and port, the project's only network is meant."""
+    """A request to attach an interface. Without a network or port, the project's only network is used."""
 
     network: str | None = None
     port: str | None = None
@@ -94,8 +94,8 @@ class Wanted:
 class AttachInterface(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflow `attach_interface`.
 
-    key: finds the port if the request has created it and could not report it. vif: as in the server's row; empty until
-    there is a port.
+    key: identifies the port if the request created it but died before recording it. vif: the interface as stored in the
+    server's row; empty until the port exists.
     """
 
     key: str
@@ -110,11 +110,11 @@ class DetachInterface(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def of(api: ApiContext, found: FoundServer) -> list[Interface]:
-    """Return the interfaces of a server, until they are completely detached: then the port can be attached again."""
+    """List a server's interfaces, including those still being detached, whose ports cannot be reused yet."""
     vifs = {vif["id"]: vif for vif in found.server.network_info}
     ports = api.network.list_ports(id=list(vifs)) if vifs else []
-    shown = {port["id"]: port for port in ports if attached(port, found.server) or is_detaching(vifs[port["id"]])}
-    return [Interface(shown[port], vif["tag"]) for port, vif in vifs.items() if port in shown]
+    visible = {port["id"]: port for port in ports if attached(port, found.server) or is_detaching(vifs[port["id"]])}
+    return [Interface(visible[port], vif["tag"]) for port, vif in vifs.items() if port in visible]
 
 
 def one(api: ApiContext, found: FoundServer, port: str) -> Interface:
@@ -126,30 +126,32 @@ def one(api: ApiContext, found: FoundServer, port: str) -> Interface:
 
 
 def attach(
-    api: ApiContext, ctx: Context, found: FoundServer, wanted: Wanted, *, may_attach_external: bool
+    api: ApiContext, ctx: Context, found: FoundServer, request: Wanted, *, may_attach_external: bool
 ) -> Interface:
-    """Bind a port to the server, or create one, and start to give the guest an interface for it.
+    """Bind an existing or new port to the server, and start attaching it to the guest.
 
     Raises InterfaceInvalid, NoNetwork, PortUnsupported, HostLacksResources, NetworkWithGuarantees, the errors of
-    `actions.check` and `boot_networks.interfaces`, and those with which the network service refuses a port.
+    `actions.check` and `boot_networks.resolve_interfaces`, and Neutron's errors for a rejected port.
     """
     server, cell = in_cell(found)
-    _check(wanted)
+    _check(request)
     actions.check(api, actions.ROWS["attach-interface"], server, ctx)
-    entry = _interface(api, ctx, wanted, may_attach_external=may_attach_external)
+    entry = _interface(api, ctx, request, may_attach_external=may_attach_external)
     if "resource_request" in entry:
         entry = port_claims.with_provider(api, server, entry)
-    given, key = entry["port"], ids.new_uuid()
-    vif = vif_of(api.network.show_port(given), entry) if given else {}
+    user_port_id, key = entry["port"], ids.new_uuid()
+    vif = vif_of(api.network.show_port(user_port_id), entry) if user_port_id else {}
 
     def params(connection: Connection) -> AttachInterface:
-        if given:
+        if user_port_id:
             change_vifs(connection, server.uuid, lambda vifs: _with_new(vifs, vif, server))
         return AttachInterface(key, vif)
 
     call = begin_call(api, ctx, found, "attach-interface", params)
-    with call.made(refused=lambda connection: change_vifs(connection, server.uuid, lambda vifs: without(vifs, given))):
-        if given:
+    with call.made(
+        refused=lambda connection: change_vifs(connection, server.uuid, lambda vifs: without(vifs, user_port_id))
+    ):
+        if user_port_id:
             port = _bind(api, api.cells.database(cell), server, entry, vif)
         else:
             (port,) = create_ports(api, server, [_port(server, entry, key)])
@@ -157,10 +159,10 @@ def attach(
     call.go_on(
         AttachInterface(key, vif),
         lambda connection: change_vifs(connection, server.uuid, lambda vifs: _with_bound(vifs, vif)),
-        remove=lambda: _unbind_unused(api, found, port) if given else api.network.delete_port(port["id"]),
+        remove=lambda: _unbind_unused(api, found, port) if user_port_id else api.network.delete_port(port["id"]),
     )
     port_names.publish(api, ctx, server, port, entry)
-    return Interface(port, wanted.tag)
+    return Interface(port, request.tag)
 
 
 def _unbind_unused(api: ApiContext, found: FoundServer, port: Port) -> None:
@@ -171,29 +173,29 @@ def _unbind_unused(api: ApiContext, found: FoundServer, port: Port) -> None:
             unbind(api, bound)
 
 
-def _check(wanted: Wanted) -> None:
-    if wanted.network and wanted.port:
+def _check(request: Wanted) -> None:
+    if request.network and request.port:
         raise InterfaceInvalid(why="Must not input both network_id and port_id")
-    if wanted.fixed_ip and not wanted.network:
+    if request.fixed_ip and not request.network:
         raise InterfaceInvalid(why="Must input network_id when request IP address")
 
 
-def _interface(api: ApiContext, ctx: Context, wanted: Wanted, *, may_attach_external: bool) -> boot_networks.Interface:
-    named = {"uuid": wanted.network, "port": wanted.port, "fixed_ip": wanted.fixed_ip, "tag": wanted.tag}
-    asked = [named] if wanted.network or wanted.port else None
-    found = boot_networks.interfaces(api, ctx, asked, may_attach_external=may_attach_external)
-    if not found:
+def _interface(api: ApiContext, ctx: Context, request: Wanted, *, may_attach_external: bool) -> boot_networks.Interface:
+    requested_entry = {"uuid": request.network, "port": request.port, "fixed_ip": request.fixed_ip, "tag": request.tag}
+    requested = [requested_entry] if request.network or request.port else None
+    resolved = boot_networks.interfaces(api, ctx, requested, may_attach_external=may_attach_external)
+    if not resolved:
         raise NoNetwork(project=ctx.project_id)
-    entry = found[0] | {"tag": wanted.tag}
+    entry = resolved[0] | {"tag": request.tag}
     if "vnic_type" in entry:
-        raise PortUnsupported(port=wanted.port, what=f"a device of the type {entry['vnic_type']}")
+        raise PortUnsupported(port=request.port, what=f"a device of the type {entry['vnic_type']}")
     return entry
 
 
 def _bind(api: ApiContext, database: Database, server: Server, entry: boot_networks.Interface, vif: Vif) -> Port:
-    """Claim what a port needs of the server's host, and bind it. Nothing stays claimed if one of the two is refused.
+    """Claim the port's resources on the server's host and bind the port; release the claim if either is rejected.
 
-    Without an answer of the other service, the workflow releases the claim.
+    If the other service does not respond, the workflow releases the claim.
     """
     try:
         if vif["resources"]:
@@ -214,7 +216,7 @@ def _port(server: Server, entry: boot_networks.Interface, key: str) -> Port:
 
 
 def detach(api: ApiContext, ctx: Context, found: FoundServer, port: str) -> None:
-    """Start to take an interface from the guest. Its port is then deleted, or unbound if the user had provided it.
+    """Start detaching an interface. Its port is then deleted, or unbound if the user provided it.
 
     Raises InterfaceNotFound, InterfaceDetaching and the errors of `actions.check`.
     """
@@ -240,7 +242,7 @@ def _with_new(vifs: list[Vif], new: Vif, server: Server) -> list[Vif]:
 
 
 def _with_bound(vifs: list[Vif], bound: Vif) -> list[Vif]:
-    """Return the interfaces with a port as it is after its binding. The mark of `detach` stays."""
+    """Return the interface list updated with a newly bound port, preserving any `detaching` flag."""
     if any(vif["id"] == bound["id"] for vif in vifs):
         return [vif | bound if vif["id"] == bound["id"] else vif for vif in vifs]
     return [*vifs, bound]
@@ -252,4 +254,4 @@ def _with_mark(vifs: list[Vif], port: str, server: str) -> list[Vif]:
         raise InterfaceNotFound(server=server, port=port)
     if is_detaching(vif):
         raise InterfaceDetaching(server=server, port=port)
-    return [one | {"detaching": True} if one is vif else one for one in vifs]
+    return [other | {"detaching": True} if other is vif else other for other in vifs]

@@ -1,4 +1,4 @@
-"""Changes metadata and tags of servers."""
+"""Server metadata and tags."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class TagNotFound(NotFound):
 
 
 class TagInvalid(Invalid):
-    """The tag in the path has a form that tags cannot have."""
+    """The tag in the URL path is empty, too long, or contains ',' or '/'."""
 
     code, message = "tag_invalid", "Tag '{tag}' is invalid: 1 to 60 characters, without ',' and '/'."
 
@@ -63,10 +63,10 @@ def change_metadata(
         with api.cells.database(cell).write() as connection:
             if servers.change(connection, server.uuid, {"metadata": changed}, version=server.version):
                 return changed
-        again = servers.get(api.cells.database(cell), server.uuid)
-        if again is None:
+        reloaded = servers.get(api.cells.database(cell), server.uuid)
+        if reloaded is None:
             break
-        found = FoundServer(again, cell)
+        found = FoundServer(reloaded, cell)
     raise actions.WrongState(
         action=actions.ROWS["metadata"].action, server=found.server.uuid, what="task_state", value="changing"
     )
@@ -82,7 +82,7 @@ def check_quota(api: ApiContext, project_id: str, metadata: dict[str, str]) -> N
 
 
 def tags_of(api: ApiContext, found: FoundServer) -> list[str]:
-    """Return the tags, sorted."""
+    """Return a server's tags, sorted."""
     if found.request is not None:
         return sorted(found.request.tags)
     assert found.cell is not None
@@ -100,18 +100,18 @@ def set_tags(api: ApiContext, ctx: Context, found: FoundServer, tags: list[str])
 
 
 def add_tag(api: ApiContext, ctx: Context, found: FoundServer, tag: str) -> bool:
-    """Add a tag. Returns whether it is new. Checks the server's state, then the tag's form, then the number of tags."""
+    """Add a tag and return whether it is new. Validates the server's state, then the tag, then the tag count."""
     server, cell = in_cell(found)
     actions.check(api, actions.ROWS["tags"], server, ctx)
     if not 1 <= len(tag) <= 60 or "," in tag or "/" in tag:
         raise TagInvalid(tag=tag)
     with api.cells.database(cell).write() as connection:
-        known = servers.locked_tags(connection, server.uuid)
-        if len(known) >= MOST_TAGS:
+        current_tags = servers.locked_tags(connection, server.uuid)
+        if len(current_tags) >= MOST_TAGS:
             raise TooManyTags(limit=MOST_TAGS)
-        if tag not in known:
-            servers.replace_tags(connection, server.uuid, [*known, tag])
-    return tag not in known
+        if tag not in current_tags:
+            servers.replace_tags(connection, server.uuid, [*current_tags, tag])
+    return tag not in current_tags
 
 
 def remove_tag(api: ApiContext, ctx: Context, found: FoundServer, tag: str) -> None:
@@ -119,7 +119,7 @@ def remove_tag(api: ApiContext, ctx: Context, found: FoundServer, tag: str) -> N
     server, cell = in_cell(found)
     actions.check(api, actions.ROWS["tags"], server, ctx)
     with api.cells.database(cell).write() as connection:
-        known = servers.locked_tags(connection, server.uuid)
-        if tag not in known:
+        current_tags = servers.locked_tags(connection, server.uuid)
+        if tag not in current_tags:
             raise TagNotFound(server=server.uuid, tag=tag)
-        servers.replace_tags(connection, server.uuid, [other for other in known if other != tag])
+        servers.replace_tags(connection, server.uuid, [other for other in current_tags if other != tag])

@@ -1,4 +1,4 @@
-"""Lists servers over all cells: reads the filters of the API, merges the cells' answers in order, and cuts pages."""
+"""Server lists across all cells: parses the API's filters, merges the cells' results and paginates."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from kilonova.db.queries.server_lists import Order
 
 
 class FilterInvalid(Invalid):
-    """The value of a filter has a wrong form."""
+    """The value of a list filter is malformed."""
 
     code, message = "filter_invalid", "Invalid filter {name}: {why}"
 
@@ -47,9 +47,9 @@ class DeletedForbidden(Forbidden):
 class ListRequest:
     """A request for a page of servers.
 
-    filters: values as sent, by name; only filters that the caller may use. all_tenants: after the policy check.
-    status_strict: an unknown status is an error, not an empty list. partial: list servers whose cell does not answer
-    with the attributes that are known.
+    filters: values as sent, by name; only filters that the caller may use. all_tenants: already authorized by policy.
+    status_strict: an unknown status is an error, not an empty list. partial: include partial records for servers in
+    unreachable cells.
     """
 
     filters: Mapping[str, list[str]]
@@ -86,7 +86,7 @@ FALSE_WORDS = frozenset(("0", "f", "false", "off", "n", "no"))
 
 
 def boolean(name: str, text: str) -> bool:
-    """Read a truth value from a query. An empty text is true. Raises FilterInvalid."""
+    """Parse a boolean query parameter; an empty value is true. Raises FilterInvalid."""
     word = text.strip().lower()
     if word not in TRUE_WORDS | FALSE_WORDS:
         raise FilterInvalid(name=name, why=f"{text!r} is no truth value.")
@@ -94,62 +94,66 @@ def boolean(name: str, text: str) -> bool:
 
 
 def moment(name: str, text: str) -> datetime:
-    """Read a time in ISO 8601 as a naive datetime in UTC. Raises FilterInvalid."""
+    """Parse an ISO 8601 query parameter to a naive UTC datetime. Raises FilterInvalid."""
     try:
         return clock.from_iso(text)
     except ValueError:
         raise FilterInvalid(name=name, why=f"{text!r} is no time in ISO 8601 form.") from None
 
 
-def page(api: ApiContext, ctx: Context, asked: ListRequest) -> list[FoundServer]:
-    """Return one page: partial servers, then those that have no cell yet, then those of all cells, merged in order.
+def page(api: ApiContext, ctx: Context, query: ListRequest) -> list[FoundServer]:
+    """Return one page of servers: partial records, then servers without a cell, then all cells' servers in order.
 
-    Raises CellsDown if a cell does not answer, and `[api] list_records_by_skipping_down_cells` forbids to leave it out.
+    Raises CellsDown if a cell is unreachable and `[api] list_records_by_skipping_down_cells` is false.
     """
-    wanted = _filter(api, ctx, asked)
-    if wanted is None or asked.limit == 0:
+    server_filter = _filter(api, ctx, query)
+    if server_filter is None or query.limit == 0:
         return []
-    order = _order(ctx, asked)
-    found: list[FoundServer] = []
-    marker, in_requests = _marker(api, asked.marker)
+    order = _order(ctx, query)
+    results: list[FoundServer] = []
+    marker, in_requests = _marker(api, query.marker)
     if marker is None or in_requests:
-        found = _pending(api, ctx, asked, wanted, asked.marker if in_requests else None)[: asked.limit]
-    room = asked.limit - len(found)
-    if room <= 0:
-        return found
+        results = _pending(api, ctx, query, server_filter, query.marker if in_requests else None)[: query.limit]
+    remaining = query.limit - len(results)
+    if remaining <= 0:
+        return results
     after = None if in_requests else marker
-    merged, down = _from_cells(api, wanted, order, room, after)
-    seen = {item.server.uuid for item in found}
-    found += [item for item in merged if item.server.uuid not in seen][:room]
+    merged, down = _from_cells(api, server_filter, order, remaining, after)
+    seen = {item.server.uuid for item in results}
+    results += [item for item in merged if item.server.uuid not in seen][:remaining]
     if not down:
-        return found
-    if not asked.partial:
+        return results
+    if not query.partial:
         if api.settings.list_records_by_skipping_down_cells:
-            return found
+            return results
         raise CellsDown
-    project = None if asked.all_tenants else ctx.project_id
-    return (down_cells.of_cells(api, down, project, asked.limit) + found)[: asked.limit]
+    project = None if query.all_tenants else ctx.project_id
+    return (down_cells.of_cells(api, down, project, query.limit) + results)[: query.limit]
 
 
 def _from_cells(
-    api: ApiContext, wanted: ServerFilter, order: Order, room: int, after: Server | None
+    api: ApiContext, server_filter: ServerFilter, order: Order, remaining: int, after: Server | None
 ) -> tuple[list[FoundServer], list[Cell]]:
-    """Servers of the cells that answer, and the cells that do not."""
+    """Return the merged servers of the reachable cells, and the list of unreachable cells."""
     cells: dict[str, list[Server]] = {}
     down: list[Cell] = []
     for cell in api.cells.every():
-        found = query_cell(cell, lambda database: server_lists.page(database, wanted, order, room, after))
+        found = query_cell(cell, lambda database: server_lists.page(database, server_filter, order, remaining, after))
         if found is None:
             down.append(cell)
         elif found:
             cells[cell.uuid] = found
-    listed: dict[str, FoundServer] = {}
-    for uuid, some in cells.items():  # a server that changes its cell is in both for a moment
-        listed |= {one.uuid: FoundServer(one, uuid) for one in some if one.uuid not in listed or one.task_state}
-    merged = [found.server for found in listed.values()]
+    by_uuid: dict[str, FoundServer] = {}
+    for uuid, cell_servers in cells.items():  # a server that changes its cell is in both for a moment
+        by_uuid |= {
+            server.uuid: FoundServer(server, uuid)
+            for server in cell_servers
+            if server.uuid not in by_uuid or server.task_state
+        }
+    merged = [found.server for found in by_uuid.values()]
     if len(cells) > 1:
         merged = order.sorted(merged)
-    return [listed[server.uuid] for server in merged], down
+    return [by_uuid[server.uuid] for server in merged], down
 
 
 def _marker(api: ApiContext, marker: str | None) -> tuple[Server | None, bool]:
@@ -157,9 +161,9 @@ def _marker(api: ApiContext, marker: str | None) -> tuple[Server | None, bool]:
         return None, False
     mapping = requests.mapping(api.cells.api, marker)
     if mapping is not None and mapping.cell_uuid is not None:
-        found = servers.get(api.cells.database(mapping.cell_uuid), marker, deleted=True)
-        if found is not None:
-            return found, False
+        server = servers.get(api.cells.database(mapping.cell_uuid), marker, deleted=True)
+        if server is not None:
+            return server, False
     request = requests.get(api.cells.api, marker) if mapping is not None else None
     if request is None:
         raise MarkerNotFound(marker=marker)
@@ -167,54 +171,54 @@ def _marker(api: ApiContext, marker: str | None) -> tuple[Server | None, bool]:
 
 
 def _pending(
-    api: ApiContext, ctx: Context, asked: ListRequest, wanted: ServerFilter, marker: str | None
+    api: ApiContext, ctx: Context, query: ListRequest, server_filter: ServerFilter, marker: str | None
 ) -> list[FoundServer]:
-    if wanted.addresses:
-        return []  # they have none yet
-    project = None if asked.all_tenants else ctx.project_id
-    found = [
+    if server_filter.addresses:
+        return []  # servers without a cell have no addresses yet
+    project = None if query.all_tenants else ctx.project_id
+    results = [
         FoundServer(request.server, None, request)
         for request in requests.pending(api.cells.api, project)
-        if _matches(request.server, request.tags, wanted)
+        if _matches(request.server, request.tags, server_filter)
     ]
     if marker is not None:
-        places = [index for index, item in enumerate(found) if item.server.uuid == marker]
-        found = found[places[0] + 1 :] if places else []
-    return found
+        positions = [index for index, item in enumerate(results) if item.server.uuid == marker]
+        results = results[positions[0] + 1 :] if positions else []
+    return results
 
 
-def _matches(server: Server, tags: Sequence[str], wanted: ServerFilter) -> bool:
-    if any(getattr(server, name) not in values for name, values in wanted.exact.items()):
+def _matches(server: Server, tags: Sequence[str], server_filter: ServerFilter) -> bool:
+    if any(getattr(server, name) not in values for name, values in server_filter.exact.items()):
         return False
-    if any(not holds(text, str(getattr(server, name) or "")) for name, text in wanted.regex.items()):
+    if any(not holds(text, str(getattr(server, name) or "")) for name, text in server_filter.regex.items()):
         return False
-    if wanted.deleted or wanted.locked:
+    if server_filter.deleted or server_filter.locked:
         return False
-    if wanted.changed_since and server.created_at < wanted.changed_since:
+    if server_filter.changed_since and server.created_at < server_filter.changed_since:
         return False
-    if wanted.changed_before and server.created_at > wanted.changed_before:
+    if server_filter.changed_before and server.created_at > server_filter.changed_before:
         return False
-    have = set(tags)
+    server_tags = set(tags)
     return (
-        set(wanted.tags) <= have
-        and (not wanted.tags_any or bool(have & set(wanted.tags_any)))
-        and not (wanted.not_tags and set(wanted.not_tags) <= have)
-        and not have & set(wanted.not_tags_any)
+        set(server_filter.tags) <= server_tags
+        and (not server_filter.tags_any or bool(server_tags & set(server_filter.tags_any)))
+        and not (server_filter.not_tags and set(server_filter.not_tags) <= server_tags)
+        and not server_tags & set(server_filter.not_tags_any)
     )
 
 
-def _order(ctx: Context, asked: ListRequest) -> Order:
-    if not asked.sort_keys:
-        descending = (asked.sort_dirs[0] if asked.sort_dirs else "desc") == "desc"
+def _order(ctx: Context, query: ListRequest) -> Order:
+    if not query.sort_keys:
+        descending = (query.sort_dirs[0] if query.sort_dirs else "desc") == "desc"
         return Order((("created_at", descending),))
-    if len(asked.sort_dirs) > len(asked.sort_keys):
+    if len(query.sort_dirs) > len(query.sort_keys):
         raise FilterInvalid(name="sort_dir", why="there are more directions than keys.")
-    default = asked.sort_dirs[0] if asked.sort_dirs else "desc"
+    default = query.sort_dirs[0] if query.sort_dirs else "desc"
     keys: dict[str, bool] = {}
-    for index, key in enumerate(asked.sort_keys):
+    for index, key in enumerate(query.sort_keys):
         if key in ("host", "node") and not ctx.is_admin:
             raise SortForbidden(key=key)
-        direction = asked.sort_dirs[index] if index < len(asked.sort_dirs) else default
+        direction = query.sort_dirs[index] if index < len(query.sort_dirs) else default
         keys.setdefault("locked_by" if key == "locked" else key, direction == "desc")  # repetitions change nothing
     return Order(tuple(keys.items()))
 
@@ -227,9 +231,9 @@ def _pattern(name: str, text: str) -> str:
     return text
 
 
-def _filter(api: ApiContext, ctx: Context, asked: ListRequest) -> ServerFilter | None:
+def _filter(api: ApiContext, ctx: Context, query: ListRequest) -> ServerFilter | None:
     """Return the conditions for the cells' databases; None if no server can match."""
-    filters = asked.filters
+    filters = query.filters
     tags = _tags(filters, "tags")
     if len(tags) > MOST_TAGS:
         return None
@@ -240,7 +244,7 @@ def _filter(api: ApiContext, ctx: Context, asked: ListRequest) -> ServerFilter |
             exact[_EXACT[name]] = [values[-1]]
         elif name in _REGEX:
             regex[_REGEX[name]] = _pattern(name, values[-1])
-    if not asked.all_tenants:
+    if not query.all_tenants:
         exact["project_id"] = [ctx.project_id]
     since = moment("changes-since", filters["changes-since"][-1]) if "changes-since" in filters else None
     before = moment("changes-before", filters["changes-before"][-1]) if "changes-before" in filters else None
@@ -253,7 +257,7 @@ def _filter(api: ApiContext, ctx: Context, asked: ListRequest) -> ServerFilter |
             return None
         exact["instance_type_id"] = [flavor.id]
     if "status" in filters:
-        mapped = _statuses(ctx, asked, filters["status"])
+        mapped = _statuses(ctx, query, filters["status"])
         if mapped is None:
             return None
         exact |= mapped[0]
@@ -287,22 +291,22 @@ def _deleted(filters: Mapping[str, list[str]], since: datetime | None, before: d
 
 
 def _tags(filters: Mapping[str, list[str]], name: str) -> list[str]:
-    """Return the tags that a filter names, each once."""
+    """Return the distinct tags in a filter."""
     return list(dict.fromkeys(tag for text in filters.get(name, ()) for tag in text.split(",") if tag))
 
 
-def _statuses(ctx: Context, asked: ListRequest, names: list[str]) -> tuple[dict[str, Sequence[Any]], bool] | None:
-    """Conditions for any of the statuses, and whether deleted servers match. None if no status is known."""
+def _statuses(ctx: Context, query: ListRequest, names: list[str]) -> tuple[dict[str, Sequence[Any]], bool] | None:
+    """Convert statuses to state conditions and a flag for deleted servers; None if no status is known."""
     vm_states: set[str] = set()
     tasks: set[str] | None = set()
     for name in names:
-        found, only_tasks = states.states_of(name.upper())
+        status_vm_states, only_tasks = states.states_of(name.upper())
         if name.upper() == "DELETED" and not ctx.is_admin:
             raise DeletedForbidden
-        vm_states |= set(found)
-        tasks = None if tasks is None or (found and only_tasks is None) else tasks | set(only_tasks or ())
+        vm_states |= set(status_vm_states)
+        tasks = None if tasks is None or (status_vm_states and only_tasks is None) else tasks | set(only_tasks or ())
     if not vm_states:
-        if asked.status_strict:
+        if query.status_strict:
             raise FilterInvalid(name="status", why=f"{', '.join(names)} is no status of a server.")
         return None
     conditions: dict[str, Sequence[Any]] = {"vm_state": sorted(vm_states)}

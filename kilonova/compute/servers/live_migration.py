@@ -1,4 +1,4 @@
-"""Starts live migrations, aborts them, and forces them to complete."""
+"""Live migration requests: start, abort and force-complete."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from kilonova.db.queries import journal, migrations, servers
 from kilonova.db.queries.migrations import Migration
 
 _CHECKS_S: Final = 60.0
-"""A request waits so long for the checks. After that the migration goes on without it."""
+"""Seconds that a request waits for the pre-migration checks. After that the migration continues asynchronously."""
 
 
 class LiveMigrationRefused(Invalid):
@@ -33,7 +33,7 @@ class LiveMigrationRefused(Invalid):
 
 
 class MigrationStateInvalid(Invalid):
-    """The migration is over, or has not come so far."""
+    """The migration's status does not allow an abort or force-complete."""
 
     code = "migration_state_invalid"
     message = "Migration {migration} of instance {server} is {status}. Cannot {how} while it is in this state."
@@ -48,7 +48,7 @@ def start(
     forced: bool = False,
     block: bool | None = None,
 ) -> str:
-    """Start a live migration, and return its uuid. Raises LiveMigrationRefused and the errors of `begin`.
+    """Start a live migration, and return its uuid. Raises LiveMigrationRefused and the errors of `start_action`.
 
     forced: skip the scheduler's filters for `host`. block: whether local disks are copied; None: if necessary.
     """
@@ -73,7 +73,7 @@ def start(
 
 
 def wait_for_checks(api: ApiContext, found: FoundServer, migration: str) -> None:
-    """Wait until both hosts have agreed to a migration. Raises LiveMigrationRefused if they have not."""
+    """Wait for the pre-migration checks on both hosts. Raises LiveMigrationRefused if they fail."""
     database, deadline, pause = api.cells.database(in_cell(found)[1]), clock.monotonic() + _CHECKS_S, 0.02
     while clock.monotonic() < deadline:
         with run_token.interrupted():
@@ -88,9 +88,10 @@ def wait_for_checks(api: ApiContext, found: FoundServer, migration: str) -> None
 
 
 def abort(api: ApiContext, ctx: Context, found: FoundServer, number: str, *, also_waiting: bool = True) -> None:
-    """Have a migration rolled back. One that is about to end may complete all the same.
+    """Abort a live migration. A migration that is about to finish may still complete.
 
-    also_waiting: also one that is preparing or queued. Raises MigrationNotFound, MigrationStateInvalid, WrongState.
+    also_waiting: also allow aborting a preparing or queued migration. Raises MigrationNotFound, MigrationStateInvalid
+    and WrongState.
     """
     migration = _steered(api, ctx, found, "abort", number)
     if migration is None:
@@ -99,7 +100,10 @@ def abort(api: ApiContext, ctx: Context, found: FoundServer, number: str, *, als
 
 
 def force_complete(api: ApiContext, ctx: Context, found: FoundServer, number: str) -> None:
-    """Have a running migration switch to post-copy, or pause its guest. Raises MigrationStateInvalid and WrongState."""
+    """Force a running live migration to complete, by switching to post-copy or pausing the guest.
+
+    Raises MigrationStateInvalid and WrongState.
+    """
     migration = _steered(api, ctx, found, "force_complete", number)
     if migration is None:
         raise MigrationStateInvalid(migration=number, server=found.uuid, status="unknown", how="force_complete")
@@ -121,7 +125,7 @@ def _steered(api: ApiContext, ctx: Context, found: FoundServer, how: Steering, n
 def _steer(
     api: ApiContext, ctx: Context, found: FoundServer, how: Steering, migration: Migration, statuses: Collection[str]
 ) -> None:
-    """Store the order as an event for the migration's workflow, which repeats it to the source."""
+    """Store an abort or force-complete event for the migration's workflow, which relays it to the source host."""
     if migration.status not in statuses:
         raise MigrationStateInvalid(migration=migration.id, server=found.uuid, status=migration.status, how=how)
     _, cell = in_cell(found)

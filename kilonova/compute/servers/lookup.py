@@ -1,4 +1,4 @@
-"""Finds a server by its id.
+"""Lookup of a server by its id.
 
 The API database maps the id to a cell, whose database has the row. Before the server has a cell, there is a build
 request.
@@ -24,7 +24,7 @@ class ServerNotFound(NotFound):
 
 
 class ServerHasNoCell(Conflict):
-    """The request needs a server that is in a cell, and this one still waits for the scheduler."""
+    """The server is still waiting for the scheduler and has no cell, which this request requires."""
 
     code, message = "server_has_no_cell", "Instance {server} is not ready: it is still being scheduled."
 
@@ -33,7 +33,7 @@ class ServerHasNoCell(Conflict):
 class FoundServer:
     """A server and the uuid of its cell. Before it has a cell, `cell` is None and `request` is its build request.
 
-    partial: its cell does not answer, and the server has only the attributes that the API database knows.
+    partial: its cell is unreachable, and the server has only the attributes that the API database knows.
     """
 
     server: Server
@@ -48,19 +48,19 @@ class FoundServer:
 
     @property
     def project_id(self) -> str:
-        """For policy rules."""
+        """The server's project id, for use as a policy target."""
         return self.server.project_id
 
     @property
     def user_id(self) -> str:
-        """For policy rules."""
+        """The server's user id, for use as a policy target."""
         return self.server.user_id
 
 
 def find(api: ApiContext, ctx: Context, uuid: str, *, deleted: bool = False) -> FoundServer:
-    """Return the server. Raises ServerNotFound, also for servers of other projects, so that ids cannot be probed.
+    """Return a server by UUID. Administrators find all servers. deleted: also find deleted servers.
 
-    Administrators find all servers. deleted: also find deleted ones.
+    Raises ServerNotFound, also for servers of other projects, so that ids cannot be probed.
     """
     found = _find(api, uuid, deleted=deleted) if ids.is_uuid_like(uuid) else None
     if found is None or not (ctx.is_admin or found.server.project_id == ctx.project_id):
@@ -85,26 +85,30 @@ def _find(api: ApiContext, uuid: str, *, deleted: bool) -> FoundServer | None:
 
 
 def in_cells(api: ApiContext, uuids: Collection[str]) -> list[Server]:
-    """Return those of the servers that have a cell and are not deleted."""
+    """Load the servers with these UUIDs, omitting those that are deleted or have no cell yet."""
     with api.cells.api.read() as connection:
         mapped = requests.mappings(connection, sorted(uuids))
     by_cell: dict[str, list[str]] = {}
     for uuid, mapping in mapped.items():
         if mapping.cell_uuid is not None:
             by_cell.setdefault(mapping.cell_uuid, []).append(uuid)
-    found = [server for cell, some in by_cell.items() for server in servers.several(api.cells.database(cell), some)]
-    return [server for server in found if not server.deleted]
+    loaded = [
+        server
+        for cell, cell_uuids in by_cell.items()
+        for server in servers.several(api.cells.database(cell), cell_uuids)
+    ]
+    return [server for server in loaded if not server.deleted]
 
 
 def in_cell(found: FoundServer) -> tuple[Server, str]:
-    """Return the server and its cell. Raises ServerHasNoCell."""
+    """Return the server and its cell's UUID. Raises ServerHasNoCell if it is not scheduled yet."""
     if found.cell is None:
         raise ServerHasNoCell(server=found.server.uuid)
     return found.server, found.cell
 
 
 def extra_of(api: ApiContext, found: FoundServer) -> ServerExtra:
-    """Return the server's rarely needed fields."""
+    """Load the server's rarely needed fields, such as user data and injected files."""
     if found.request is not None:
         return found.request.extra
     assert found.cell is not None

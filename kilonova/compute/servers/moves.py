@@ -1,4 +1,4 @@
-"""What all moves of a server have in common: their parameters, migration records, and the request to the scheduler."""
+"""Code shared by all server move operations: workflow parameters, migration records and request specs."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from kilonova.sql.connection import Connection
 
 
 class SameHost(Invalid):
-    """The named destination is the server's host."""
+    """The requested destination is the server's current host."""
 
     code, message = "same_host", "The target host can't be the same one: instance {server} is on {host}."
 
@@ -35,14 +35,18 @@ class ResizeUnconfirmed(Conflict):
 class Move(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflows that move a server.
 
-    migration: the uuid of its record; empty for shelving, which has none. to_host: the host that the request names.
-    forced: the scheduler's filters are skipped for that host. destination: set if no scheduling is needed. stopped: the
-    guest is off afterwards.
-    Of a live migration: block, whether local disks are copied; None if the hosts are to find that out.
-    Of a resize: flavor, pci_requests, auto_disk_config; same_host and cross_cell, whether the server may stay on its
-    host, and whether it may leave its cell.
-    Of an evacuation: sealed_password, the guest's new one, encrypted.
-    Of unshelving: root_image, which has the root disk's content; zone, the new pinned zone, empty for none.
+    migration: the UUID of the migration record; empty for shelving, which has none. to_host: the requested host.
+    forced: skip the scheduler's filters for that host. destination: set if no scheduling is needed. stopped: leave the
+    guest powered off.
+
+    Live migration: block, whether local disks are copied; None lets the hosts decide.
+
+    Resize: flavor, pci_requests, auto_disk_config; same_host, whether the server may stay on its host; cross_cell,
+    whether it may leave its cell.
+
+    Evacuation: sealed_password, the guest's new password, encrypted.
+
+    Unshelve: root_image, the image with the root disk's content; zone, the new pinned zone, or empty to unpin.
     """
 
     migration: str = ""
@@ -62,13 +66,13 @@ class Move(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class ChangeCell(msgspec.Struct, frozen=True):
-    """Parameters of the workflow `change_cell`. cell: the uuid of the new one."""
+    """Parameters of the workflow `change_cell`. cell: the UUID of the target cell."""
 
     cell: str
 
 
 def check_destination(api: ApiContext, server: Server, host: str | None) -> None:
-    """Check a host that a request names. Raises HostNotFound and SameHost."""
+    """Validate a requested destination host, if any. Raises HostNotFound and SameHostInvalid."""
     if host is not None:
         hosts.cell_of(api, host)
         if host == server.host:
@@ -82,8 +86,11 @@ def check_confirmed(connection: Connection, server: Server) -> None:
 
 
 def add_record(connection: Connection, ctx: Context, server: Server, move: Move, kind: str, status: str) -> Move:
-    """Insert the record of a move, and return the move. kind: its migration_type. Raises ResizeUnconfirmed."""
-    if kind != "evacuation":  # which must be possible whatever has happened to the server
+    """Insert the migration record of a move and return the move. kind: the migration_type.
+
+    Raises ResizeUnconfirmed.
+    """
+    if kind != "evacuation":  # an evacuation must be possible in any state
         check_confirmed(connection, server)
     row = {
         "uuid": move.migration,
@@ -103,7 +110,7 @@ def add_record(connection: Connection, ctx: Context, server: Server, move: Move,
 
 
 def stored_spec(api: ApiContext, server: Server) -> RequestSpec:
-    """Return the request spec of a server, with the flavor that it has. Raises ServerNotFound."""
+    """Return a server's stored request spec, updated with its current flavor. Raises ServerNotFound."""
     spec = requests.specs(api.cells.api, [server.uuid]).get(server.uuid)
     if spec is None:
         raise ServerNotFound(server=server.uuid)
@@ -111,9 +118,9 @@ def stored_spec(api: ApiContext, server: Server) -> RequestSpec:
 
 
 def request_spec(api: ApiContext, server: Server, cell: str, move: Move) -> RequestSpec:
-    """What the scheduler is asked for to move a server of this cell.
+    """Build the request spec for scheduling a server's move.
 
-    Zone, group and hints stay as the server was created. A host that was requested then no longer counts.
+    The zone, group and hints are those from the server's creation. A host requested at creation is ignored.
     """
     spec = stored_spec(api, server)
     with api.cells.database(cell).read() as connection:
@@ -136,7 +143,7 @@ def request_spec(api: ApiContext, server: Server, cell: str, move: Move) -> Requ
 
 
 def _interfaces(api: ApiContext, server: Server) -> tuple[dict[str, Any], ...]:
-    """Return the ports that the server has now, as `boot_networks` describes interfaces."""
+    """Return the server's current ports in the interface format of `boot_networks`."""
     ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid)} if server.network_info else {}
     return tuple(
         {

@@ -1,4 +1,4 @@
-"""Derives names of several servers, and host names, from the requested name."""
+"""Display names for multi-create, and host names derived from display names."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ _LONGEST_LABEL = 63
 
 
 def numbered(name: str, index: int) -> str:
-    """Return the name of one of several servers: `web-1`, `web-2`, …"""
+    """Return the display name of a server in a multi-create request: `web-1`, `web-2`, …"""
     return f"{name}-{index + 1}"
 
 
 def hostname_of(name: str, uuid: str) -> str:
-    """Return a host name from a display name, by Nova's rule: `web-1-example-com` for `Web_1.example.com`.
+    """Derive a host name from a display name by Nova's rule: `Web_1.example.com` gives `web-1-example-com`.
 
-    It is a single label without dots. Letters lose their accents, and other characters are left out. `Server-<uuid>`
-    when nothing of the name is left.
+    The result is a single label without dots. Accents are stripped and other characters dropped. If nothing remains,
+    the result is `Server-<uuid>`.
     """
     plain = unicodedata.normalize("NFKD", name).encode("ascii", "ignore").decode().lower()
     label = _NOT_ALLOWED.sub("", _SEPARATOR.sub("-", plain))
