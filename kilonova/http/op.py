@@ -15,6 +15,7 @@ from kilonova.core.errors import KilonovaError
 from kilonova.http.error_format import ErrorFormat
 from kilonova.http.fields import Query, Type
 from kilonova.http.links import link_base
+from kilonova.http.policy import Policy
 from kilonova.http.validate import Body, QueryReader
 from kilonova.http.versions import ALWAYS, Negotiated, Since, Span, Version, at, between, span
 
@@ -145,6 +146,12 @@ class Service(Protocol):
 
     @property
     def error_format(self) -> ErrorFormat: ...
+
+    @property
+    def policy(self) -> Policy | None: ...
+
+    @property
+    def relaxed(self) -> bool: ...
 
     @property
     def auth_uri(self) -> str: ...

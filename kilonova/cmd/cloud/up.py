@@ -20,7 +20,6 @@ from ipaddress import IPv4Network, ip_network
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from kilonova.cmd.deferred_imports import deferred
 from kilonova.cmd.support import certificate, qemu_guests, state_dir
 from kilonova.cmd.support.banner import greeting
 from kilonova.cmd.support.client_files import write_client_files
@@ -48,8 +47,6 @@ if TYPE_CHECKING:
     from kilonova.wiring import Cloud
 
 _started = clock.monotonic()
-_RARELY_USED = ("oslo_utils.strutils",)
-"""oslo.policy imports it for debug messages. It compiles patterns for 80 ms."""
 _NEEDED_FILES = 256
 """A cloud without clients has 80 open files, most of them databases. Its clients may have half of the limit."""
 
@@ -168,7 +165,7 @@ def _check_guests(arguments: argparse.Namespace, path: Path) -> None:
 def _serve(settings: AllInOne, directory: StateDir, become_ready: Callable[[], None], detached: bool) -> int:
     stopped = _stop_on_signals()
     gc.disable()  # takes a tenth of the start, and finds hardly any garbage
-    with deferred(*_RARELY_USED), _readable_errors(settings):
+    with _readable_errors(settings):
         cloud = threads.guard_start_up(lambda: _build(settings))
     if cloud.only_files:
         run_token.enable()
