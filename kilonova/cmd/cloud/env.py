@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-from kilonova.cmd.support import client_files, os_cloud, state_dir
+from kilonova.cmd.support import client_files, credentials, state_dir
 from kilonova.cmd.support.shells import SHELLS, applied
 from kilonova.core import clock
 from kilonova.core.errors import KilonovaError
@@ -55,7 +55,7 @@ def _words(arguments: argparse.Namespace) -> str:
 
 def _variables(path: Path, environ: Mapping[str, str], *, admin: bool) -> dict[str, str]:
     _wait_for_start(path)
-    found = client_files.variables(os_cloud.of_directory(path, os_cloud.ADMIN if admin else os_cloud.DEMO))
+    found = client_files.variables(credentials.read_entry(path, credentials.ADMIN if admin else credentials.DEMO))
     url = urlsplit(found["OS_AUTH_URL"])
     if url.scheme == "https" and environ.get("OS_CACERT"):  # only the user knows the authority of --tls-cert
         found.setdefault("OS_CACERT", environ["OS_CACERT"])

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import msgspec
 
-from kilonova.cmd.support import lab_api, os_cloud, scheduler_api, state_dir
+from kilonova.cmd.support import credentials, lab_api, scheduler_api, state_dir
 from kilonova.cmd.support.scheduler_api import FileUnusable
 from kilonova.cmd.support.subcommands import Subcommands
 from kilonova.core.wording import counted
@@ -87,7 +87,7 @@ def _replay(arguments: argparse.Namespace) -> int:
     recording, login = _read(arguments.file), scheduler_api.selected_login(arguments, os.environ)
     base_url = login.auth_url.rstrip("/").removesuffix("/v3").removesuffix("/identity")
     passwords = _passwords(state_dir.chosen(arguments), base_url) | login.passwords
-    replay = Replay(recording, base_url, os_cloud.transport(login), passwords, arguments.timeout)
+    replay = Replay(recording, base_url, credentials.transport(login), passwords, arguments.timeout)
     steps = steps_of(recording.calls)
     for step in steps:
         if lines := replay.run(step):

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
-from kilonova.cmd.support import configuration, os_cloud
+from kilonova.cmd.support import configuration, credentials
 from kilonova.core import clock
 
 if TYPE_CHECKING:
@@ -55,7 +55,7 @@ def run(arguments: argparse.Namespace) -> int:
     from kilonova.clients.accounts import Accounts
 
     logging.getLogger("keystoneauth").setLevel(logging.ERROR)  # this command reports the same errors itself
-    login = os_cloud.login(arguments.os_cloud)
+    login = credentials.from_client_config(arguments.os_cloud)
     region = arguments.region or login.region or "RegionOne"
     accounts = Accounts(login.session, login.auth_url, region, arguments.domain)
     _wait(accounts, arguments.wait)

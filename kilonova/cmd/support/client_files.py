@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from kilonova.cmd.support import os_cloud
+from kilonova.cmd.support import credentials
 from kilonova.cmd.support.state_dir import write_private
 from kilonova.conf.all_in_one import Secrets
 from kilonova.conf.client_entries import client_entries
 
-_CLOUDS = {"kilonova": "demo", os_cloud.ADMIN: "admin", "kilonova-system-admin": "system_admin"}
+_CLOUDS = {"kilonova": "demo", credentials.ADMIN: "admin", "kilonova-system-admin": "system_admin"}
 FIRST_SERVER = ("m1.nano", "cirros-0.6.3-x86_64-disk", "private")
 """Flavor, image and network for the command that `kilonova up` prints; every new cloud has them."""
 
@@ -32,7 +32,7 @@ def write_client_files(directory: Path, base_url: str, secrets: Secrets, authori
     document = {"clouds": {name: entries[user] for name, user in _CLOUDS.items()}}
     heading = "# Written by `kilonova up` at each start; changes made here are lost.\n"
     write_private(directory / "clouds.yaml", heading + yaml.safe_dump(document, sort_keys=False))
-    write_private(directory / "openrc", heading + _openrc(base_url, document["clouds"][os_cloud.DEMO]))
+    write_private(directory / "openrc", heading + _openrc(base_url, document["clouds"][credentials.DEMO]))
 
 
 def variables(cloud: dict[str, Any]) -> dict[str, str]:

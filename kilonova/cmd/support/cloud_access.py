@@ -9,7 +9,6 @@ from __future__ import annotations
 import argparse
 import logging
 import os
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -17,12 +16,11 @@ from kilonova.clients.auth import ServiceTokens, catalog_endpoint, refused
 from kilonova.clients.placement import HttpPlacement
 from kilonova.clients.rest import EndpointNotFound, RemoteUnavailable, RestClient, Transport
 from kilonova.clients.servers import HttpServers
-from kilonova.cmd.support import os_cloud, state_dir
-from kilonova.cmd.support.os_cloud import Login
+from kilonova.cmd.support import credentials, state_dir
+from kilonova.cmd.support.credentials import Login
 from kilonova.wiring.service_users import CREDENTIALS, ServiceUsers
 
 _INTERFACES: Final = ("internal", "public")
-_PUBLIC: Final = ("public", "internal")
 
 
 @dataclass(frozen=True)
@@ -34,17 +32,17 @@ class Services:
     compute: RestClient
 
 
-def open_cloud(arguments: argparse.Namespace, conf: Any, environ: Mapping[str, str] = os.environ) -> Services | str:
+def open_cloud(arguments: argparse.Namespace, conf: Any) -> Services | str:
     """Clients of the cloud, or the reason why there are none: no credentials, no identity service, or no endpoint.
 
-    Raises RemoteUnavailable if the credentials are refused, and the errors of `os_cloud` if they are invalid.
+    Raises RemoteUnavailable if the credentials are refused, and the errors of `credentials` if they are invalid.
     """
     for name in ("keystoneauth", "urllib3"):
         logging.getLogger(name).setLevel(logging.ERROR)  # this command reports the same errors itself
-    login = _login(arguments, environ)
+    login = _login(arguments)
     transport: Transport
     if login is not None:
-        tokens, transport = ServiceTokens(login.session.auth, login.session), os_cloud.transport(login)
+        tokens, transport = ServiceTokens(login.session.auth, login.session), credentials.transport(login)
     else:
         users = ServiceUsers(conf)
         group = users.credentials_of(CREDENTIALS[0])
@@ -52,7 +50,7 @@ def open_cloud(arguments: argparse.Namespace, conf: Any, environ: Mapping[str, s
             return "there are no credentials: name a cloud with --os-cloud, or set [keystone_authtoken]."
         tokens, transport = users.tokens(), users.transport(group)
     region = arguments.region or (login.region if login else None)
-    interfaces = _PUBLIC if login else _INTERFACES
+    interfaces = login.interfaces if login else _INTERFACES
 
     def rest(kind: str) -> RestClient:
         endpoint = catalog_endpoint(tokens, (kind,), interfaces=interfaces, region=region)
@@ -71,10 +69,9 @@ def open_cloud(arguments: argparse.Namespace, conf: Any, environ: Mapping[str, s
     return Services(HttpServers(compute), HttpPlacement(placement), compute)
 
 
-def _login(arguments: argparse.Namespace, environ: Mapping[str, str]) -> Login | None:
-    if arguments.state_dir is not None or (not arguments.os_cloud and os_cloud.selected_by_env(environ)):
-        file = state_dir.chosen(arguments) / "clouds.yaml"
-        return os_cloud.login(arguments.os_cloud or os_cloud.ADMIN, {"OS_CLIENT_CONFIG_FILE": str(file)})
-    if arguments.os_cloud or environ.get("OS_CLOUD") or environ.get("OS_AUTH_URL"):
-        return os_cloud.login(arguments.os_cloud, environ)
+def _login(arguments: argparse.Namespace) -> Login | None:
+    if arguments.state_dir is not None or (not arguments.os_cloud and credentials.selected_by_env(os.environ)):
+        return credentials.from_state_dir(state_dir.chosen(arguments), arguments.os_cloud)
+    if arguments.os_cloud or os.environ.get("OS_CLOUD") or os.environ.get("OS_AUTH_URL"):
+        return credentials.from_client_config(arguments.os_cloud)
     return None

@@ -15,12 +15,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urljoin
 
-from kilonova.cmd.support import os_cloud, state_dir, tables
+from kilonova.cmd.support import credentials, state_dir, tables
 from kilonova.core.errors import Forbidden, Invalid
 
 if TYPE_CHECKING:
     from kilonova.clients.rest import RestClient
-    from kilonova.cmd.support.os_cloud import Login
+    from kilonova.cmd.support.credentials import Login
 
 _TIMEOUTS = {"lab": 3600}  # seconds; a snapshot copies the disks of real guests
 
@@ -41,7 +41,7 @@ class NotAdministrator(Forbidden):
     code = "not_administrator"
     message = (
         "This command is for administrators only. Use an administrator's credentials, "
-        f"such as --os-cloud {os_cloud.ADMIN} in a cloud of `kilonova up`."
+        f"such as --os-cloud {credentials.ADMIN} in a cloud of `kilonova up`."
     )
 
 
@@ -135,7 +135,7 @@ def read_json(path: Path) -> Any:
 
 
 def client(arguments: argparse.Namespace, environ: Mapping[str, str] = os.environ) -> RestClient:
-    """Return a client of the scheduler's API. Raises the errors of `os_cloud`."""
+    """Return a client of the scheduler's API. Raises the errors of `credentials`."""
     return _client(arguments, environ, "scheduler", _endpoint)
 
 
@@ -187,7 +187,7 @@ def _client(
     login = selected_login(arguments, environ)
     login.session.additional_headers["X-Kilonova-Page"] = "1"  # as with the page, no fault on demand hits this login
     tokens = ServiceTokens(login.session.auth, login.session)
-    transport = os_cloud.transport(login, _TIMEOUTS.get(service))
+    transport = credentials.transport(login, _TIMEOUTS.get(service))
     return RestClient(service, endpoint(tokens, arguments.region or login.region), transport, tokens)
 
 
@@ -212,13 +212,13 @@ def _endpoint(tokens: Any, region: str | None) -> Callable[[], str]:
 
 
 def selected_login(arguments: argparse.Namespace, environ: Mapping[str, str]) -> Login:
-    """Return the credentials that the options of `cloud_options` select. Raises the errors of `os_cloud`."""
+    """Return the credentials that the options of `cloud_options` select. Raises the errors of `credentials`."""
     in_variables = environ.get("OS_CLOUD") or environ.get("OS_AUTH_URL")
-    elsewhere = arguments.os_cloud or (in_variables and not os_cloud.selected_by_env(environ))
+    elsewhere = arguments.os_cloud or (in_variables and not credentials.selected_by_env(environ))
     if arguments.state_dir is None and elsewhere:
-        return os_cloud.login(arguments.os_cloud, environ)
+        return credentials.from_client_config(arguments.os_cloud)
     file = state_dir.chosen(arguments) / "clouds.yaml"
     if arguments.state_dir is None and not file.exists():
-        raise os_cloud.NoCredentials
+        raise credentials.NoCredentials
     state_dir.require_running(file.parent)
-    return os_cloud.login(arguments.os_cloud or os_cloud.ADMIN, {"OS_CLIENT_CONFIG_FILE": str(file)})
+    return credentials.from_state_dir(file.parent, arguments.os_cloud)

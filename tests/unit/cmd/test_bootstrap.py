@@ -15,7 +15,7 @@ import pytest
 import yaml
 
 from kilonova.cmd.main import main
-from kilonova.cmd.support import os_cloud
+from kilonova.cmd.support import credentials
 from kilonova.core import ids
 from kilonova.embedded.identity.app import make_app, make_identity
 from kilonova.embedded.identity.bootstrap import bootstrap
@@ -104,7 +104,9 @@ class Directory:
 
     @classmethod
     def of(cls, url: str, password: str = PASSWORD) -> Directory:
-        return cls(os_cloud.login(None, variables(url, password)).session, url.rstrip("/").removesuffix("/v3") + "/v3")
+        return cls(
+            credentials.login(None, variables(url, password)).session, url.rstrip("/").removesuffix("/v3") + "/v3"
+        )
 
     def rows(self, nouns: str, **where: str) -> list[dict[str, Any]]:
         found = self.session.get(f"{self.url}/{nouns}").json()[nouns]
@@ -164,9 +166,9 @@ def test_it_makes_what_is_missing_and_changes_only_what_was_asked_for(identity: 
         "changed  user      placement",
         "changed  endpoint  compute internal http://10.0.0.1/v2.1",
     ]
-    nova = os_cloud.login(None, variables(url, "second", "nova", "service")).session
+    nova = credentials.login(None, variables(url, "second", "nova", "service")).session
     assert {role["name"] for role in roles(nova)} >= {"service", "admin"}
-    place = os_cloud.login(None, variables(url, "second", "placement", "service")).session
+    place = credentials.login(None, variables(url, "second", "placement", "service")).session
     assert [role["name"] for role in roles(place)] == ["service"]
     assert len(there.rows("services", type="compute")) == 1
     assert len(there.rows("users", name="nova")) == 1

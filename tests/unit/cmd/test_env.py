@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from kilonova.cmd.main import main
-from kilonova.cmd.support import os_cloud, state_dir
+from kilonova.cmd.support import credentials, state_dir
 from kilonova.cmd.support.client_files import write_client_files
 
 Run = Callable[..., subprocess.CompletedProcess[str]]
@@ -49,8 +49,8 @@ def test_the_variables_replace_those_of_another_cloud(shell: str, place: Path) -
     assert found["no_proxy"] == found["NO_PROXY"] == "127.0.0.1,example.org"
     assert not found.keys() & {"OS_CLOUD", "OS_PROJECT_ID"}
     assert ("OS_" in last, state_dir.VARIABLE in last) == (False, False)
-    assert os_cloud.selected_by_env(found)
-    assert not os_cloud.selected_by_env(found | {"OS_AUTH_URL": "https://keystone.example.org"})
+    assert credentials.selected_by_env(found)
+    assert not credentials.selected_by_env(found | {"OS_AUTH_URL": "https://keystone.example.org"})
 
 
 def test_without_a_running_cloud_commands_say_how_to_start_it(

@@ -1,0 +1,170 @@
+"""Credentials for commands: those of a state directory, or those that the `openstack` command would use.
+
+openstacksdk finds the latter. It takes half a second to import, so a state directory's file is read without it.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from kilonova.cmd.support import state_dir
+from kilonova.core import errors
+
+if TYPE_CHECKING:
+    from kilonova.http.transport import SocketTransport
+
+ADMIN: Final = "kilonova-admin"
+"""The administrator's cloud in the clouds.yaml that `kilonova up` writes."""
+DEMO: Final = "kilonova"
+"""The cloud of the user demo in the same file."""
+_DEFAULT_INTERFACES: Final = ("public", "internal")
+_TIMEOUT: Final = 60
+
+
+class NoSuchCloud(errors.NotFound):
+    code, message = "no_such_cloud", "There is no cloud {cloud} in {files}."
+
+
+class CloudFileUnusable(errors.Invalid):
+    code, message = "cloud_file_unusable", "{path} cannot be used: {reason}."
+
+
+class NoCredentials(errors.Invalid):
+    code = "no_credentials"
+    message = "No cloud is selected. Start one with `kilonova up`, or use --os-cloud NAME or the OS_* variables."
+
+
+class CredentialsIncomplete(errors.Invalid):
+    code, message = "credentials_incomplete", "The credentials of {cloud} cannot be used: {reason}."
+
+
+@dataclass(frozen=True)
+class Login:
+    """A keystoneauth session, with the settings that select endpoints from its catalogue.
+
+    passwords: the password of the credentials, by user name.
+    """
+
+    session: Any
+    auth_url: str
+    region: str | None
+    interfaces: tuple[str, ...] = _DEFAULT_INTERFACES
+    passwords: dict[str, str] = field(default_factory=dict, repr=False)
+
+
+def from_client_config(cloud: str | None) -> Login:
+    """Return a session for a named cloud (default: `OS_CLOUD`), or else for the `OS_*` variables.
+
+    Raises NoCredentials, NoSuchCloud, CloudFileUnusable and CredentialsIncomplete.
+    """
+    cloud = cloud or os.environ.get("OS_CLOUD")
+    if not cloud and not os.environ.get("OS_AUTH_URL"):
+        raise NoCredentials
+    from keystoneauth1.exceptions import ClientException
+    from openstack.exceptions import ConfigException
+
+    config = _load_client_config()
+    if cloud and cloud not in config.get_cloud_names():
+        raise NoSuchCloud(cloud=cloud, files=config.config_filename or "any clouds.yaml")
+    source = f"the cloud {cloud}" if cloud else "the environment"
+    overrides = {name: value for name in ("interface", "region_name") if (value := os.getenv(f"OS_{name.upper()}"))}
+    try:
+        region = config.get_one(cloud or config.envvar_key, **overrides)
+    except (ClientException, ConfigException, TypeError, ValueError, AttributeError) as error:
+        raise CredentialsIncomplete(cloud=source, reason=" ".join(str(error).split()).rstrip(".")) from error
+    auth = region.get_auth_args()
+    if not auth.get("auth_url"):
+        raise CredentialsIncomplete(cloud=source, reason="auth_url is missing")
+    session, interface = region.get_session(), (region.get_interface() or "public").removesuffix("URL")
+    session.timeout = session.timeout or _TIMEOUT
+    interfaces = _DEFAULT_INTERFACES if interface == "public" else (interface,)
+    return Login(session, auth["auth_url"], region.get_region_name() or None, interfaces, _get_passwords(auth))
+
+
+def _load_client_config() -> Any:
+    import yaml
+    from openstack.config import loader
+    from openstack.exceptions import ConfigException
+
+    named = os.environ.get("OS_CLIENT_CONFIG_FILE")
+    secure_files = [*([str(Path(named).with_name("secure.yaml"))] if named else []), *loader.SECURE_FILES]
+    try:
+        return loader.OpenStackConfig(secure_files=secure_files)
+    except (yaml.YAMLError, UnicodeError) as error:
+        # The parser's own message can quote a line with a password.
+        path = getattr(getattr(error, "problem_mark", None), "name", named or "clouds.yaml")
+        raise CloudFileUnusable(path=path, reason="it is not valid YAML") from error
+    except (OSError, ValueError, ConfigException) as error:
+        raise CloudFileUnusable(path=named or "clouds.yaml", reason=str(error).rstrip(".")) from error
+    except (AttributeError, TypeError) as error:
+        raise CloudFileUnusable(path=named or "clouds.yaml", reason="it has no valid `clouds` section") from error
+
+
+def from_state_dir(path: Path, cloud: str | None) -> Login:
+    """Return a session for a cloud of a state directory, by default the administrator's.
+
+    Raises NoSuchCloud and CloudFileUnusable.
+    """
+    from keystoneauth1.identity import v3
+    from keystoneauth1.session import Session
+
+    entry = read_entry(path, cloud or ADMIN)
+    auth = entry["auth"]
+    session = Session(auth=v3.Password(**auth), verify=entry.get("cacert") or True, timeout=_TIMEOUT)
+    return Login(session, auth["auth_url"], entry.get("region_name"), passwords=_get_passwords(auth))
+
+
+def read_entry(path: Path, cloud: str = ADMIN) -> dict[str, Any]:
+    """Return the settings of a cloud from the clouds.yaml of a state directory.
+
+    Raises NoSuchCloud and CloudFileUnusable.
+    """
+    import yaml
+
+    file = path / "clouds.yaml"
+    try:
+        clouds = yaml.safe_load(file.read_text(encoding="utf-8"))["clouds"]
+        if cloud in clouds:
+            return {**clouds[cloud], "auth": dict(clouds[cloud]["auth"])}
+    except FileNotFoundError:
+        pass
+    except OSError as error:
+        raise CloudFileUnusable(path=str(file), reason=(error.strerror or str(error)).lower()) from error
+    except (yaml.YAMLError, ValueError, KeyError, TypeError) as error:
+        raise CloudFileUnusable(path=str(file), reason="it is damaged, and the next start writes it again") from error
+    raise NoSuchCloud(cloud=cloud, files=str(file))
+
+
+def selected_by_env(environ: Mapping[str, str]) -> bool:
+    """Return whether the OS_* variables still name the cloud that `kilonova env` selected."""
+    if not environ.get(state_dir.VARIABLE) or environ.get("OS_CLOUD"):
+        return False
+    try:
+        auth = read_entry(Path(environ[state_dir.VARIABLE]))["auth"]
+    except (NoSuchCloud, CloudFileUnusable):
+        return False
+    return bool(auth["auth_url"] == environ.get("OS_AUTH_URL"))
+
+
+def transport(login: Login, timeout: float | None = None) -> SocketTransport:
+    """Return a transport with the TLS options of a login. timeout: seconds to wait for a response."""
+    from kilonova.http.transport import SocketTransport
+
+    verify: Any = login.session.verify
+    given = login.session.cert or ()
+    cert: tuple[str, ...] = (given,) if isinstance(given, str) else given
+    return SocketTransport(
+        timeout=timeout or _TIMEOUT,
+        insecure=verify is False,
+        cafile=verify if isinstance(verify, str) else None,
+        certfile=cert[0] if cert else None,
+        keyfile=cert[1] if len(cert) > 1 else None,
+    )
+
+
+def _get_passwords(auth: Mapping[str, Any]) -> dict[str, str]:
+    return {auth["username"]: auth["password"]} if {"username", "password"} <= auth.keys() else {}
