@@ -257,8 +257,8 @@ def make_app(
 ) -> NetworkApp:
     """Create the network service's tables, correct its quota usage, and return its WSGI application.
 
-    notifier: receives the events once the service is started. guaranteed: called when a port needs guaranteed
-    bandwidth. wired: whether a data plane carries real traffic.
+    notifier: receives the events once the service is started. guaranteed: called when a QoS guarantee or a physical
+    network is added. wired: whether a data plane carries real traffic.
     """
     open_tables(database, METADATA, "network")
     quotas.LIMITS.correct_usage(database)

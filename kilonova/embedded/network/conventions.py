@@ -1,4 +1,4 @@
-"""Conventions of all resources of the network service, after Neutron's API: bodies, lists, access."""
+"""Neutron's API conventions, shared by all network resources: request bodies, list filters and access."""
 
 from __future__ import annotations
 
@@ -47,18 +47,19 @@ POLICY = RolePolicy(
     },
     errors.PolicyNotAuthorized,
 )
-"""Roles for attributes and lists that are not for everybody."""
+"""The roles required for restricted attributes and lists."""
 
 SERVICE_ITSELF = frozenset(("admin", "service"))
-"""The roles with which the service makes resources that nobody asked for by name."""
+"""The roles that the service uses when it creates resources on its own behalf."""
 
 
 @dataclass(frozen=True)
 class NetworkContext:
-    """The context of the network service. emit: takes events for compute and returns at once.
+    """The network service's shared dependencies and settings, available to every handler.
 
-    guaranteed: called when a QoS policy guarantees something, or when there is a new physical network. wired: guests
-    are real, and `wires` decides when a server's port is ACTIVE. changed: then set after each request that writes.
+    emit: queues events for compute without blocking. guaranteed: called when a QoS guarantee or a physical network is
+    added. wired: guests are real, and the data plane decides when a server's port is ACTIVE. changed: if `wired`, set
+    after each write request.
     """
 
     database: Database
@@ -78,13 +79,13 @@ Request = op.Request[NetworkContext, Any]
 
 
 def only_writers(caller: Caller, resource: Resource) -> None:
-    """Raises PolicyNotAuthorized for accounts that may only read."""
+    """Raise PolicyNotAuthorized if the caller has read-only access."""
     if caller.roles.isdisjoint(WRITERS) and not caller.manages_all(resource):
         raise errors.PolicyNotAuthorized(action=f"changing a {resource.name}")
 
 
 def only_owners(caller: Caller, resource: Resource, row: Row) -> None:
-    """Raises PolicyNotAuthorized when the caller sees the row but may not change it."""
+    """Raise PolicyNotAuthorized unless the caller may write and owns or administers the resource."""
     only_writers(caller, resource)
     if not (caller.manages_all(resource) or row["project_id"] == caller.project_id):
         raise errors.PolicyNotAuthorized(action=f"changing {resource.name} {row['id']}")
@@ -94,9 +95,9 @@ def only_owners(caller: Caller, resource: Resource, row: Row) -> None:
 
 
 def accept(resource: Resource, caller: Caller, body: Any, when: When) -> Row:
-    """Columns and values of a body, which is refused at its first wrong attribute.
+    """Validate a request body and convert it to column values, failing at the first invalid attribute.
 
-    Raises HTTPBadRequest, InvalidInput, PolicyNotAuthorized.
+    Raises HTTPBadRequest, InvalidInput or PolicyNotAuthorized.
     """
     if when == "create":
         only_writers(caller, resource)
@@ -106,18 +107,18 @@ def accept(resource: Resource, caller: Caller, body: Any, when: When) -> Row:
     if unknown:
         raise errors.HTTPBadRequest(f"Unrecognized attribute(s) '{', '.join(unknown)}'.")
     values = {}
-    for name, given in body.items():
+    for name, raw_value in body.items():
         attribute = resource.named[name]
-        values[attribute.stored or name] = _value(resource, caller, attribute, given, when)
+        values[attribute.stored or name] = _value(resource, caller, attribute, raw_value, when)
     return _complete(resource, caller, values) if when == "create" else values
 
 
-def _value(resource: Resource, caller: Caller, attribute: Attribute, given: Any, when: When) -> Any:
+def _value(resource: Resource, caller: Caller, attribute: Attribute, raw_value: Any, when: When) -> Any:
     name, rule = attribute.name, attribute.set_by
     if not attribute.settable(when):
         raise errors.HTTPBadRequest(f"Attribute '{name}' cannot be set in this request.")
     try:
-        value = resource.read(name, given)
+        value = resource.read(name, raw_value)
     except BodyInvalid as error:
         raise errors.InvalidInput(error.text) from error
     except ValueError as error:
@@ -129,7 +130,7 @@ def _value(resource: Resource, caller: Caller, attribute: Attribute, given: Any,
 
 
 def _complete(resource: Resource, caller: Caller, values: Row) -> Row:
-    """Return the values of a create; with the project that will own the resource, for one that projects own."""
+    """Check the required attributes of a create request, and add `project_id` for project-owned resources."""
     required = (a for a in resource.attributes if a.default is REQUIRED)
     missing = next((a.name for a in required if (a.stored or a.name) not in values), None)
     if missing:
@@ -150,22 +151,25 @@ _LIST_WORDS = frozenset(("fields", "limit", "marker", "sort_key", "sort_dir", "p
 
 
 def search(req: Request, caller: Caller, resource: Resource) -> Search:
-    """The list that a query asks for: every stored attribute is a filter. Raises HTTPBadRequest for unknown ones."""
+    """Build the search for a list request; every stored attribute is a filter.
+
+    Raises HTTPBadRequest for an unknown query parameter.
+    """
     where: Row = {}
-    wanted = Conditions(values={"me": caller.project_id})
+    conditions = Conditions(values={"me": caller.project_id})
     for name, values in req.query.items():
         attribute = resource.named.get(name)
         if name in resource.filters:
-            wanted &= resource.filters[name](values)
+            conditions &= resource.filters[name](values)
         elif name in TAG_FILTERS and "tags" in resource.named:
-            wanted &= by_tags(resource.rows.table, name, values)
+            conditions &= by_tags(resource.rows.table, name, values)
         elif attribute is not None and attribute.stored and not _is(resource, attribute, sa.JSON, sa.DateTime):
             where |= resource.rows.conditions({attribute.stored: values})
         elif name not in _LIST_WORDS:
             raise errors.HTTPBadRequest(f"['{name}'] is invalid attribute for filtering")
     size = lists.number(req, "limit", errors.HTTPBadRequest)
     return Search(
-        columns_are(where) & wanted,
+        columns_are(where) & conditions,
         _order(req, resource),
         size=min(size, lists.MAX_PAGE) if size else None,
         marker=req.query.get("marker", (None,))[0],
@@ -211,6 +215,6 @@ STANDARD = (
 )
 """Attributes of every resource."""
 TAGS = Attribute("tags", default=[], get=lambda row, req: row["tags"] or [])
-"""Only the operations in `tags` change it."""
+"""The `tags` attribute, which only the tags API can change."""
 NAMED = (*STANDARD, Attribute("name", TEXT, ""), TAGS)
 """Attributes of resources that have a name."""

@@ -1,4 +1,4 @@
-"""The attributes of Neutron's extension `dns-integration`. The service stores names, and has no name server."""
+"""Attributes of Neutron's `dns-integration` extension. Names are only stored; there is no name server."""
 
 from __future__ import annotations
 
@@ -39,8 +39,8 @@ ZONE = Converted(Str(max=_LONGEST - 2, format="dns-domain"), str.lower)
 
 def assignment(port: Row) -> list[Row]:
     """Return the `dns_assignment` of a port: the names of each of its addresses."""
-    found = []
+    entries = []
     for address in (fixed["ip_address"] for fixed in port["fixed_ips"]):
         name = port["dns_name"] or "host-" + address.replace(".", "-").replace(":", "-")
-        found.append({"ip_address": address, "hostname": name, "fqdn": _fqdn(name)})
-    return found
+        entries.append({"ip_address": address, "hostname": name, "fqdn": _fqdn(name)})
+    return entries

@@ -18,7 +18,7 @@ from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, R
 from kilonova.embedded.store import Row
 from kilonova.sql.connection import Connection
 
-# Everybody may connect a router to a shared network. A stranger's could lead a floating IP to the stranger's server.
+# Anyone may connect a router to a shared network; an untrusted router could divert a floating IP's traffic.
 _IS_GATEWAY = ALLOCATIONS.c.ip_address == SUBNETS.c.gateway_ip
 _IS_TRUSTED = sa.or_(
     _IS_GATEWAY,
@@ -55,27 +55,29 @@ def _create(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def _wanted(row: Row) -> list[dict[str, str]] | None:
-    wish = {}
+    requested = {}
     if row.get("floating_ip_address") is not None:
-        wish["ip_address"] = row["floating_ip_address"]
+        requested["ip_address"] = row["floating_ip_address"]
     if row.get("subnet_id") is not None:
-        wish["subnet_id"] = row["subnet_id"]
-    return [wish] if wish else None
+        requested["subnet_id"] = row["subnet_id"]
+    return [requested] if requested else None
 
 
 def _associate(c: Connection, caller: Caller, row: Row, port_id: str, fixed: str | None) -> Row:
     port = fetch(c, caller, PORT, port_id)
     if port["project_id"] != row["project_id"] and not caller.privileged:
         raise errors.HTTPBadRequest(f"Port {port_id} belongs to another project than the floating IP.")
-    own = [one for one in port["fixed_ips"] if ipaddress.ip_address(one["ip_address"]).version == 4]
-    chosen = next((one for one in own if fixed in (None, one["ip_address"])), None)
+    ipv4_ips = [fixed_ip for fixed_ip in port["fixed_ips"] if ipaddress.ip_address(fixed_ip["ip_address"]).version == 4]
+    chosen = next((fixed_ip for fixed_ip in ipv4_ips if fixed in (None, fixed_ip["ip_address"])), None)
     if chosen is None:
         raise errors.HTTPBadRequest(f"Port {port_id} has no fixed IPv4 address{f' {fixed}' if fixed else ''}.")
     for other in floating_ips.find(c, {"port_id": port_id, "fixed_ip_address": chosen["ip_address"]}):
         if other["id"] != row["id"]:
             raise errors.FloatingIPPortAlreadyAssociated(ip=chosen["ip_address"], port=port_id)
-    leading = c.execute(_ROUTERS_ON, {"subnet": chosen["subnet_id"], "project": port["project_id"]}).all()
-    router = next((key for key, info in leading if info and info["network_id"] == row["floating_network_id"]), None)
+    candidate_routers = c.execute(_ROUTERS_ON, {"subnet": chosen["subnet_id"], "project": port["project_id"]}).all()
+    router = next(
+        (key for key, info in candidate_routers if info and info["network_id"] == row["floating_network_id"]), None
+    )
     if router is None:
         raise errors.ExternalGatewayForFloatingIPNotFound(
             subnet=chosen["subnet_id"], network=row["floating_network_id"], port=port_id

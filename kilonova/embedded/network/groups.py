@@ -1,4 +1,4 @@
-"""Security groups and their rules. The first use of a project's groups creates its group `default`."""
+"""Security groups and their rules. A project's `default` group is created on first use."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ DEFAULT = "default"
 EVERYBODY = "*"
 """The target of an RBAC policy for all projects."""
 
-# protocol names: (numbers that mean the same); IANA protocol numbers, as Neutron names them.
+# IANA protocol numbers by Neutron's protocol names.
 PROTOCOLS = {
     "ah": 51, "dccp": 33, "egp": 8, "esp": 50, "gre": 47, "icmp": 1, "icmpv6": 58, "igmp": 2, "ipip": 4,
     "ipv6-encap": 41, "ipv6-frag": 44, "ipv6-icmp": 58, "ipv6-nonxt": 59, "ipv6-opts": 60, "ipv6-route": 43,
@@ -62,13 +62,13 @@ _DEFAULT_OF = sa.select(DEFAULT_GROUPS.c.group_id).where(
 
 
 def default_of(c: Connection, project: str) -> str:
-    """Return the id of the project's default group, made now if it has none.
+    """Return the id of the project's default security group, creating it if necessary.
 
-    Raises Duplicate when another was faster.
+    Raises Duplicate if a concurrent request created it first.
     """
-    found = c.execute(_DEFAULT_OF, {"project": project}).scalar()
-    if found is not None:
-        return str(found)
+    group_id = c.execute(_DEFAULT_OF, {"project": project}).scalar()
+    if group_id is not None:
+        return str(group_id)
     row = new_row(GROUP, {"name": DEFAULT, "description": "Default security group", "project_id": project})
     GROUP.insert(c, row)
     default_groups.insert(c, {"project_id": project, "group_id": row["id"]})
@@ -76,9 +76,12 @@ def default_of(c: Connection, project: str) -> str:
     return str(row["id"])
 
 
-def ensure_default(caller: Caller, asked: str | None) -> None:
-    """Make the default group of the caller's project, or of the one an administrator asks for, if it has none yet."""
-    project = (asked if caller.privileged else None) or caller.project_id
+def ensure_default(caller: Caller, requested: str | None) -> None:
+    """Create a project's default security group if it is missing.
+
+    The project is the caller's, or `requested` if the caller is an administrator.
+    """
+    project = (requested if caller.privileged else None) or caller.project_id
     if project is None:
         return
     with caller.api.database.read() as c:
@@ -88,7 +91,7 @@ def ensure_default(caller: Caller, asked: str | None) -> None:
 
 
 def _standard_rules(c: Connection, group: Row, *, inward: bool) -> None:
-    """The first rules of a group: all egress. The default group also admits ingress from its members."""
+    """Insert a new security group's initial rules: all egress and, with `inward`, ingress from its members."""
     for direction in ("egress", "ingress") if inward else ("egress",):
         for ethertype in ("IPv4", "IPv6"):
             rule = {
@@ -101,18 +104,21 @@ def _standard_rules(c: Connection, group: Row, *, inward: bool) -> None:
             RULE.insert(c, new_row(RULE, rule))
 
 
-def of_port(c: Connection, caller: Caller, project: str, asked: Sequence[str] | None) -> list[str]:
-    """Return the groups of a port: those asked for, or the project's default. Raises SecurityGroupNotFound."""
-    if asked is None:
+def of_port(c: Connection, caller: Caller, project: str, requested: Sequence[str] | None) -> list[str]:
+    """Return the security group ids for a port: the requested groups, or the project's default if None.
+
+    Raises SecurityGroupNotFound if the project may not use a requested group.
+    """
+    if requested is None:
         return [default_of(c, project)]
-    if not asked:
+    if not requested:
         return []
     statement = _VISIBLE if caller.privileged else _USABLE
-    known = set(c.execute(statement, {"ids": list(asked), "me": project}).scalars())
-    for group in asked:
+    known = set(c.execute(statement, {"ids": list(requested), "me": project}).scalars())
+    for group in requested:
         if group not in known:
             raise errors.SecurityGroupNotFound(id=group)
-    return list(asked)
+    return list(requested)
 
 
 # -- groups ------------------------------------------------------------------------------------------------------
@@ -140,23 +146,27 @@ def _delete_group(c: Connection, caller: Caller, row: Row) -> None:
         raise errors.SecurityGroupInUse(id=row["id"])
     if not caller.privileged and default_groups.any(c, {"group_id": row["id"]}):
         raise errors.SecurityGroupCannotRemoveDefault
-    for place in ("security_group_id", "remote_group_id"):
-        rules.delete(c, {place: row["id"]})
+    for column in ("security_group_id", "remote_group_id"):
+        rules.delete(c, {column: row["id"]})
     rbac_policies.delete(c, {"object_id": row["id"]})
     groups.remove(c, row)
 
 
 def _derive_group(c: Connection, rows: list[Row]) -> None:
-    of: dict[str, list[Row]] = {row["id"]: [] for row in rows}
-    found = [dict(row) for row in c.execute(_RULES_OF, {"groups": list(of)}).mappings()] if of else []
-    _derive_rule(c, found)
-    for rule in found:
-        of[rule["security_group_id"]].append(rule)
-    targets: dict[str, set[str]] = {key: set() for key in of}
-    for policy in rbac_policies.find(c, {"object_id": list(of)}) if of else ():
+    rules_by_group: dict[str, list[Row]] = {row["id"]: [] for row in rows}
+    group_rules = (
+        [dict(row) for row in c.execute(_RULES_OF, {"groups": list(rules_by_group)}).mappings()]
+        if rules_by_group
+        else []
+    )
+    _derive_rule(c, group_rules)
+    for rule in group_rules:
+        rules_by_group[rule["security_group_id"]].append(rule)
+    targets: dict[str, set[str]] = {key: set() for key in rules_by_group}
+    for policy in rbac_policies.find(c, {"object_id": list(rules_by_group)}) if rules_by_group else ():
         targets[policy["object_id"]].add(policy["target_project"])
     for row in rows:
-        row["security_group_rules"], row["shared_with"] = of[row["id"]], targets[row["id"]]
+        row["security_group_rules"], row["shared_with"] = rules_by_group[row["id"]], targets[row["id"]]
 
 
 def _is_shared(row: Row, req: Request) -> bool:
@@ -174,7 +184,7 @@ def _by_sharing(values: Sequence[str]) -> Conditions:
 
 
 def protocol_number(protocol: str | None) -> int | None:
-    """Return the number of a rule's protocol; None for any."""
+    """Return the IANA number of a rule's protocol, or None if the rule matches any protocol."""
     if protocol is None:
         return None
     return int(protocol) if protocol.isdecimal() else PROTOCOLS[protocol]
@@ -191,9 +201,9 @@ def _create_rule(c: Connection, caller: Caller, row: Row) -> None:
     _check_rule(row)
     if row["remote_group_id"] is not None:
         fetch(c, caller, GROUP, row["remote_group_id"])
-    same = [old for old in rules.find(c, {"security_group_id": group["id"]}) if _meaning(old) == _meaning(row)]
-    if same:
-        raise errors.SecurityGroupRuleExists(id=same[0]["id"])
+    duplicates = [old for old in rules.find(c, {"security_group_id": group["id"]}) if _meaning(old) == _meaning(row)]
+    if duplicates:
+        raise errors.SecurityGroupRuleExists(id=duplicates[0]["id"])
     RULE.insert(c, row)
 
 
@@ -212,7 +222,7 @@ def _meaning(row: Row) -> tuple[Any, ...]:
 
 
 def _normalized(prefix: str | None) -> str | None:
-    """Return the range without the bits of a host."""
+    """Return the CIDR with its host bits cleared."""
     return None if prefix is None else str(ipaddress.ip_network(prefix, strict=False))
 
 
@@ -243,9 +253,9 @@ def _check_rule(row: Row) -> None:
 
 
 def _derive_rule(c: Connection, rows: list[Row]) -> None:
-    asked = {row["security_group_id"] for row in rows}
-    found = default_groups.find(c, {"group_id": asked}) if asked else []
-    defaults = {row["group_id"] for row in found}
+    group_ids = {row["security_group_id"] for row in rows}
+    default_rows = default_groups.find(c, {"group_id": group_ids}) if group_ids else []
+    defaults = {row["group_id"] for row in default_rows}
     for row in rows:
         row["normalized_cidr"] = _normalized(row["remote_ip_prefix"])
         row["belongs_to_default_sg"] = row["security_group_id"] in defaults

@@ -1,8 +1,8 @@
-"""Offers the bandwidth of hosts in Placement, so that servers get what QoS policies guarantee to their ports.
+"""Reporting of host bandwidth and packet rate inventories to Placement, for ports with QoS guarantees.
 
-Elsewhere Neutron's agents report it. Simulated hosts have none, so the network service does this for every compute
-node, from the first policy on that guarantees something. Below the provider of a node it makes one for the switch,
-which counts packets, and below that one for each physical network and one for tunnels, named as Neutron names them.
+Normally Neutron's agents report these. Simulated hosts have no agents, so the network service reports for every compute
+node once any QoS policy has a guarantee. Under each node's provider it creates one provider for the switch, with the
+packet rate, and under that one per physical network and one for tunnels, all named as in Neutron.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ LOG = logging.getLogger(__name__)
 _SWITCH: Final = "Open vSwitch agent"
 _TUNNELS: Final = "rp_tunnelled"
 _VNIC: Final = vnic_trait("normal")
-_FIRST_S, _MOST_S = 0.5, 60.0  # between looks for new nodes; each look that finds none doubles the time
+_FIRST_S, _MOST_S = 0.5, 60.0  # poll interval for new nodes; doubles after each poll that finds none
 _GUARANTEED = sa.select(QOS_RULES.c.id).where(QOS_RULES.c.type.in_(GUARANTEES)).limit(1)
 _PHYSICAL = sa.select(NETWORKS.c.physical_network).where(NETWORKS.c.physical_network.is_not(None)).distinct()
 
@@ -51,9 +51,9 @@ class Placement(Protocol):
 
 
 class HostBandwidth:
-    """The thread that makes the providers.
+    """A background thread that creates the hosts' bandwidth resource providers in Placement.
 
-    bandwidth: kbit/s of each host for each physical network and direction. packet_rate: kilopackets per second.
+    bandwidth: kbit/s per host, physical network and direction. packet_rate: kilopackets per second.
     """
 
     def __init__(self, database: Database, placement: Placement, *, bandwidth: int, packet_rate: int) -> None:
@@ -65,12 +65,12 @@ class HostBandwidth:
         self._thread: threading.Thread | None = None
 
     def start(self) -> None:
-        """Start the thread."""
+        """Start the reporting thread."""
         self._stopping = False
         self._thread = threads.start("host-bandwidth", self._run)
 
     def stop(self) -> None:
-        """End the thread after the node that it is working on."""
+        """Stop the reporting thread after it finishes the current compute node."""
         self._stopping = True
         self._awake.set()
         if self._thread is not None:
@@ -78,7 +78,7 @@ class HostBandwidth:
             self._thread = None
 
     def look_soon(self) -> None:
-        """Look for new nodes and networks now and often. May be called before what is new is committed."""
+        """Poll for new nodes and networks now and reset the backoff; safe to call before the change commits."""
         self._awake.set()
 
     def _run(self) -> None:
@@ -92,11 +92,11 @@ class HostBandwidth:
             try:
                 called |= self.offer() > 0
             except KilonovaError as error:
-                LOG.warning("The bandwidth of hosts could not be offered in Placement, trying again: %s", error.text)
+                LOG.warning("Failed to report host bandwidth to Placement; will retry: %s", error.text)
             wait = _FIRST_S if called else min(2 * wait, _MOST_S)
 
     def offer(self) -> int:
-        """Make the providers that are missing; answers for how many nodes."""
+        """Create the missing bandwidth providers in Placement, and return the number of nodes that needed any."""
         if not (self._bandwidth or self._packets):
             return 0
         with self._database.read() as c:
@@ -105,9 +105,9 @@ class HostBandwidth:
             networks = frozenset((None, *c.execute(_PHYSICAL).scalars()))
         for trait in (_VNIC, *map(network_trait, networks)):
             self._placement.ensure_trait(trait)
-        there = {row["uuid"] for row in self._placement.list_providers(required=_VNIC)}
+        existing = {row["uuid"] for row in self._placement.list_providers(required=_VNIC)}
         nodes = self._placement.list_providers(required="COMPUTE_NODE")
-        new = [node for node in nodes if self._offered.get(node["uuid"]) != networks or _uuid(node) not in there]
+        new = [node for node in nodes if self._offered.get(node["uuid"]) != networks or _uuid(node) not in existing]
         for node in new:
             if self._stopping:
                 break
@@ -122,7 +122,7 @@ class HostBandwidth:
         self._offered[node["uuid"]] = networks
 
     def _bring(self, node: Node, name: str, parent: str, inventory: dict[str, Any], traits: list[str]) -> str:
-        """Make a provider, or bring it up to date; answers its uuid."""
+        """Create or update a resource provider with its inventory and traits, and return its UUID."""
         uuid = _uuid(node, name)
         generation = self._placement.ensure_provider(uuid, f"{node['name']}:{name}", parent)
         if not generation or self._placement.inventory(uuid)[0] != inventory:

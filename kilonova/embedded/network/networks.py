@@ -1,4 +1,4 @@
-"""Networks and subnets: their attributes and rules."""
+"""The network and subnet resources: their API attributes, validation, creation and deletion."""
 
 from __future__ import annotations
 
@@ -65,13 +65,16 @@ def _change_network(c: Connection, caller: Caller, row: Row, changes: Row) -> No
         ).first()
         if foreign:
             raise errors.NetworkInUse("Other projects have ports on the network; it must stay shared.")
-    inward = row["external"] and changes.get("external") is False
-    if inward and floating_ips.any(c, {"floating_network_id": row["id"]}):
+    becomes_internal = row["external"] and changes.get("external") is False
+    if becomes_internal and floating_ips.any(c, {"floating_network_id": row["id"]}):
         raise errors.NetworkInUse("The network has floating IPs; it must stay external.")
 
 
 def _change_policy(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
-    """Raises QosPolicyNotFound, and QosGuaranteeReserved while a server holds what the old policy guarantees."""
+    """Apply a network's new QoS policy to its ports.
+
+    Raises QosPolicyNotFound, or QosGuaranteeReserved while a server has an allocation for the old policy's guarantee.
+    """
     if changes.get("qos_policy_id", row["qos_policy_id"]) != row["qos_policy_id"]:
         qos.check_usable(c, caller, changes)
         qos.check_unreserved(c, network=row["id"])
@@ -88,12 +91,12 @@ def delete_network(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def _derive_network(c: Connection, rows: list[Row]) -> None:
-    of: dict[str, list[str]] = {row["id"]: [] for row in rows}
-    if of:
-        for network, subnet in c.execute(_SUBNETS_IN, {"networks": list(of)}):
-            of[network].append(subnet)
+    subnet_ids: dict[str, list[str]] = {row["id"]: [] for row in rows}
+    if subnet_ids:
+        for network, subnet in c.execute(_SUBNETS_IN, {"networks": list(subnet_ids)}):
+            subnet_ids[network].append(subnet)
     for row in rows:
-        row["subnets"] = of[row["id"]]
+        row["subnets"] = subnet_ids[row["id"]]
 
 
 NETWORK = Resource(
@@ -137,56 +140,56 @@ def _create_subnet(c: Connection, caller: Caller, row: Row) -> None:
         raise errors.PolicyNotAuthorized(action=f"making a subnet on network {network['id']}")
     if network["project_id"] != row["project_id"] and not caller.privileged:
         raise errors.PolicyNotAuthorized(action="making a subnet for another project")
-    span = ipaddress.ip_network(row["cidr"])
-    _check_family(row, span)
+    cidr = ipaddress.ip_network(row["cidr"])
+    _check_family(row, cidr)
     for other in addresses.subnets_of(c, network["id"]):
-        if span.version == other["ip_version"] and span.overlaps(ipaddress.ip_network(other["cidr"])):
+        if cidr.version == other["ip_version"] and cidr.overlaps(ipaddress.ip_network(other["cidr"])):
             raise errors.InvalidInput(
-                reason=f"Requested subnet with cidr: {span} for network: {network['id']} overlaps with another subnet"
+                reason=f"Requested subnet with cidr: {cidr} for network: {network['id']} overlaps with another subnet"
             )
     if row["gateway_ip"] == _NO_GATEWAY_GIVEN:
-        row["gateway_ip"] = str(span[1] if span.num_addresses > 2 else span[0])
-    _check_gateway(row["gateway_ip"], span)
+        row["gateway_ip"] = str(cidr[1] if cidr.num_addresses > 2 else cidr[0])
+    _check_gateway(row["gateway_ip"], cidr)
     if row["allocation_pools"] is None:
-        row["allocation_pools"] = addresses.default_pools(span, row["gateway_ip"])
+        row["allocation_pools"] = addresses.default_pools(cidr, row["gateway_ip"])
     else:
-        addresses.check_pools(span, row["allocation_pools"], row["gateway_ip"])
+        addresses.check_pools(cidr, row["allocation_pools"], row["gateway_ip"])
     SUBNET.insert(c, row)
 
 
-def _check_family(row: Row, span: addresses.Network) -> None:
-    if span.version != row["ip_version"]:
-        raise errors.InvalidInput(reason=f"the range {span} is not of IP version {row['ip_version']}")
+def _check_family(row: Row, cidr: addresses.Network) -> None:
+    if cidr.version != row["ip_version"]:
+        raise errors.InvalidInput(reason=f"the range {cidr} is not of IP version {row['ip_version']}")
     modes = row["ipv6_ra_mode"], row["ipv6_address_mode"]
-    if span.prefixlen == 0:
+    if cidr.prefixlen == 0:
         raise errors.InvalidInput(reason="a range of the whole address space cannot be a subnet")
     if modes != (None, None):
-        if span.version == 4:
+        if cidr.version == 4:
             raise errors.InvalidInput(reason="ipv6_ra_mode and ipv6_address_mode are for IPv6")
         if not row["enable_dhcp"]:
             raise errors.InvalidInput(reason="ipv6_ra_mode and ipv6_address_mode need enable_dhcp")
         if None not in modes and modes[0] != modes[1]:
             raise errors.InvalidInput(reason="ipv6_ra_mode and ipv6_address_mode must be equal when both are given")
-        if modes[1] in addresses.AUTOMATIC_MODES and span.prefixlen != 64:
+        if modes[1] in addresses.AUTOMATIC_MODES and cidr.prefixlen != 64:
             raise errors.InvalidInput(reason="automatic addresses need a /64")
 
 
-def _check_gateway(gateway: str | None, span: addresses.Network) -> None:
+def _check_gateway(gateway: str | None, cidr: addresses.Network) -> None:
     if gateway is None:
         return
-    at = ipaddress.ip_address(gateway)
-    low, high = addresses.usable(span)
-    local = at.version == 6 and at.is_link_local
-    inside = low <= int(at) <= high or (at.version == 6 and at == span.network_address)
-    if not local and (at.version != span.version or not inside):
-        raise errors.InvalidInput(reason=f"the gateway {gateway} is not an address of {span}")
+    address = ipaddress.ip_address(gateway)
+    low, high = addresses.usable(cidr)
+    local = address.version == 6 and address.is_link_local
+    inside = low <= int(address) <= high or (address.version == 6 and address == cidr.network_address)
+    if not local and (address.version != cidr.version or not inside):
+        raise errors.InvalidInput(reason=f"the gateway {gateway} is not an address of {cidr}")
 
 
 def _change_subnet(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
-    span = ipaddress.ip_network(row["cidr"])
+    cidr = ipaddress.ip_network(row["cidr"])
     gateway = changes.get("gateway_ip", row["gateway_ip"])
     if "gateway_ip" in changes:
-        _check_gateway(gateway, span)
+        _check_gateway(gateway, cidr)
         used = row["gateway_ip"] and allocations.find(
             c, {"subnet_id": row["id"], "key": addresses.key_of(row["gateway_ip"])}
         )
@@ -195,7 +198,7 @@ def _change_subnet(c: Connection, caller: Caller, row: Row, changes: Row) -> Non
     if changes.get("allocation_pools", row) is None:
         raise errors.InvalidInput(reason="'allocation_pools': a list is needed")
     if "gateway_ip" in changes or "allocation_pools" in changes:
-        addresses.check_pools(span, changes.get("allocation_pools") or row["allocation_pools"], gateway)
+        addresses.check_pools(cidr, changes.get("allocation_pools") or row["allocation_pools"], gateway)
         changes["next_key"] = None
 
 

@@ -1,4 +1,4 @@
-"""Finds the ports that were plugged lately, whose events compute may have missed while the service was down."""
+"""Lookup of recently plugged ports, whose events compute may have missed while the service was down."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ _PLUGGED = (
 
 
 def recently_plugged(database: Database) -> list[Event]:
-    """Return an event `network-vif-plugged` for each: servers that are being built wait for them."""
+    """Return a `network-vif-plugged` event for each recently plugged port, to resend after a restart.
+
+    Servers that are being built may still be waiting for them.
+    """
     with database.read() as c:
-        found = [dict(row) for row in c.execute(_PLUGGED, {"since": clock.after(-_RECENT)}).mappings()]
-    return [event("network-vif-plugged", port) for port in found if serves_server(port)]
+        ports = [dict(row) for row in c.execute(_PLUGGED, {"since": clock.after(-_RECENT)}).mappings()]
+    return [event("network-vif-plugged", port) for port in ports if serves_server(port)]

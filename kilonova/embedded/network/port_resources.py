@@ -1,6 +1,6 @@
-"""Resources that ports demand of the hosts of their servers, because a QoS policy guarantees them.
+"""The `resource_request` of ports: the Placement resources needed for a QoS policy's guarantees.
 
-A port shows them as `resource_request`, from which the scheduler asks Placement. `host_bandwidth` offers them there.
+The scheduler includes them in its Placement query; `host_bandwidth` reports the matching inventories.
 """
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ _PHYSICAL = sa.select(NETWORKS.c.id, NETWORKS.c.physical_network).where(
 
 
 def network_trait(physical_network: str | None) -> str:
-    """Return the trait of providers that are connected to a physical network; None for those that carry tunnels."""
+    """Return the Placement trait for a physical network, or for tunnelled networks if it is None."""
     if physical_network is None:
         return "CUSTOM_NETWORK_TUNNEL_PROVIDER"
     return "CUSTOM_PHYSNET_" + re.sub(r"[^A-Z0-9_]", "_", physical_network.upper())
 
 
 def vnic_trait(vnic_type: str) -> str:
-    """Return the trait of providers that serve ports of this type."""
+    """Return the Placement trait of providers that support this vNIC type."""
     return "CUSTOM_VNIC_TYPE_" + vnic_type.upper().replace("-", "_")
 
 
@@ -56,19 +56,19 @@ def derive(c: Connection, ports: Sequence[Row]) -> None:
 
 
 def _policy_of(port: Row) -> str | None:
-    """Return the policy that holds for a port: its own, or its network's."""
+    """Return the id of a port's effective QoS policy: its own, or else its network's."""
     policy: str | None = port["qos_policy_id"] or port["qos_network_policy_id"]
     return policy
 
 
 def _request(port: Row, physical_network: str | None, rules: Sequence[Row]) -> Row | None:
-    """Return the request groups of a port, or None."""
+    """Return a port's `resource_request`, or None if its QoS rules guarantee nothing."""
     vnic = vnic_trait(port["binding_vnic_type"])
     required = {MINIMUM_BANDWIDTH: [network_trait(physical_network), vnic], MINIMUM_PACKET_RATE: [vnic]}
     groups = []
     for kind, traits in required.items():
-        wanted = [rule for rule in rules if rule["type"] == kind and rule["rate"]]
-        resources = {CLASSES[kind][rule["direction"]]: rule["rate"] for rule in wanted}
+        matching = [rule for rule in rules if rule["type"] == kind and rule["rate"]]
+        resources = {CLASSES[kind][rule["direction"]]: rule["rate"] for rule in matching}
         if resources:
             groups.append({"id": ids.derived_uuid(port["id"], kind), "required": traits, "resources": resources})
     return {"request_groups": groups, "same_subtree": [group["id"] for group in groups]} if groups else None

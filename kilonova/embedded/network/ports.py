@@ -48,7 +48,7 @@ _UNDELETABLE = (ROUTER_INTERFACE, ROUTER_GATEWAY, FLOATING)
 _OF_SERVERS = ("compute:", "baremetal:", "manila:")
 _OF_NETWORK_OWNERS = ("mac_address", "fixed_ips", "allowed_address_pairs", "port_security_enabled")
 _MOST_PARTS = 50
-"""A list of ports is searched for at most so many parts of addresses."""
+"""Maximum number of `ip_address_substr` filters in a port list request."""
 _MAC_PREFIX = "fa:16:3e"
 _VIF_DETAILS = {"port_filter": True, "connectivity": "l2", "bridge_name": "br-int", "datapath_type": "system",
                 "ovs_hybrid_plug": False, "bound_drivers": {"0": "kilonova"}}  # fmt: skip
@@ -60,7 +60,7 @@ VNIC_TYPES = ("normal", "direct", "macvtap", "baremetal", "direct-physical", "vi
 
 
 def bridge_name(network_id: str) -> str:
-    """Return the Linux bridge of a network, in a cloud with real guests."""
+    """Return the name of a network's Linux bridge, in a cloud with real guests."""
     return f"brq{network_id[:11]}"
 
 
@@ -73,7 +73,7 @@ def can_bind(vnic_type: str) -> bool:
 
 
 def vif(api: NetworkContext, port: Row) -> Row:
-    """How any host plugs the port in: `vif_type` and `vif_details`."""
+    """Return the `vif_type` and `vif_details` of a bound port, which are the same on every host."""
     if not can_bind(port["binding_vnic_type"]):
         return _FAILED
     if not api.wired:
@@ -86,12 +86,12 @@ def vif(api: NetworkContext, port: Row) -> Row:
 
 
 def event(name: str, port: Row, server: str | None = None) -> Event:
-    """Return an external event about a port, for the server that has it."""
+    """Build a server external event about a port, addressed to `server` or else to the port's device."""
     return {"name": name, "server_uuid": server or port["device_id"], "tag": port["id"], "status": "completed"}
 
 
 def serves_server(port: Row) -> bool:
-    """Return whether compute gets events about the port: it belongs to a server."""
+    """Return whether the port belongs to a server, so that compute must get events about it."""
     return (
         bool(port["device_id"])
         and not port["device_owner"].startswith(NETWORK_OWNED)
@@ -119,16 +119,23 @@ def _moved(old: Row, new: Row) -> bool:
 
 
 def _begins_to_migrate(old: Row, new: Row) -> bool:
-    """Return whether the port is announced on a second host, where it works as soon as it does on the first one."""
+    """Return whether the update sets a new `migrating_to` host in the port's binding profile.
+
+    A port that works on its current host works on that host immediately.
+    """
     return new["binding_profile"].get("migrating_to") not in (None, old["binding_profile"].get("migrating_to"))
 
 
 def _add_events(caller: Caller, old: Row, new: Row) -> None:
-    """Add the events for a change from `old` to `new`."""
-    was, now = serves_server(old) and plugged(old), serves_server(new) and plugged(new)
-    if now and (not was or _moved(old, new) or _begins_to_migrate(old, new)) and new["status"] == "ACTIVE":
+    """Queue the vif-plugged or vif-unplugged event for a port that changes from `old` to `new`."""
+    was_plugged, is_now_plugged = serves_server(old) and plugged(old), serves_server(new) and plugged(new)
+    if (
+        is_now_plugged
+        and (not was_plugged or _moved(old, new) or _begins_to_migrate(old, new))
+        and new["status"] == "ACTIVE"
+    ):
         caller.events.append(event("network-vif-plugged", new))
-    elif was and not now:
+    elif was_plugged and not is_now_plugged:
         caller.events.append(event("network-vif-unplugged", new, old["device_id"]))
 
 
@@ -136,14 +143,14 @@ def _add_events(caller: Caller, old: Row, new: Row) -> None:
 
 
 def _create(c: Connection, caller: Caller, row: Row) -> None:
-    network = fetch(c, caller, NETWORK, row["network_id"], lock=True)  # its QoS policy stays until the port is there
-    mine = caller.manages_all(PORT) or network["project_id"] == caller.project_id
-    if not (mine or network["shared"]):
+    network = fetch(c, caller, NETWORK, row["network_id"], lock=True)  # locked: its QoS policy must not change now
+    owns_network = caller.manages_all(PORT) or network["project_id"] == caller.project_id
+    if not (owns_network or network["shared"]):
         raise errors.PolicyNotAuthorized(action=f"making a port on external network {network['id']}")
     _check_owner(caller, row)
-    if not mine:
+    if not owns_network:
         _check_new_addresses(row)
-    _settle_security(c, caller, network, row, mine)
+    _settle_security(c, caller, network, row, owns_network)
     qos.check_usable(c, caller, row)
     add(c, network, row, has_wire=not caller.api.wired)
     if serves_server(row) and row["status"] == "ACTIVE":
@@ -151,9 +158,10 @@ def _create(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def add(c: Connection, network: Row, row: Row, versions: tuple[int, ...] = (4, 6), *, has_wire: bool = True) -> None:
-    """Store a port with its addresses and groups. Chooses MAC and addresses (of these IP versions) that are None.
+    """Insert a port with its IP allocations and security groups, choosing its MAC and IPs if they are None.
 
-    Raises MacAddressInUse and what `addresses.choose` raises; Duplicate when another request was faster.
+    versions: the IP versions for which to choose addresses. Raises MacAddressInUse, any error of `addresses.choose`, or
+    Duplicate if a concurrent request took an address.
     """
     if row["mac_address"] is None:
         tail = ids.new_hex()[:6]
@@ -169,8 +177,8 @@ def add(c: Connection, network: Row, row: Row, versions: tuple[int, ...] = (4, 6
 
 
 def internal(network: Row, owner: str, device: str, project: str, **values: Any) -> Row:
-    """Return the row of a port that the network service makes for itself."""
-    given = {
+    """Build the row of a port that the network service owns, such as a router interface or a floating IP."""
+    defaults = {
         "project_id": project,
         "network_id": network["id"],
         "device_owner": owner,
@@ -178,7 +186,7 @@ def internal(network: Row, owner: str, device: str, project: str, **values: Any)
         "security_groups": [],
         "port_security_enabled": False,
     }
-    return new_row(PORT, given | values)
+    return new_row(PORT, defaults | values)
 
 
 def _check_owner(caller: Caller, row: Row) -> None:
@@ -187,7 +195,7 @@ def _check_owner(caller: Caller, row: Row) -> None:
 
 
 def _check_new_addresses(row: Row) -> None:
-    """Refuse chosen addresses for a port on another project's network: they could take the traffic of others."""
+    """Reject explicit addresses for a new port on another project's network; they could hijack traffic."""
     chosen = [name for name in ("mac_address", "allowed_address_pairs") if row[name]]
     if any("ip_address" in fixed for fixed in row["fixed_ips"] or ()):
         chosen.append("fixed_ips")
@@ -195,7 +203,10 @@ def _check_new_addresses(row: Row) -> None:
 
 
 def _check_changed_addresses(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
-    """The same for an update. On the project's own network, only managers may change the MAC."""
+    """Reject address changes to a port on another project's network.
+
+    On the project's own network, only managers may change the MAC address.
+    """
     if caller.manages_all(PORT):
         return
     network = networks.get(c, row["network_id"])
@@ -210,12 +221,12 @@ def _refuse_on_others_network(attributes: list[str]) -> None:
         raise errors.PolicyNotAuthorized(action=f"setting {', '.join(attributes)} of a port on another's network")
 
 
-def _settle_security(c: Connection, caller: Caller, network: Row, row: Row, mine: bool) -> None:
-    given = row["port_security_enabled"]
-    if given is None:
-        own = row["device_owner"].startswith(NETWORK_OWNED)
-        row["port_security_enabled"] = network["port_security_enabled"] and not own
-    elif given != network["port_security_enabled"] and not mine:
+def _settle_security(c: Connection, caller: Caller, network: Row, row: Row, owns_network: bool) -> None:
+    requested = row["port_security_enabled"]
+    if requested is None:
+        service_owned = row["device_owner"].startswith(NETWORK_OWNED)
+        row["port_security_enabled"] = network["port_security_enabled"] and not service_owned
+    elif requested != network["port_security_enabled"] and not owns_network:
         raise errors.PolicyNotAuthorized(action="setting 'port_security_enabled' of a port on another's network")
     if row["port_security_enabled"]:
         row["security_groups"] = groups.of_port(c, caller, row["project_id"], row["security_groups"])
@@ -233,8 +244,8 @@ def _check_insecure(row: Row, given: Row) -> None:
         raise errors.AddressPairAndPortSecurityRequired
 
 
-def _join_groups(c: Connection, port_id: str, wanted: list[str]) -> None:
-    for group in wanted:
+def _join_groups(c: Connection, port_id: str, group_ids: list[str]) -> None:
+    for group in group_ids:
         port_groups.insert(c, {"port_id": port_id, "group_id": group})
 
 
@@ -268,7 +279,7 @@ def _change(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
 
 
 def follow_binding(caller: Caller, row: Row, changes: Row) -> None:
-    """Add the status that follows from the changes to them, and the events about it to the caller's."""
+    """Add the port's resulting status to `changes`, and queue the matching plug or unplug event."""
     new = row | changes
     has_wire = not caller.api.wired or (row["status"] == "ACTIVE" and not _moved(row, new))
     changes["status"] = new["status"] = _status(new, has_wire)
@@ -296,11 +307,11 @@ def _change_policy(c: Connection, caller: Caller, row: Row, changes: Row) -> Non
 def _change_addresses(c: Connection, row: Row, changes: Row) -> None:
     old = row["fixed_ips"]
     new = addresses.choose(c, row["network_id"], row["mac_address"], changes["fixed_ips"], old)
-    gone = [fixed for fixed in old if fixed not in new]
-    held = {fixed["ip_address"] for fixed in gone}
+    removed = [fixed for fixed in old if fixed not in new]
+    held = {fixed["ip_address"] for fixed in removed}
     if any(fip["fixed_ip_address"] in held for fip in floating_ips.find(c, {"port_id": row["id"]})):
         raise errors.FloatingIPPortAlreadyAssociated(ip=", ".join(sorted(held)), port=row["id"])
-    addresses.release(c, row["id"], gone)
+    addresses.release(c, row["id"], removed)
     addresses.assign(c, row["id"], [fixed for fixed in new if fixed not in old])
     changes["fixed_ips"] = new
 
@@ -316,7 +327,7 @@ def _delete(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def remove(c: Connection, row: Row) -> None:
-    """Delete a port with its addresses; a floating IP on it becomes free."""
+    """Delete a port with its IP allocations, and disassociate its floating IPs."""
     floating_ips.update(c, {"port_id": row["id"]}, FREE)
     ports.remove(c, row)
 
@@ -332,7 +343,7 @@ def _of_binding(key: str) -> Getter:
 
 
 def _by_address(values: Sequence[str]) -> Conditions:
-    """`fixed_ips=ip_address=10.0.0.3`, `fixed_ips=subnet_id=…`, `fixed_ips=ip_address_substr=10.0`."""
+    """Parse the `fixed_ips` list filter: `ip_address=10.0.0.3`, `subnet_id=…` or `ip_address_substr=10.0`."""
     by: dict[str, list[str]] = {}
     for value in values:
         name, _, text = value.partition("=")
@@ -342,25 +353,28 @@ def _by_address(values: Sequence[str]) -> Conditions:
     texts = by.pop("ip_address_substr", [])
     if len(texts) > _MOST_PARTS:
         raise errors.HTTPBadRequest(f"fixed_ips takes at most {_MOST_PARTS} ip_address_substr.")
-    parts = {f"part_{place}": _like(text) for place, text in enumerate(texts)}
+    parts = {f"part_{index}": _like(text) for index, text in enumerate(texts)}
     return condition("ids", _with_address(tuple(by), len(parts)), **by, **parts)
 
 
 @lru_cache(64)
 def _with_address(columns: tuple[str, ...], parts: int) -> sa.Select[Any]:
-    """Selects the ports with an address for which the columns have one of the values, and one of the parts is in it."""
-    of = ALLOCATIONS.c
+    """Build a SELECT of the ports with an IP allocation that matches all `columns` and any substring.
+
+    parts: the number of substring parameters.
+    """
+    allocation = ALLOCATIONS.c
     tests: list[sa.ColumnElement[bool]] = [
-        of[name].in_(sa.bindparam(name, type_=sa.String, expanding=True)) for name in columns
+        allocation[name].in_(sa.bindparam(name, type_=sa.String, expanding=True)) for name in columns
     ]
     if parts:
-        patterns = (sa.bindparam(f"part_{place}", type_=sa.String) for place in range(parts))
-        tests.append(sa.or_(*(of.ip_address.like(pattern, escape="/") for pattern in patterns)))
-    return sa.select(of.port_id).where(*tests)
+        patterns = (sa.bindparam(f"part_{index}", type_=sa.String) for index in range(parts))
+        tests.append(sa.or_(*(allocation.ip_address.like(pattern, escape="/") for pattern in patterns)))
+    return sa.select(allocation.port_id).where(*tests)
 
 
 def _like(part: str) -> str:
-    """Return the pattern for texts with this part."""
+    """Return an escaped SQL LIKE pattern that matches any text containing `part`."""
     return "%" + re.sub("[/%_]", r"/\g<0>", part) + "%"
 
 

@@ -1,7 +1,7 @@
-"""QoS policies and their rules. Networks, ports and floating IPs name the policy that holds for their traffic.
+"""QoS policies and their rules, which apply to networks, ports and floating IPs.
 
-Simulated guests have no traffic, so limits and DSCP marks change nothing for them. Guarantees do: a port demands them
-of the host of its server (`port_resources`).
+Simulated guests have no traffic, so limits and DSCP marks have no effect on them. Guarantees do: they become the port's
+resource request for scheduling (`port_resources`).
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ DSCP_MARKING: Final = "dscp_marking"
 MINIMUM_BANDWIDTH: Final = "minimum_bandwidth"
 MINIMUM_PACKET_RATE: Final = "minimum_packet_rate"
 GUARANTEES: Final = (MINIMUM_BANDWIDTH, MINIMUM_PACKET_RATE)
-"""Types of rules that need something of the host."""
+"""The rule types that reserve resources on the host."""
 
 _POLICIES = sa.bindparam("policies", type_=sa.String, expanding=True)
 _RULES_OF = (
@@ -57,45 +57,45 @@ _BOUND_PORTS_OF = {
 
 
 def _nothing(*_: Any) -> None:
-    """Neutron has no quota for QoS policies and rules."""
+    """Do nothing; replaces the quota and ownership checks that do not apply to QoS policies or rules."""
 
 
 # -- policies ----------------------------------------------------------------------------------------------------
 
 
 def check_usable(c: Connection, caller: Caller, row: Row) -> None:
-    """Raises QosPolicyNotFound when a row names a policy that the caller does not see."""
+    """Raise QosPolicyNotFound if the row refers to a QoS policy that the caller cannot see."""
     if row.get("qos_policy_id") is not None:
         fetch(c, caller, QOS_POLICY, row["qos_policy_id"])
 
 
 def default_of(c: Connection, project: str) -> str | None:
-    """Return the id of the project's default policy, which its new networks get."""
-    found = qos_policies.find(c, {"project_id": project, "is_default": True})
-    return found[0]["id"] if found else None
+    """Return the id of the project's default QoS policy, which new networks get, or None."""
+    policies = qos_policies.find(c, {"project_id": project, "is_default": True})
+    return policies[0]["id"] if policies else None
 
 
-def check_unreserved(c: Connection, **of: str) -> None:
-    """Raises QosGuaranteeReserved while a server holds on its host what a policy guarantees to one of its ports.
+def check_unreserved(c: Connection, **selector: str) -> None:
+    """Raise QosGuaranteeReserved if an affected port has a Placement allocation for its QoS guarantee.
 
-    of: the port, or a network or policy for the ports whose guarantee comes from it.
+    Pass one keyword: `port` for a single port, or `network` or `policy` for the ports that get their guarantee from it.
     """
-    (kind,) = of
-    for port in c.execute(_BOUND_PORTS_OF[kind], of).mappings():
+    (kind,) = selector
+    for port in c.execute(_BOUND_PORTS_OF[kind], selector).mappings():
         if "allocation" in port["binding_profile"]:
             raise errors.QosGuaranteeReserved(port=port["id"], server=port["device_id"])
 
 
 def rules_of(c: Connection, policies: Sequence[str]) -> dict[str, list[Row]]:
-    """Return the rules of each policy."""
-    of: dict[str, list[Row]] = {policy: [] for policy in policies}
-    for rule in c.execute(_RULES_OF, {"policies": list(of)}).mappings() if of else ():
-        of[rule["qos_policy_id"]].append(dict(rule))
-    return of
+    """Return the QoS rules of the given policies, by policy id."""
+    by_policy: dict[str, list[Row]] = {policy: [] for policy in policies}
+    for rule in c.execute(_RULES_OF, {"policies": list(by_policy)}).mappings() if by_policy else ():
+        by_policy[rule["qos_policy_id"]].append(dict(rule))
+    return by_policy
 
 
 def _only_managers(caller: Caller, resource: Resource, row: Row) -> None:
-    """Raises PolicyNotAuthorized unless the caller manages the project of a QoS policy, or all projects."""
+    """Raise PolicyNotAuthorized unless the caller is a manager of the policy's project or an administrator."""
     if caller.roles.isdisjoint(POLICY.rules[MANAGERS]):
         raise errors.PolicyNotAuthorized(action="changing QoS policies and their rules")
     only_owners(caller, resource, row)
@@ -119,7 +119,10 @@ def _change(c: Connection, caller: Caller, row: Row, changed: Row) -> None:
 
 
 def _settle_default(c: Connection, row: Row, changed: Row) -> None:
-    """Store "no default" as null. Raises QoSPolicyDefaultAlreadyExists when the project has another default policy."""
+    """Normalize a false `is_default` to null.
+
+    Raises QoSPolicyDefaultAlreadyExists if the project has another default policy.
+    """
     changed["is_default"] = changed["is_default"] or None
     if changed["is_default"] and default_of(c, row["project_id"]) not in (None, row["id"]):
         raise errors.QoSPolicyDefaultAlreadyExists(project=row["project_id"])
@@ -134,13 +137,13 @@ def _delete(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def _derive(c: Connection, rows: list[Row]) -> None:
-    of = rules_of(c, [row["id"] for row in rows])
+    by_policy = rules_of(c, [row["id"] for row in rows])
     for row in rows:
-        row["rules"] = of[row["id"]]
+        row["rules"] = by_policy[row["id"]]
 
 
 def _by_default(values: Sequence[str]) -> Conditions:
-    """`is_default=True`; anything else asks for the other policies."""
+    """Parse the `is_default` list filter; a false value selects the non-default policies."""
     return columns_are({"is_default": FLAG.read(values[-1]) or None})
 
 
@@ -195,9 +198,9 @@ def _delete_rule(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def _check_rule(c: Connection, caller: Caller, rule: Row) -> None:
-    """Raises what speaks against a new or changed rule.
+    """Validate a new or changed QoS rule against the other rules of its policy.
 
-    QosPolicyNotFound, QosGuaranteeReserved, QoSRulesConflict, QoSRuleParameterConflict.
+    Raises QosPolicyNotFound, QosGuaranteeReserved, QoSRulesConflict or QoSRuleParameterConflict.
     """
     policy = fetch(c, caller, QOS_POLICY, rule["qos_policy_id"], lock=True)["id"]
     if rule["type"] in GUARANTEES:
@@ -210,9 +213,9 @@ def _check_rule(c: Connection, caller: Caller, rule: Row) -> None:
         if other["type"] == rule["type"] and "any" in directions:
             raise errors.QoSRuleParameterConflict(reason="count packets in any direction and in one", policy=policy)
     rates = {other["type"]: other["rate"] for other in (*others, rule) if other["direction"] == rule["direction"]}
-    least, most = rates.get(MINIMUM_BANDWIDTH), rates.get(BANDWIDTH_LIMIT)
-    if least is not None and most is not None and most < least:
-        reason = f"guarantee {least} kbit/s and limit the same direction to {most} kbit/s"
+    minimum, limit = rates.get(MINIMUM_BANDWIDTH), rates.get(BANDWIDTH_LIMIT)
+    if minimum is not None and limit is not None and limit < minimum:
+        reason = f"guarantee {minimum} kbit/s and limit the same direction to {limit} kbit/s"
         raise errors.QoSRuleParameterConflict(reason=reason, policy=policy)
 
 
@@ -221,7 +224,7 @@ def _direction(*directions: str) -> Attribute:
 
 
 def _rule(kind: str, *attributes: Attribute) -> Resource:
-    """Return the rules of a type: resources below their policy."""
+    """Define the API resource for one type of QoS rule, nested under its policy."""
     return Resource(
         f"{kind}_rule", f"{kind}_rules", qos_rules, errors.QosRuleNotFound, _OF_POLICIES,
         (Attribute("id"), *attributes),
@@ -257,26 +260,31 @@ RULES: Final[dict[str, Resource]] = {
 
 
 def _target(req: Request, resource: Resource, *, change: bool) -> Row:
-    """Return the values that are the same for all rules of the request's path; the rule of the path must have them.
+    """Check access to the QoS policy and rule in the URL path, and return the policy id and rule type.
 
-    Raises QosPolicyNotFound, QosRuleNotFound, and PolicyNotAuthorized for a change of another's policy.
+    Raises QosPolicyNotFound, QosRuleNotFound, or, with `change`, PolicyNotAuthorized if the caller may not change the
+    policy.
     """
     caller, kind = caller_of(req), resource.name.removesuffix("_rule")
     with req.api.database.read() as c:
         policy = fetch(c, caller, QOS_POLICY, req.path["policy"])
         if change:
             _only_managers(caller, QOS_POLICY, policy)
-        of = {"qos_policy_id": policy["id"], "type": kind}
-        if "id" in req.path and not qos_rules.find(c, of | {"id": req.path["id"]}):
+        scope = {"qos_policy_id": policy["id"], "type": kind}
+        if "id" in req.path and not qos_rules.find(c, scope | {"id": req.path["id"]}):
             raise errors.QosRuleNotFound(id=req.path["id"])
-    return of
+    return scope
 
 
 def _list_rules(resource: Resource, req: Request) -> Row:
-    of = _target(req, resource, change=False)
+    scope = _target(req, resource, change=False)
     with req.api.database.read() as c:
-        found = [rule for rule in rules_of(c, [of["qos_policy_id"]])[of["qos_policy_id"]] if rule["type"] == of["type"]]
-    return {resource.plural: resource.view.many(found, req)}
+        rules = [
+            rule
+            for rule in rules_of(c, [scope["qos_policy_id"]])[scope["qos_policy_id"]]
+            if rule["type"] == scope["type"]
+        ]
+    return {resource.plural: resource.view.many(rules, req)}
 
 
 def _show_rule(resource: Resource, req: Request) -> Row:
@@ -285,8 +293,8 @@ def _show_rule(resource: Resource, req: Request) -> Row:
 
 
 def _create_rule(resource: Resource, req: Request) -> Row:
-    of = _target(req, resource, change=True)
-    (row,) = changes.create(caller_of(req), resource, [req.body[resource.name]], of)
+    scope = _target(req, resource, change=True)
+    (row,) = changes.create(caller_of(req), resource, [req.body[resource.name]], scope)
     return handlers.shown(req, resource, row)
 
 
@@ -303,13 +311,13 @@ def _remove_rule(resource: Resource, req: Request) -> None:
 
 def _ops_of(resource: Resource) -> tuple[Op, ...]:
     path = f"/v2.0/qos/policies/{{policy}}/{resource.plural}"
-    one, body = path + "/{id}", Obj(Field(resource.name, Any_, required=True), open=True)
+    item_path, body = path + "/{id}", Obj(Field(resource.name, Any_, required=True), open=True)
     return (
         Op("GET", path, partial(_list_rules, resource), query=_QUERY),
         Op("POST", path, partial(_create_rule, resource), body=body, ok=201, errors=(409,)),
-        Op("GET", one, partial(_show_rule, resource), query=_QUERY),
-        Op("PUT", one, partial(_update_rule, resource), body=body, errors=(409,)),
-        Op("DELETE", one, partial(_remove_rule, resource), ok=204, errors=(409,)),
+        Op("GET", item_path, partial(_show_rule, resource), query=_QUERY),
+        Op("PUT", item_path, partial(_update_rule, resource), body=body, errors=(409,)),
+        Op("DELETE", item_path, partial(_remove_rule, resource), ok=204, errors=(409,)),
     )
 
 
@@ -329,7 +337,7 @@ def _show_type(req: Request) -> Row:
 
 
 def _parameter(attribute: Attribute) -> Row:
-    """Return the values that an attribute of a rule can have, as Neutron describes them."""
+    """Describe the allowed values of a QoS rule attribute in Neutron's `supported_parameters` format."""
     assert attribute.type is not None
     schema = attribute.type.schema(None)
     if "enum" in schema:
@@ -346,4 +354,4 @@ OPS: Final[tuple[Op, ...]] = (
     Op("GET", "/v2.0/qos/rule-types/{type}", _show_type, query=_QUERY),
     *(op for resource in RULES.values() for op in _ops_of(resource)),
 )
-"""The operations on rules. Those on policies are the same as for every resource."""
+"""The API operations for QoS rules. Policies use the generic operations of all resources."""

@@ -18,7 +18,7 @@ DEFAULTS: dict[str, int] = {
     "network": 100, "subnet": 100, "port": 500, "router": 10, "floatingip": 50, "security_group": 10,
     "security_group_rule": 100, "router_route": 30, "rbac_policy": 10, "subnetpool": UNLIMITED,
 }  # fmt: skip
-"""Neutron's limits of a project that has none of its own. `router_route` is for each router.
+"""Neutron's default quota limits. `router_route` applies per router.
 
 This service has no subnet pools, but Terraform sets their limit together with the others.
 """
@@ -27,9 +27,10 @@ _BODY = Body(Obj(*(Field(name, Int(UNLIMITED, 2**31 - 1)) for name in DEFAULTS))
 
 
 def check(c: Connection, resource: Resource, row: Row) -> None:
-    """Raises OverQuota when the project may not have one more; until the transaction ends, no other request may count.
+    """Lock the project's quota and raise OverQuota if it does not allow one more resource of this type.
 
-    Raises Duplicate when another request was the first of the project.
+    The lock is held until the transaction ends. Raises Duplicate if a concurrent request created the project's quota
+    row first.
     """
     project, name = row["project_id"], resource.name
     limit = LIMITS.claim(c, project)[name]
@@ -38,7 +39,7 @@ def check(c: Connection, resource: Resource, row: Row) -> None:
 
 
 def check_number(c: Connection, project: str, name: str, number: int) -> None:
-    """Raises OverQuota when a resource of the project has more parts than this quota allows for one."""
+    """Raise OverQuota if `number` exceeds a per-resource limit, such as the routes of one router."""
     limit = LIMITS.of(c, project)[name]
     if limit != UNLIMITED and number > limit:
         raise errors.OverQuota(resource=name, limit=limit)
@@ -55,20 +56,20 @@ def _may_change(caller: Caller) -> None:
 
 
 def shown(caller: Caller, project: str) -> dict[str, int]:
-    """Return the limits of a project. Raises PolicyNotAuthorized."""
+    """Return a project's quota limits. Raises PolicyNotAuthorized if the caller may not see them."""
     _may_see(caller, project)
     with caller.api.database.read() as c:
         return LIMITS.of(c, project)
 
 
 def defaults(caller: Caller, project: str) -> dict[str, int]:
-    """Return the limits of a project that has none of its own. Raises PolicyNotAuthorized."""
+    """Return the default quota limits. Raises PolicyNotAuthorized if the caller may not see the project."""
     _may_see(caller, project)
     return DEFAULTS
 
 
 def details(caller: Caller, project: str) -> dict[str, dict[str, int]]:
-    """Limit and use of each kind of resource. Raises PolicyNotAuthorized."""
+    """Return a project's limit and usage for each resource type. Raises PolicyNotAuthorized."""
     limits = shown(caller, project)
     with caller.api.database.read() as c:
         used = USAGE.of(c, project)
@@ -76,7 +77,7 @@ def details(caller: Caller, project: str) -> dict[str, dict[str, int]]:
 
 
 def listed(caller: Caller) -> list[Row]:
-    """Return the limits of every project that has its own. Raises PolicyNotAuthorized."""
+    """Return the quotas of all projects with custom limits. Raises PolicyNotAuthorized for non-admins."""
     _may_change(caller)
     with caller.api.database.read() as c:
         rows = [row for row in quotas.find(c) if row["limits"]]
@@ -86,20 +87,23 @@ def listed(caller: Caller) -> list[Row]:
 
 
 def change(caller: Caller, project: str, body: Any) -> dict[str, int]:
-    """Set limits (-1 is unlimited); answers all of the project's. Raises HTTPBadRequest, PolicyNotAuthorized."""
+    """Set a project's quota limits (-1 is unlimited) and return all of its limits.
+
+    Raises HTTPBadRequest, InvalidInput or PolicyNotAuthorized.
+    """
     _may_change(caller)
-    given = {name: value for name, value in body.items() if name not in _NOT_LIMITS}
-    for name in given:
+    requested = {name: value for name, value in body.items() if name not in _NOT_LIMITS}
+    for name in requested:
         if name not in DEFAULTS:
             raise errors.HTTPBadRequest(f"Unrecognized attribute(s) '{name}'.")
     try:
-        limits = _BODY.read(given)
+        limits = _BODY.read(requested)
     except BodyInvalid as error:
         raise errors.InvalidInput(error.text) from error
     return transact(caller.api.database, lambda c: LIMITS.change(c, project, limits))
 
 
 def reset(caller: Caller, project: str) -> None:
-    """Back to the defaults. Raises PolicyNotAuthorized."""
+    """Reset a project's quota limits to the defaults. Raises PolicyNotAuthorized for non-admins."""
     _may_change(caller)
     transact(caller.api.database, lambda c: quotas.delete(c, project))

@@ -1,4 +1,4 @@
-"""RBAC policies, which share a security group with one project or with all. Other resources cannot be shared so."""
+"""RBAC policies, which share a security group with one or all projects; no other type is supported."""
 
 from __future__ import annotations
 
@@ -39,10 +39,10 @@ def _check_target(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def _check_unused(c: Connection, row: Row) -> None:
-    """Raises RbacPolicyInUse if a project has ports in the group, and no other right to it."""
+    """Raise RbacPolicyInUse if a project's ports use the security group only by virtue of this policy."""
     group = groups.get(c, row["object_id"], lock=True) or {}
     others = rbac_policies.find(c, {"object_id": row["object_id"]})
-    allowed = {group.get("project_id"), *(one["target_project"] for one in others if one["id"] != row["id"])}
+    allowed = {group.get("project_id"), *(policy["target_project"] for policy in others if policy["id"] != row["id"])}
     losing = set(c.execute(_USERS, {"group": row["object_id"]}).scalars()) - allowed
     if EVERYBODY not in allowed and any(row["target_project"] in (project, EVERYBODY) for project in losing):
         raise errors.RbacPolicyInUse(id=row["object_id"])

@@ -23,29 +23,31 @@ from kilonova.sql.connection import Connection
 
 
 def _create(c: Connection, caller: Caller, row: Row) -> None:
-    wanted = row["external_gateway_info"]
-    _check_gateway(caller, wanted)
-    row |= _connect(c, caller, row, wanted) if wanted else {"external_gateway_info": None, "gateway_port_id": None}
+    requested = row["external_gateway_info"]
+    _check_gateway(caller, requested)
+    row |= (
+        _connect(c, caller, row, requested) if requested else {"external_gateway_info": None, "gateway_port_id": None}
+    )
     ROUTER.insert(c, row)
 
 
-def _check_gateway(caller: Caller, wanted: Row | None) -> None:
-    """Raises PolicyNotAuthorized unless an administrator sets the gateway's SNAT or addresses."""
-    chosen = [name for name in ("enable_snat", "external_fixed_ips") if name in (wanted or {})]
+def _check_gateway(caller: Caller, requested: Row | None) -> None:
+    """Raise PolicyNotAuthorized if a non-administrator sets the gateway's SNAT flag or fixed IPs."""
+    chosen = [name for name in ("enable_snat", "external_fixed_ips") if name in (requested or {})]
     if chosen and not caller.privileged:
         raise errors.PolicyNotAuthorized(action=f"setting {', '.join(chosen)} of a router's gateway")
 
 
-def _connect(c: Connection, caller: Caller, row: Row, wanted: Row) -> Row:
-    network = fetch(c, caller, NETWORK, wanted["network_id"])
+def _connect(c: Connection, caller: Caller, row: Row, requested: Row) -> Row:
+    network = fetch(c, caller, NETWORK, requested["network_id"])
     if not network["external"]:
         raise errors.HTTPBadRequest(f"Network {network['id']} is not an external network.")
-    fixed = wanted.get("external_fixed_ips") or None
+    fixed = requested.get("external_fixed_ips") or None
     port = port_rules.internal(network, ROUTER_GATEWAY, row["id"], "", fixed_ips=fixed)
     port_rules.add(c, network, port)
     info = {
         "network_id": network["id"],
-        "enable_snat": wanted.get("enable_snat", True),
+        "enable_snat": requested.get("enable_snat", True),
         "external_fixed_ips": port["fixed_ips"],
     }
     return {"external_gateway_info": info, "gateway_port_id": port["id"]}
@@ -66,20 +68,31 @@ def _change(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
         _check_routes(c, row, changes["routes"])
     if "external_gateway_info" not in changes:
         return
-    wanted, now = changes["external_gateway_info"] or None, row["external_gateway_info"]
-    _check_gateway(caller, wanted)
-    if wanted and now and wanted["network_id"] == now["network_id"] and not wanted.get("external_fixed_ips"):
-        changes["external_gateway_info"] = now | {"enable_snat": wanted.get("enable_snat", now["enable_snat"])}
+    requested, current = changes["external_gateway_info"] or None, row["external_gateway_info"]
+    _check_gateway(caller, requested)
+    if (
+        requested
+        and current
+        and requested["network_id"] == current["network_id"]
+        and not requested.get("external_fixed_ips")
+    ):
+        changes["external_gateway_info"] = current | {
+            "enable_snat": requested.get("enable_snat", current["enable_snat"])
+        }
         return
     _disconnect(c, row)
-    changes |= _connect(c, caller, row, wanted) if wanted else {"external_gateway_info": None, "gateway_port_id": None}
+    changes |= (
+        _connect(c, caller, row, requested) if requested else {"external_gateway_info": None, "gateway_port_id": None}
+    )
 
 
 def _check_routes(c: Connection, row: Row, routes: list[dict[str, str]]) -> None:
-    around = [fixed["subnet_id"] for port in ports.find(c, {"device_id": row["id"]}) for fixed in port["fixed_ips"]]
-    spans = [ipaddress.ip_network(subnet["cidr"]) for subnet in subnets.find(c, {"id": around})] if around else []
+    subnet_ids = [fixed["subnet_id"] for port in ports.find(c, {"device_id": row["id"]}) for fixed in port["fixed_ips"]]
+    cidrs = (
+        [ipaddress.ip_network(subnet["cidr"]) for subnet in subnets.find(c, {"id": subnet_ids})] if subnet_ids else []
+    )
     for route in routes:
-        if not any(ipaddress.ip_address(route["nexthop"]) in span for span in spans):
+        if not any(ipaddress.ip_address(route["nexthop"]) in cidr for cidr in cidrs):
             raise errors.HTTPBadRequest(f"The next hop {route['nexthop']} is not on a subnet of the router.")
 
 
@@ -92,7 +105,7 @@ def delete_router(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def interfaces(c: Connection, router_id: str) -> list[Row]:
-    """Return the ports by which subnets are connected to the router."""
+    """Return the router's interface ports."""
     return ports.find(c, {"device_id": router_id, "device_owner": ROUTER_INTERFACE})
 
 
@@ -100,21 +113,22 @@ def interfaces(c: Connection, router_id: str) -> list[Row]:
 
 
 def add_interface(caller: Caller, router_id: str, body: Any) -> Row:
-    """Connect a subnet, or a port, to the router; answers the interface.
+    """Attach a subnet or a port to a router, and return the new interface.
 
-    Raises NotFound, HTTPBadRequest (none or both named, overlap, no gateway), PortInUse, IpAddressInUse.
+    Raises NotFound, PortInUse, IpAddressInUse, or HTTPBadRequest if the body names neither or both, subnets overlap, or
+    the subnet has no gateway.
     """
-    wish = _wish(body)
-    if len(wish) != 1:
+    selector = _wish(body)
+    if len(selector) != 1:
         raise errors.HTTPBadRequest("Name either subnet_id or port_id.")
 
     def work(c: Connection) -> Row:
         router = fetch(c, caller, ROUTER, router_id, lock=True)
         only_owners(caller, ROUTER, router)
         port = (
-            connect_subnet(c, caller, router, wish["subnet_id"])
-            if "subnet_id" in wish
-            else _by_port(c, caller, router, wish["port_id"])
+            connect_subnet(c, caller, router, selector["subnet_id"])
+            if "subnet_id" in selector
+            else _by_port(c, caller, router, selector["port_id"])
         )
         return _interface(router, port)
 
@@ -129,7 +143,7 @@ def _wish(body: Any) -> dict[str, str]:
 
 
 def connect_subnet(c: Connection, caller: Caller, router: Row, subnet_id: str) -> Row:
-    """Return a new interface of the router with the subnet's gateway address; answers its port."""
+    """Create a router interface on the subnet's gateway address, and return its port."""
     subnet = fetch(c, caller, SUBNET, subnet_id)
     if subnet["gateway_ip"] is None:
         raise errors.HTTPBadRequest(f"Subnet {subnet_id} has no gateway address for the router.")
@@ -154,35 +168,35 @@ def _by_port(c: Connection, caller: Caller, router: Row, port_id: str) -> Row:
     return port
 
 
-def _check_overlap(c: Connection, router: Row, wanted: list[Row]) -> None:
+def _check_overlap(c: Connection, router: Row, requested: list[Row]) -> None:
     taken = {fixed["subnet_id"] for port in interfaces(c, router["id"]) for fixed in port["fixed_ips"]}
-    around = subnets.find(c, {"id": list(taken)}) if taken else []
-    for subnet in wanted:
+    attached = subnets.find(c, {"id": list(taken)}) if taken else []
+    for subnet in requested:
         if subnet["id"] in taken:
             raise errors.HTTPBadRequest(f"Router {router['id']} has an interface on subnet {subnet['id']} already.")
-        span = ipaddress.ip_network(subnet["cidr"])
-        for other in around:
-            if other["ip_version"] == span.version and span.overlaps(ipaddress.ip_network(other["cidr"])):
+        cidr = ipaddress.ip_network(subnet["cidr"])
+        for other in attached:
+            if other["ip_version"] == cidr.version and cidr.overlaps(ipaddress.ip_network(other["cidr"])):
                 raise errors.HTTPBadRequest(
-                    f"Cidr {span} of subnet {subnet['id']} overlaps with cidr {other['cidr']} of subnet {other['id']}."
+                    f"Cidr {cidr} of subnet {subnet['id']} overlaps with cidr {other['cidr']} of subnet {other['id']}."
                 )
 
 
 def remove_interface(caller: Caller, router_id: str, body: Any) -> Row:
-    """Disconnect a subnet or a port; answers the removed interface.
+    """Detach a subnet or a port from a router, and return the removed interface.
 
     Raises NotFound, RouterInterfaceNotFound, RouterInterfaceInUseByFloatingIP, HTTPBadRequest.
     """
-    wish = _wish(body)
-    if not wish:
+    selector = _wish(body)
+    if not selector:
         raise errors.HTTPBadRequest("Name subnet_id or port_id.")
 
     def work(c: Connection) -> Row:
         router = fetch(c, caller, ROUTER, router_id, lock=True)
         only_owners(caller, ROUTER, router)
-        port = next((p for p in interfaces(c, router_id) if _matches(p, wish)), None)
+        port = next((p for p in interfaces(c, router_id) if _matches(p, selector)), None)
         if port is None:
-            raise errors.RouterInterfaceNotFound(id=router_id, what=wish.get("port_id") or wish["subnet_id"])
+            raise errors.RouterInterfaceNotFound(id=router_id, what=selector.get("port_id") or selector["subnet_id"])
         _check_floating(c, router, port)
         ports.remove(c, port)
         return _interface(router, port)
@@ -190,29 +204,31 @@ def remove_interface(caller: Caller, router_id: str, body: Any) -> Row:
     return transact(caller.api.database, work)
 
 
-def _matches(port: Row, wish: dict[str, str]) -> bool:
-    on = [fixed["subnet_id"] for fixed in port["fixed_ips"]]
-    return wish.get("port_id", port["id"]) == port["id"] and ("subnet_id" not in wish or wish["subnet_id"] in on)
+def _matches(port: Row, selector: dict[str, str]) -> bool:
+    subnet_ids = [fixed["subnet_id"] for fixed in port["fixed_ips"]]
+    return selector.get("port_id", port["id"]) == port["id"] and (
+        "subnet_id" not in selector or selector["subnet_id"] in subnet_ids
+    )
 
 
 def _check_floating(c: Connection, router: Row, port: Row) -> None:
     leaving = {fixed["subnet_id"] for fixed in port["fixed_ips"]}
-    spans = [ipaddress.ip_network(row["cidr"]) for row in subnets.find(c, {"id": list(leaving)})]
+    cidrs = [ipaddress.ip_network(row["cidr"]) for row in subnets.find(c, {"id": list(leaving)})]
     for floating in floating_ips.find(c, {"router_id": router["id"]}):
-        if any(ipaddress.ip_address(floating["fixed_ip_address"]) in span for span in spans):
+        if any(ipaddress.ip_address(floating["fixed_ip_address"]) in cidr for cidr in cidrs):
             raise errors.RouterInterfaceInUseByFloatingIP(id=router["id"], subnet=", ".join(sorted(leaving)))
 
 
 def _interface(router: Row, port: Row) -> Row:
-    on = [fixed["subnet_id"] for fixed in port["fixed_ips"]]
+    subnet_ids = [fixed["subnet_id"] for fixed in port["fixed_ips"]]
     return {
         "id": router["id"],
         "project_id": router["project_id"],
         "tenant_id": router["project_id"],
         "port_id": port["id"],
         "network_id": port["network_id"],
-        "subnet_id": on[0],
-        "subnet_ids": on,
+        "subnet_id": subnet_ids[0],
+        "subnet_ids": subnet_ids,
     }
 
 

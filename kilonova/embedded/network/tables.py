@@ -1,7 +1,7 @@
 """Tables of the network service, with the constraints that keep concurrent requests consistent.
 
-Two ports can never hold one address (unique per subnet) or one MAC (unique per network); nothing can be added to a
-network, subnet or group that another request is deleting (foreign keys). Knows nothing of requests or wire formats.
+Unique keys prevent two ports from holding the same IP address in a subnet or the same MAC in a network. Foreign keys
+prevent additions to a network, subnet or security group that another request is deleting.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ def _flag(name: str, default: bool = False) -> sa.Column[Any]:
     return sa.Column(name, sa.Boolean, nullable=False, default=default)
 
 
-def _ref(name: str, target: str, *, cascade: bool = False, **how: Any) -> sa.Column[Any]:
-    return sa.Column(name, Uuid, sa.ForeignKey(target, ondelete="CASCADE" if cascade else "RESTRICT"), **how)
+def _ref(name: str, target: str, *, cascade: bool = False, **options: Any) -> sa.Column[Any]:
+    return sa.Column(name, Uuid, sa.ForeignKey(target, ondelete="CASCADE" if cascade else "RESTRICT"), **options)
 
 
 def _qos_policy(table: str) -> sa.Column[Any]:
-    """Return the policy that a resource names. Its foreign key has a name, because a migration has added it."""
+    """Return a table's `qos_policy_id` column. Its foreign key is named, because a migration added it."""
     key = sa.ForeignKey("qos_policies.id", name=f"fk_{table}_qos_policy_id", ondelete="RESTRICT")
     return sa.Column("qos_policy_id", Uuid, key)
 
@@ -41,12 +41,12 @@ _COMMON = ("created_at", "project_id", "name")
 
 
 def _standard(table: str, *columns: Any, lists: Sequence[str] = (), later: Sequence[Any] = ()) -> sa.Table:
-    """Return the table of a resource: columns that all resources have, and its own.
+    """Define a resource's table with the standard columns plus its own.
 
-    lists: columns by which lists find resources; by default all, for resources of which servers have one each. later:
-    columns that migrations have appended.
+    lists: the columns to index for list filters; by default all, which suits resources that are as numerous as servers.
+    later: columns appended by migrations.
     """
-    made = sa.Table(
+    new_table = sa.Table(
         table,
         METADATA,
         sa.Column("id", Uuid, primary_key=True),
@@ -60,8 +60,8 @@ def _standard(table: str, *columns: Any, lists: Sequence[str] = (), later: Seque
         sa.Column("tags", Json),  # null in rows that are older than the column
         *later,
     )
-    index_for_lists(made, *lists)
-    return made
+    index_for_lists(new_table, *lists)
+    return new_table
 
 
 QOS_POLICIES = _standard(
@@ -72,7 +72,7 @@ QOS_POLICIES = _standard(
     sa.UniqueConstraint("project_id", "is_default"),
     lists=_COMMON,
 )
-# Rules of every type. `rate` and `burst` are what the type limits or guarantees; `direction` is "" where it has none.
+# Rules of every type. `rate` and `burst` hold the limit or guarantee; `direction` is "" if not applicable.
 QOS_RULES = sa.Table(
     "qos_rules",
     METADATA,
@@ -112,7 +112,7 @@ SUBNETS = _standard(
     sa.Column("host_routes", Json, nullable=False),
     sa.Column("ipv6_ra_mode", sa.String(16)),
     sa.Column("ipv6_address_mode", sa.String(16)),
-    # Where the search for the next free address begins, as `key_of` writes addresses; None is the first pool's start.
+    # Where the search for the next free address begins, as `to_sort_key` formats it; None is the first pool's start.
     sa.Column("next_key", sa.String(32)),
     lists=(*_COMMON, "network_id"),
 )
@@ -133,7 +133,7 @@ PORTS = _standard(
     sa.Column("binding_vnic_type", sa.String(64), nullable=False, default="normal"),
     sa.Column("binding_profile", Json, nullable=False),
     _qos_policy("ports"),
-    sa.Column("qos_network_policy_id", Uuid),  # that of the network, so that no port needs its network to be read
+    sa.Column("qos_network_policy_id", Uuid),  # copied from the network, to avoid a join
     sa.UniqueConstraint("network_id", "mac_address"),
     later=[_dns("dns_name"), sa.Column("ip_allocation", sa.String(16), nullable=False, server_default="immediate")],
 )
@@ -176,7 +176,7 @@ RBAC_POLICIES = _standard(
     sa.Column("target_project", sa.String(255), nullable=False),
     lists=("created_at", "project_id", "object_id", "target_project"),
 )
-# One default group per project: the key makes two first uses at once create one group.
+# One default group per project: the primary key stops concurrent requests from creating two.
 DEFAULT_GROUPS = sa.Table(
     "default_security_groups",
     METADATA,
@@ -239,7 +239,7 @@ USAGE = ProjectUsage(
         RBAC_POLICIES: {"rbac_policy": ONE},
     },
 )
-"""The resources that quotas limit. Delete their rows by `Rows` and not by a foreign key, which counts nothing."""
+"""The resources that quotas limit. Delete rows through `Rows`: a cascading delete does not update the usage."""
 
 qos_policies = Rows(QOS_POLICIES)
 qos_rules = Rows(QOS_RULES)

@@ -1,4 +1,4 @@
-"""The query arguments that filter lists by tags."""
+"""Neutron's tag filters for lists: `tags`, `tags-any`, `not-tags` and `not-tags-any`."""
 
 from __future__ import annotations
 
@@ -13,25 +13,25 @@ from kilonova.embedded.network import errors
 from kilonova.sql.json_search import array_contains
 
 MOST_TAGS: Final = 50
-"""Tags of one resource, as in Neutron."""
+"""Maximum number of tags on a resource, as in Neutron."""
 TAG_FILTERS: Final = {
     "tags": (sa.and_, True),
     "tags-any": (sa.or_, True),
     "not-tags": (sa.and_, False),
     "not-tags-any": (sa.or_, False),
 }
-"""For each argument: whether a resource matches with all of its tags or with any, and whether matches are listed."""
+"""For each query parameter: how its tags are combined (AND or OR), and whether matches are included or excluded."""
 
 
 def by_tags(table: sa.Table, argument: str, values: Sequence[str]) -> Conditions:
-    """Return the condition of an argument, whose values are tags separated by commas.
+    """Return the list condition for a tag filter parameter, whose values are comma-separated tags.
 
-    Raises InvalidInput for too many.
+    Raises InvalidInput if there are too many tags.
     """
     tags = sorted({tag for value in values for tag in value.split(",")})
     if len(tags) > MOST_TAGS:
         raise errors.InvalidInput(reason=f"'{argument}' names more than {MOST_TAGS} tags")
-    parameters = {f"{argument.replace('-', '_')}_{place}": tag for place, tag in enumerate(tags)}
+    parameters = {f"{argument.replace('-', '_')}_{index}": tag for index, tag in enumerate(tags)}
     return Conditions((_term(table, argument, tuple(parameters)),), parameters)
 
 

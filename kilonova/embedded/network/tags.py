@@ -1,4 +1,4 @@
-"""The operations on the tags of a resource (extension `standard-attr-tag`). Who may change it may change its tags."""
+"""The tags API of network resources (`standard-attr-tag`), open to whoever may change the resource."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ _TAGS = Obj(Field("tags", Arr(_TAG, max=MOST_TAGS, unique=True), required=True))
 
 
 def ops_of(resource: Resource, path: str) -> tuple[Op, ...]:
-    """Return the operations below the path of one resource."""
-    every, one = path + "/tags", path + "/tags/{tag}"
+    """Return the tag operations under a resource's URL path."""
+    tags_path, tag_path = path + "/tags", path + "/tags/{tag}"
     return (
-        Op("GET", every, partial(_list, resource)),
-        Op("PUT", every, partial(_replace, resource), body=_TAGS),
-        Op("DELETE", every, lambda req: _change(resource, req, lambda tags: set()), ok=204),
-        Op("GET", one, partial(_confirm, resource), ok=204),
-        Op("PUT", one, lambda req: _change(resource, req, partial(_with, req.path["tag"])), ok=201),
-        Op("DELETE", one, lambda req: _change(resource, req, partial(_without, req.path["tag"])), ok=204),
+        Op("GET", tags_path, partial(_list, resource)),
+        Op("PUT", tags_path, partial(_replace, resource), body=_TAGS),
+        Op("DELETE", tags_path, lambda req: _change(resource, req, lambda tags: set()), ok=204),
+        Op("GET", tag_path, partial(_confirm, resource), ok=204),
+        Op("PUT", tag_path, lambda req: _change(resource, req, partial(_with, req.path["tag"])), ok=201),
+        Op("DELETE", tag_path, lambda req: _change(resource, req, partial(_without, req.path["tag"])), ok=204),
     )
 
 

@@ -19,7 +19,7 @@ from kilonova.sql.engine import Database
 
 _FIRST = "bootstrap"
 AUTO_CIDR = "10.20.30.0/24"
-"""The range of every auto-allocated topology. They may be equal, because each has a router of its own."""
+"""The CIDR of every auto-allocated subnet. They may overlap, because each topology has its own router."""
 
 
 def bootstrap(
@@ -30,10 +30,10 @@ def bootstrap(
     private_cidr: str = "10.0.0.0/24",
     public_cidr: str = "172.24.4.0/24",
 ) -> None:
-    """Create the networks of a new cloud, once: networks that somebody deleted are not created again.
+    """Create the default networks of a new cloud. This happens once; deleted networks are not recreated.
 
-    `public` is external. `private` belongs to the demo project and is shared: servers of every project get it when they
-    name no network. `router1` joins them; both projects get their default group.
+    `public` is external. `private` belongs to the demo project and is shared, so servers of any project get it when
+    they request no network. `router1` connects the two. Both projects get their default security group.
     """
     open_tables(database, METADATA, "network")
     api = NetworkContext(database, lambda events: None, AUTO_CIDR)
@@ -43,8 +43,8 @@ def bootstrap(
         if milestones.get(c, _FIRST) is not None:
             return
         milestones.insert(c, {"name": _FIRST})
-        wide = {"name": "public", "router:external": True, "is_default": True, "port_security_enabled": False}
-        public = make(c, caller, NETWORK, wide)
+        public_body = {"name": "public", "router:external": True, "is_default": True, "port_security_enabled": False}
+        public = make(c, caller, NETWORK, public_body)
         _subnet(c, caller, public, "public-subnet", public_cidr, enable_dhcp=False)
         private = make(c, caller, NETWORK, {"name": "private", "shared": True, "project_id": demo_project})
         subnet = _subnet(c, caller, private, "private-subnet", private_cidr)
@@ -71,10 +71,10 @@ def _join(c: Connection, caller: Caller, name: str, project: str, public: Row, s
 
 
 def _public(c: Connection) -> Row:
-    found = networks.find(c, {"external": True, "is_default": True})
-    if not found:
+    candidates = networks.find(c, {"external": True, "is_default": True})
+    if not candidates:
         raise errors.AutoAllocationFailure(reason="no external network is the default one (is_default)")
-    return found[0]
+    return candidates[0]
 
 
 def _may(caller: Caller, project: str) -> None:
@@ -83,19 +83,19 @@ def _may(caller: Caller, project: str) -> None:
 
 
 def can_allocate(caller: Caller, project: str) -> None:
-    """Raises AutoAllocationFailure unless a topology could be made for the project; makes nothing."""
+    """Raise AutoAllocationFailure unless a topology could be auto-allocated for the project (a dry run)."""
     _may(caller, project)
     with caller.api.database.read() as c:
         _public(c)
 
 
 def allocate(caller: Caller, project: str) -> str:
-    """Return the id of the network of the project's auto-allocated topology, which is created first if it is missing.
+    """Return the network id of the project's auto-allocated topology, creating the topology if necessary.
 
-    Raises AutoAllocationFailure, PolicyNotAuthorized.
+    Raises AutoAllocationFailure or PolicyNotAuthorized.
     """
     _may(caller, project)
-    own = Caller(caller.api, project, SERVICE_ITSELF, service=True)
+    service_caller = Caller(caller.api, project, SERVICE_ITSELF, service=True)
 
     def work(c: Connection) -> str:
         row = topologies.get(c, project)
@@ -103,9 +103,9 @@ def allocate(caller: Caller, project: str) -> str:
             return str(row["network_id"])
         only_writers(caller, NETWORK)
         public = _public(c)
-        network = make(c, own, NETWORK, {"name": "auto_allocated_network"})
-        subnet = _subnet(c, own, network, "auto_allocated_subnet_v4", caller.api.auto_cidr)
-        router = _join(c, own, "auto_allocated_router", project, public, subnet)
+        network = make(c, service_caller, NETWORK, {"name": "auto_allocated_network"})
+        subnet = _subnet(c, service_caller, network, "auto_allocated_subnet_v4", caller.api.auto_cidr)
+        router = _join(c, service_caller, "auto_allocated_router", project, public, subnet)
         topologies.insert(c, {"project_id": project, "network_id": network["id"], "router_id": router["id"]})
         return str(network["id"])
 
@@ -121,15 +121,15 @@ def deallocate(caller: Caller, project: str) -> None:
         row = topologies.get(c, project)
         if row is None:
             return
-        own = Caller(caller.api, project, SERVICE_ITSELF, service=True)
+        service_caller = Caller(caller.api, project, SERVICE_ITSELF, service=True)
         router = routers.get(c, row["router_id"]) if row["router_id"] else None
         topologies.delete(c, project)
         if router is not None:
             for port in router_rules.interfaces(c, router["id"]):
                 ports.remove(c, port)
-            router_rules.delete_router(c, own, router)
+            router_rules.delete_router(c, service_caller, router)
         network = networks.get(c, row["network_id"])
         if network is not None:
-            delete_network(c, own, network)
+            delete_network(c, service_caller, network)
 
     transact(caller.api.database, work)

@@ -1,4 +1,4 @@
-"""Types of network attributes: `http.fields` checks the sent value, which is then read into its stored form."""
+"""Field types of network attributes, which validate request values and convert them to stored form."""
 
 from __future__ import annotations
 
@@ -34,9 +34,10 @@ formats.register("cidr", _is_cidr, "It is not an address range such as 10.0.0.0/
 
 @dataclass(frozen=True, slots=True)
 class List:
-    """A list; null and the empty string are the empty one. Duplicates are refused, or merged.
+    """A list field type that treats null and the empty string as an empty list.
 
-    full: the error for more than `max` entries, where Neutron has one of its own. null: null stays null.
+    merge: drop duplicates instead of rejecting them. full: Neutron's specific error for more than `max` entries, if it
+    has one. null: preserve null.
     """
 
     item: Type
@@ -53,22 +54,22 @@ class List:
         return self._read
 
     def _read(self, value: Any) -> list[Any] | None:
-        """Raises `full`, and ValueError for duplicates."""
+        """Convert the list's entries. Raises the `full` error for too many, and ValueError for duplicates."""
         if value is None and self.null:
             return None
         if self.full is not None and len(value or ()) > self.max:
             raise self.full(quota=self.max)
         convert = self.item.converter(None)
-        found = [convert(entry) if convert else entry for entry in value or ()]
+        entries = [convert(entry) if convert else entry for entry in value or ()]
         if self.merge:
-            return list(dict.fromkeys(found))
-        if any(entry in found[:place] for place, entry in enumerate(found)):
+            return list(dict.fromkeys(entries))
+        if any(entry in entries[:index] for index, entry in enumerate(entries)):
             raise ValueError("there are duplicate entries")
-        return found
+        return entries
 
 
 def text(max: int = 255, *, null: bool = False) -> Str:
-    """Return a string of at most so many characters."""
+    """Return a string field type of at most `max` characters, without null characters."""
     return Str(max=max, pattern=r"^[^\x00]*$", null=null)
 
 
@@ -77,7 +78,7 @@ def _range(value: str) -> str:
 
 
 def _or_empty(word: str) -> Str:
-    """Return a string of this format; null and the empty string mean that there is none."""
+    """Return a string field type with the format `word` that also accepts null and the empty string."""
     check = formats.checker(word)
     formats.register(f"{word} or empty", lambda text: not text or check(text), formats.words(word))
     return Str(format=f"{word} or empty", pattern="^[^%]*$", null=True)
@@ -96,11 +97,11 @@ ADDRESS_OR_NONE = Converted(_or_empty("ip"), lambda value: shortest_address(valu
 IPV4_OR_NONE = Converted(Str(format="ipv4", null=True), shortest_address)
 CIDR = Converted(Str(format="cidr"), _range)
 PREFIX_OR_NONE = Converted(_or_empty("cidr"), lambda value: str(ipaddress.ip_interface(value)) if value else None)
-"""A range that may name one of its hosts, such as 192.0.2.7/24, and is shown so."""
+"""A CIDR whose host bits are preserved, such as 192.0.2.7/24."""
 ADDRESS_OR_PREFIX = Converted(
     Str(format="cidr"), lambda value: str(ipaddress.ip_interface(value)) if "/" in value else shortest_address(value)
 )
-"""An address or a range. It is shown in the form that was sent, or else Terraform would see a change in every plan."""
+"""An address or a CIDR, shown in the form that was sent; otherwise Terraform would see a change in every plan."""
 MAC = Converted(Str(format="mac"), lambda value: value.lower().replace("-", ":"))
 ROUTE = Obj(Field("destination", CIDR, required=True), Field("nexthop", ADDRESS, required=True))
 FIXED_IP = Obj(Field("subnet_id", UUID), Field("ip_address", ADDRESS))

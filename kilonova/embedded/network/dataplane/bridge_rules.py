@@ -1,8 +1,8 @@
-"""The rules of a network's bridge: which frames a port may send, and which ports get them.
+"""The nftables rules of a network's bridge, which control the frames that each port may send and receive.
 
-The bridge learns no addresses, and so offers each frame to each of its ports. A frame gets a mark when it enters, and
-the chain of each port decides by mark and destination. `GUARD` drops frames without a mark, so a tap for which there
-are no rules passes nothing.
+The bridge does not learn MAC addresses, so it floods each frame to all of its ports. A frame is marked on ingress, and
+each port's chain decides by mark and destination. `GUARD` drops unmarked frames, so a tap device without rules passes
+no traffic.
 """
 
 from __future__ import annotations
@@ -41,17 +41,22 @@ GUARD: Final = (
 
 
 def table(network: Network, taps: Mapping[str, Sequence[str]]) -> nft.Table:
-    """Return the network's table. taps: by the id of their port, which has two during a live migration."""
+    """Return the nftables bridge table of a network.
+
+    taps: tap device names by port id; a port has two during a live migration.
+    """
     ports = [port for port in network.ports if port.id in taps]
     members = {tap: port.id for port in ports for tap in taps[port.id]}
-    members |= {leg.link: leg.link for leg in network.legs} | {names.service_link(network.id): "service"}
+    members |= {interface.link: interface.link for interface in network.legs} | {
+        names.service_link(network.id): "service"
+    }
     links = {nft.quoted(link): chain for link, chain in members.items()}
     ours = f"iifname {nft.one_of(links)}"
     chains = [*group_rules.chains(ports, tracked=False), _classify(network), *_service()]
     for port in ports:
         chains += [*_from_port(network, port), _to_port(network, port)]
-    for leg in network.legs:
-        chains += [_from_leg(network, leg), nft.chain(f"to_{leg.link}", *_only_for([leg.mac]))]
+    for interface in network.legs:
+        chains += [_from_leg(network, interface), nft.chain(f"to_{interface.link}", *_only_for([interface.mac]))]
     entering = nft.lookup("iifname vmap", {link: f"goto from_{chain}" for link, chain in links.items()})
     leaving = nft.lookup(f"{ours} oifname vmap", {link: f"goto to_{chain}" for link, chain in links.items()})
     return (
@@ -66,7 +71,10 @@ def _mark(mark: int) -> str:
 
 
 def _classify(network: Network) -> nft.Chain:
-    """Marks a frame. It returns for frames that cannot be routed, to which the sender's groups have yet to agree."""
+    """Return the chain that marks each frame as routed, checked or direct.
+
+    Unroutable frames return to the calling chain, which then applies the sender's security groups.
+    """
     secured = [mac for port in network.ports if port.secured for mac in port.macs]
     known = nft.one_of([*network.macs, names.SERVICE_MAC])
     return nft.chain(
@@ -100,19 +108,29 @@ def _for_service(network: Network, verdict: str) -> list[str]:
     return [f"{nft.IP[own.version]} daddr {own.ip} {verdict}" for own in own_addresses(network)]
 
 
-def _from_leg(network: Network, leg: Leg) -> nft.Chain:
-    """Guests behind a foreign router may lack port security. They must not send in the name of this network's ports."""
+def _from_leg(network: Network, interface: Leg) -> nft.Chain:
+    """Return the chain for frames from a router interface.
+
+    Guests behind another project's router may lack port security, so they must not be able to spoof this network's
+    addresses.
+    """
     rules = _for_service(network, "drop")
-    if leg.foreign:
-        rules += [f"{nft.IP[own.version]} saddr {own.ip} goto classify" for own in leg.addresses]
+    if interface.foreign:
+        rules += [f"{nft.IP[own.version]} saddr {own.ip} goto classify" for own in interface.addresses]
         local = (names.SERVICE_IPV4, *(subnet.prefix for subnet in network.subnets))
         rules += [f"{nft.IP[source.version]} saddr {source} drop" for source in local]
-    return nft.chain(f"from_{leg.link}", *rules, "goto classify")
+    return nft.chain(f"from_{interface.link}", *rules, "goto classify")
 
 
 def _from_port(network: Network, port: Port) -> list[nft.Chain]:
-    """Only a port's own addresses reach the metadata service, also without port security: they name the server."""
-    own = [f"{nft.IP[one.version]} saddr {one} {_mark(_ROUTED)}" for one in (*port.addresses, port.link_local)]
+    """Return the chains for frames that a guest's port sends.
+
+    Even without port security, only the port's own source addresses may reach the metadata service, which identifies
+    the server by them.
+    """
+    own = [
+        f"{nft.IP[address.version]} saddr {address} {_mark(_ROUTED)}" for address in (*port.addresses, port.link_local)
+    ]
     entering = nft.chain(
         f"from_{port.id}",
         *_FLOOD_LIMITS,
@@ -121,12 +139,12 @@ def _from_port(network: Network, port: Port) -> list[nft.Chain]:
         "jump classify",
         *(group_rules.check([port], ingress=False) if port.secured else ()),
     )
-    asking = nft.chain(f"asks_{port.id}", _SERVICE_LIMIT, *own, "drop")
-    return [*([_genuine(port)] if port.secured else []), asking, entering]
+    metadata_chain = nft.chain(f"asks_{port.id}", _SERVICE_LIMIT, *own, "drop")
+    return [*([_genuine(port)] if port.secured else []), metadata_chain, entering]
 
 
 def _genuine(port: Port) -> nft.Chain:
-    """Drops frames with forged addresses, and those that only a DHCP server or a router may send."""
+    """Return a port's anti-spoofing chain: it drops forged addresses and DHCP server or router messages."""
     macs = nft.one_of(port.macs)
     other_client = " ".join(f"{_DHCP_CLIENT_MAC} != 0x{mac.replace(':', '')}" for mac in port.macs)
     other_target = " ".join(_outside(prefix) for _, prefix in port.sources if prefix.version == 6)
@@ -141,7 +159,7 @@ def _genuine(port: Port) -> nft.Chain:
         f"icmpv6 type nd-neighbor-advert {other_target} drop",
         *(f"ether saddr {mac} {nft.IP[prefix.version]} saddr {prefix} return" for mac, prefix in port.sources),
         *(f"arp saddr ip {prefix} return" for _, prefix in port.sources if prefix.version == 4),
-        # A guest that has no address yet asks for one, or whether its address is free.
+        # Allow DHCP and duplicate address detection from a guest that has no address yet.
         f"ip saddr 0.0.0.0 {_DHCP_REQUESTS[0]} return",
         "arp saddr ip 0.0.0.0 return",
         "ip6 saddr :: icmpv6 type { nd-router-solicit, nd-neighbor-solicit } return",
@@ -154,7 +172,10 @@ def _outside(prefix: Prefix) -> str:
 
 
 def _to_port(network: Network, port: Port) -> nft.Chain:
-    """Return a port without security also gets the frames for unknown MAC addresses, which may be behind it."""
+    """Return the chain for frames delivered to a guest's port.
+
+    A port without port security also receives frames for unknown MAC addresses, which may be behind it.
+    """
     if not port.secured:
         rules = [f"meta mark {_ROUTED} drop", f"ether daddr {_other_macs(network, port)} drop"]
     else:

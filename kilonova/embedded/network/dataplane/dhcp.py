@@ -1,7 +1,7 @@
 """The command line of a network's dnsmasq, which serves DHCP, DHCPv6 and router advertisements.
 
-It holds the whole configuration, and leases are not stored: the yard starts the server anew when the line changes, and
-an address is free for its next port at once.
+The command line holds the whole configuration, and leases are not stored. The rootless namespace's supervisor restarts
+dnsmasq when the command line changes, so a freed address can be reused at once.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _ALWAYS: Final = (
 )
 _LEASE: Final = "24h"
 _ON_LINK: Final = "0.0.0.0"
-_MOST_ROUTES: Final = 22  # more may not fit into an answer of 576 bytes
+_MOST_ROUTES: Final = 22  # more may not fit into a 576-byte DHCP response
 _IPV6_MODES: Final = {"slaac": "ra-only", "dhcpv6-stateless": "ra-stateless"}
 
 _OCTET: Final = r"(25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)"
@@ -55,12 +55,19 @@ _EXTRA_OPTIONS: Final = (
     (119, "domain-search", _DOMAIN),
     (150, "tftp-server-address", _ADDRESSES),
 )
-"""The `extra_dhcp_opts` that are served, with their values. Another value could stop the server of a shared network."""
+"""The supported `extra_dhcp_opts` and their value patterns. An invalid value could stop a shared network's dnsmasq."""
 
 
 def command(network: Network) -> list[str] | None:
-    """Return the command line, or None if no subnet needs a server. dnsmasq serves no IPv6 subnet larger than a /64."""
-    served = [one for one in network.subnets if one.dhcp and (one.prefix.version == 4 or one.prefix.prefixlen >= 64)]
+    """Return a network's dnsmasq command line, or None if it has no ports or no subnet needs DHCP.
+
+    IPv6 subnets larger than a /64 are skipped, because dnsmasq cannot serve them.
+    """
+    served = [
+        candidate
+        for candidate in network.subnets
+        if candidate.dhcp and (candidate.prefix.version == 4 or candidate.prefix.prefixlen >= 64)
+    ]
     if not served or not network.ports:
         return None
     line = [*_ALWAYS, f"--dhcp-option-force=option:mtu,{network.mtu}"]
@@ -77,7 +84,9 @@ def _ipv4(network: Network, subnet: Subnet, tag: str) -> Iterator[str]:
     yield f"--shared-network={SERVICE_DEVICE},{first}"
     yield f"--dhcp-range=set:{tag},{first},static,{subnet.prefix.netmask},{subnet.prefix.broadcast_address},{_LEASE}"
     yield f"{option}router" + (f",{subnet.gateway}" if subnet.gateway else "")
-    named = [f",{one}" for one in subnet.name_servers if not one.is_unspecified]  # as in Neutron, 0.0.0.0 means none
+    named = [
+        f",{server}" for server in subnet.name_servers if not server.is_unspecified
+    ]  # as in Neutron, 0.0.0.0 means none
     yield f"{option}dns-server" + ("".join(named) if subnet.name_servers else f",{uplink.NAME_SERVER}")
     routes = {f"{SERVICE_IPV4}/32": _ON_LINK} | ({"0.0.0.0/0": str(subnet.gateway)} if subnet.gateway else {})
     routes |= {str(route.destination): str(route.nexthop) for route in subnet.routes}
@@ -90,18 +99,22 @@ def _ipv4(network: Network, subnet: Subnet, tag: str) -> Iterator[str]:
 def _ipv6(subnet: Subnet, tag: str) -> Iterator[str]:
     mode = _IPV6_MODES.get(subnet.mode or "", "static")
     yield f"--dhcp-range=set:{tag},{subnet.prefix.network_address},{mode},{subnet.prefix.prefixlen},{_LEASE}"
-    if named := [f"[{one.exploded}]" for one in subnet.name_servers if not one.is_unspecified]:
+    if named := [f"[{server.exploded}]" for server in subnet.name_servers if not server.is_unspecified]:
         yield f"--dhcp-option=tag:{tag},option6:dns-server,{','.join(named)}"
 
 
 def _host(port: Port, served: list[Subnet]) -> Iterator[str]:
-    """DHCP gives a port the first of its addresses of each IP version."""
+    """Yield the dnsmasq arguments for a port: its first address of each IP version, and its DHCP options."""
     leased = [subnet.prefix for subnet in served if subnet.mode not in AUTOMATIC_MODES]
-    first = {one.version: one for one in reversed(port.addresses) if any(one in prefix for prefix in leased)}
-    addresses = "".join(f",{one}" if version == 4 else f",[{one}]" for version, one in sorted(first.items()))
+    first = {
+        address.version: address for address in reversed(port.addresses) if any(address in prefix for prefix in leased)
+    }
+    addresses = "".join(
+        f",{address}" if version == 4 else f",[{address}]" for version, address in sorted(first.items())
+    )
     yield f"--dhcp-host={port.mac},set:{port.id}{addresses}"
-    given = dict(port.dhcp_options)
+    options = dict(port.dhcp_options)
     for number, name, pattern in _EXTRA_OPTIONS:
-        value = given.get(name, given.get(str(number), ""))
+        value = options.get(name, options.get(str(number), ""))
         if re.fullmatch(pattern, value, re.ASCII):
             yield f"--dhcp-option=tag:{port.id},option:{name},{value}"

@@ -1,4 +1,4 @@
-"""The outer namespace as the gateway of external networks: what guests may reach through it, and what they may not."""
+"""The gateway of external networks in the top-level rootless namespace: links, NAT and firewall rules."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from kilonova.embedded.network.dataplane.model import LOOPBACK, Network
 from kilonova.rootless import uplink
 
 HOST: Final = IPv4Address(uplink.GATEWAY)
-"""The address from which guests see connections of the host's loopback. They would drop packets from 127.0.0.0/8."""
+"""The source address of connections forwarded from the host's loopback; guests would drop packets from 127.0.0.0/8."""
 _CLOSED: Final = (
     LOOPBACK,
     uplink.NETWORK,
@@ -30,26 +30,29 @@ _LOCAL_ROUTE: Final = re.compile(r"-- ([\d.]+)\n(?: +/.*\n)*? +/(\d+) host LOCAL
 
 
 def host_addresses() -> frozenset[IPv4Network]:
-    """Return the addresses that the host has now. The uplink would reach its services through each of them."""
+    """Return the host's current IP addresses, which must be blocked so that guests cannot reach its services."""
     routes = Path("/proc/net/fib_trie").read_text()
     return frozenset(IPv4Network(f"{address}/{length}") for address, length in _LOCAL_ROUTE.findall(routes))
 
 
 def links_of(network: Network) -> list[Link]:
-    """Return the veth pair between the bridge of an external network and the outer namespace."""
-    if (leg := network.edge) is None:
+    """Return the veth pair between an external network's bridge and the gateway; empty for other networks."""
+    if (interface := network.edge) is None:
         return []
     device = names.edge_device(network.id)
     return [
-        Link(leg.link, f"veth peer name {device}", leg.mtu, leg.bridge),
-        Link(device, mtu=leg.mtu, mac=leg.mac, addresses=leg.addresses),
+        Link(interface.link, f"veth peer name {device}", interface.mtu, interface.bridge),
+        Link(device, mtu=interface.mtu, mac=interface.mac, addresses=interface.addresses),
     ]
 
 
 def table(networks: Iterable[Network], host: Iterable[IPv4Network]) -> nft.Table:
-    """Return the rules of the outer namespace. No guest may connect to it: QEMU and `kilonova inside` listen there."""
+    """Return the nftables table of the external gateway's namespace.
+
+    Guests must not connect to that namespace, because QEMU and `kilonova inside` listen there.
+    """
     edges, out = nft.quoted(names.EDGE_PREFIX + "*"), nft.quoted(uplink.DEVICE)
-    public = [one.network for net in networks if net.edge for one in net.edge.addresses if one.version == 4]
+    public = [address.network for net in networks if net.edge for address in net.edge.addresses if address.version == 4]
     return (
         nft.hook(
             "input",

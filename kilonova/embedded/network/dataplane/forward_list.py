@@ -1,4 +1,4 @@
-"""The file in which a running cloud lists its floating IPs on the host's loopback, for `kilonova status`."""
+"""The state file that lists floating IP ports forwarded to the host's loopback, for `kilonova status`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ _FILE: Final = "forwards.json"
 
 
 class Forward(NamedTuple):
-    """`address`:`host_port` on the host leads to `port` of the server with this id. None: no port was to be had."""
+    """A port forward from `address`:`host_port` on the host to `port` of the server with the id `server`.
+
+    `host_port` is None if no host port could be bound.
+    """
 
     address: str
     port: int
@@ -21,7 +24,7 @@ class Forward(NamedTuple):
 
 
 def read(directory: Path) -> list[Forward]:
-    """Return the list in the yard's directory."""
+    """Return the port forwards in the rootless namespace's state directory; empty if the file is unreadable."""
     try:
         return [Forward(*entry) for entry in json.loads((directory / _FILE).read_bytes())]
     except (OSError, ValueError):
@@ -29,7 +32,7 @@ def read(directory: Path) -> list[Forward]:
 
 
 def write(directory: Path, forwards: Sequence[Forward]) -> None:
-    """Replace the list, if it differs. Raises OSError."""
+    """Atomically replace the port forwards file if its content differs. Raises OSError."""
     if read(directory) != list(forwards):
         new = directory / f"{_FILE}.new"
         new.write_bytes(json.dumps([list(forward) for forward in forwards]))

@@ -1,1 +1,1 @@
-"""Revisions of the tables of the embedded network service."""
+"""Alembic migrations of the embedded network service's database schema."""

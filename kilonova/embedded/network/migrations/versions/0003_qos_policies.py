@@ -1,4 +1,4 @@
-"""QoS policies"""
+"""Add QoS policies and rules, and references to them from networks, ports and floating IPs."""
 
 from __future__ import annotations
 

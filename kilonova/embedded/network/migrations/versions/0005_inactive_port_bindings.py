@@ -1,4 +1,4 @@
-"""inactive port bindings"""
+"""Add the `inactive_port_bindings` table for ports with bindings on several hosts."""
 
 from __future__ import annotations
 

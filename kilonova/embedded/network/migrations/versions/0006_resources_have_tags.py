@@ -1,4 +1,4 @@
-"""resources have tags"""
+"""Add a `tags` column to every network resource."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""DNS names, RBAC policies and ports without addresses"""
+"""Add DNS names, RBAC policies, and `ip_allocation` for ports without addresses."""
 
 from __future__ import annotations
 
