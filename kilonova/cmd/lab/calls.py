@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 from pathlib import Path
 
 import msgspec
@@ -84,7 +83,7 @@ def _diff(arguments: argparse.Namespace) -> int:
 def _replay(arguments: argparse.Namespace) -> int:
     from kilonova.lab.calls.replay import Replay
 
-    recording, login = _read(arguments.file), scheduler_api.selected_login(arguments, os.environ)
+    recording, login = _read(arguments.file), scheduler_api.selected_login(arguments)
     base_url = login.auth_url.rstrip("/").removesuffix("/v3").removesuffix("/identity")
     passwords = _passwords(state_dir.chosen(arguments), base_url) | login.passwords
     replay = Replay(recording, base_url, credentials.transport(login), passwords, arguments.timeout)

@@ -134,33 +134,33 @@ def read_json(path: Path) -> Any:
         raise FileUnusable(path=str(path), reason="it is not valid JSON") from error
 
 
-def client(arguments: argparse.Namespace, environ: Mapping[str, str] = os.environ) -> RestClient:
+def client(arguments: argparse.Namespace) -> RestClient:
     """Return a client of the scheduler's API. Raises the errors of `credentials`."""
-    return _client(arguments, environ, "scheduler", _endpoint)
+    return _client(arguments, "scheduler", _endpoint)
 
 
-def compute(arguments: argparse.Namespace, environ: Mapping[str, str] = os.environ) -> RestClient:
+def compute(arguments: argparse.Namespace) -> RestClient:
     """Return a client of the Compute API in the same cloud."""
-    return _client(arguments, environ, "compute", _compute_endpoint)
+    return _client(arguments, "compute", _compute_endpoint)
 
 
-def in_catalog(arguments: argparse.Namespace, kind: str, environ: Mapping[str, str] = os.environ) -> RestClient:
+def in_catalog(arguments: argparse.Namespace, kind: str) -> RestClient:
     """Return a client of another service in the same cloud. kind: its type in the catalogue."""
     from kilonova.clients.auth import catalog_endpoint
 
-    def endpoint(tokens: Any, region: str | None) -> Callable[[], str]:
-        return catalog_endpoint(tokens, (kind,), interfaces=("public", "internal"), region=region)
+    def endpoint(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> Callable[[], str]:
+        return catalog_endpoint(tokens, (kind,), interfaces=interfaces, region=region)
 
-    return _client(arguments, environ, kind, endpoint)
+    return _client(arguments, kind, endpoint)
 
 
-def beside_compute(arguments: argparse.Namespace, name: str, environ: Mapping[str, str] = os.environ) -> RestClient:
+def beside_compute(arguments: argparse.Namespace, name: str) -> RestClient:
     """A client of an API that the catalogue does not list, and that has `/<name>` where Compute has `/compute`."""
 
-    def endpoint(tokens: Any, region: str | None) -> Callable[[], str]:
-        return lambda: urljoin(_compute_endpoint(tokens, region)(), f"../{name}")
+    def endpoint(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> Callable[[], str]:
+        return lambda: urljoin(_compute_endpoint(tokens, region, interfaces)(), f"../{name}")
 
-    return _client(arguments, environ, name, endpoint)
+    return _client(arguments, name, endpoint)
 
 
 def call(api: RestClient, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
@@ -176,45 +176,44 @@ def call(api: RestClient, method: str, path: str, body: Mapping[str, Any] | None
 
 def _client(
     arguments: argparse.Namespace,
-    environ: Mapping[str, str],
     service: str,
-    endpoint: Callable[[Any, str | None], Callable[[], str]],
+    endpoint: Callable[[Any, str | None, tuple[str, ...]], Callable[[], str]],
 ) -> RestClient:
     from kilonova.clients.auth import ServiceTokens
     from kilonova.clients.rest import RestClient
 
     logging.getLogger("keystoneauth").setLevel(logging.ERROR)  # this command reports the same errors itself
-    login = selected_login(arguments, environ)
+    login = selected_login(arguments)
     login.session.additional_headers["X-Kilonova-Page"] = "1"  # as with the page, no fault on demand hits this login
     tokens = ServiceTokens(login.session.auth, login.session)
     transport = credentials.transport(login, _TIMEOUTS.get(service))
-    return RestClient(service, endpoint(tokens, arguments.region or login.region), transport, tokens)
+    return RestClient(service, endpoint(tokens, arguments.region or login.region, login.interfaces), transport, tokens)
 
 
-def _compute_endpoint(tokens: Any, region: str | None) -> Callable[[], str]:
+def _compute_endpoint(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> Callable[[], str]:
     from kilonova.clients.auth import catalog_endpoint
 
-    return catalog_endpoint(tokens, ("compute",), interfaces=("public", "internal"), region=region)
+    return catalog_endpoint(tokens, ("compute",), interfaces=interfaces, region=region)
 
 
-def _endpoint(tokens: Any, region: str | None) -> Callable[[], str]:
+def _endpoint(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> Callable[[], str]:
     """Return the scheduler's endpoint in the catalogue, or else `/scheduler` at the address of the compute service."""
     from kilonova.clients.auth import catalog_endpoint
     from kilonova.clients.rest import EndpointNotFound
 
     def find() -> str:
         try:
-            return catalog_endpoint(tokens, ("scheduler",), interfaces=("public", "internal"), region=region)()
+            return catalog_endpoint(tokens, ("scheduler",), interfaces=interfaces, region=region)()
         except EndpointNotFound:
-            return urljoin(_compute_endpoint(tokens, region)(), "/scheduler")
+            return urljoin(_compute_endpoint(tokens, region, interfaces)(), "/scheduler")
 
     return find
 
 
-def selected_login(arguments: argparse.Namespace, environ: Mapping[str, str]) -> Login:
+def selected_login(arguments: argparse.Namespace) -> Login:
     """Return the credentials that the options of `cloud_options` select. Raises the errors of `credentials`."""
-    in_variables = environ.get("OS_CLOUD") or environ.get("OS_AUTH_URL")
-    elsewhere = arguments.os_cloud or (in_variables and not credentials.selected_by_env(environ))
+    in_variables = os.environ.get("OS_CLOUD") or os.environ.get("OS_AUTH_URL")
+    elsewhere = arguments.os_cloud or (in_variables and not credentials.selected_by_env(os.environ))
     if arguments.state_dir is None and elsewhere:
         return credentials.from_client_config(arguments.os_cloud)
     file = state_dir.chosen(arguments) / "clouds.yaml"

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 import yaml
@@ -95,6 +96,11 @@ def variables(url: str, password: str = PASSWORD, user: str = "admin", project: 
     }
 
 
+def session_for(url, *who):
+    with mock.patch.dict(os.environ, variables(url, *who), clear=True):
+        return credentials.from_client_config(None).session
+
+
 @dataclass
 class Directory:
     """What an identity service has."""
@@ -104,9 +110,7 @@ class Directory:
 
     @classmethod
     def of(cls, url: str, password: str = PASSWORD) -> Directory:
-        return cls(
-            credentials.login(None, variables(url, password)).session, url.rstrip("/").removesuffix("/v3") + "/v3"
-        )
+        return cls(session_for(url, password), url.rstrip("/").removesuffix("/v3") + "/v3")
 
     def rows(self, nouns: str, **where: str) -> list[dict[str, Any]]:
         found = self.session.get(f"{self.url}/{nouns}").json()[nouns]
@@ -166,9 +170,9 @@ def test_it_makes_what_is_missing_and_changes_only_what_was_asked_for(identity: 
         "changed  user      placement",
         "changed  endpoint  compute internal http://10.0.0.1/v2.1",
     ]
-    nova = credentials.login(None, variables(url, "second", "nova", "service")).session
+    nova = session_for(url, "second", "nova", "service")
     assert {role["name"] for role in roles(nova)} >= {"service", "admin"}
-    place = credentials.login(None, variables(url, "second", "placement", "service")).session
+    place = session_for(url, "second", "placement", "service")
     assert [role["name"] for role in roles(place)] == ["service"]
     assert len(there.rows("services", type="compute")) == 1
     assert len(there.rows("users", name="nova")) == 1

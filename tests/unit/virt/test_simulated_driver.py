@@ -329,8 +329,8 @@ def test_each_protocol_is_implemented_and_has_a_rule_and_a_line_in_the_documents
 ) -> None:
     if name != "Health":  # simulated hypervisors are part of their agent, so they cannot hang while it runs
         assert isinstance(driver, getattr(protocols, name)), f"SimulatedDriver lacks a method of {name}"
-    assert name in vars(rules), f"add a rule for {name} to conformance.py"
-    documents = Path(conformance.rules.__file__).parents[2] / "docs/extend/drivers.md"
+    assert name in {rule.protocol.__name__ for rule in conformance.RULES}, f"add a conformance rule for {name}"
+    documents = Path(__file__).parents[3] / "docs/extend/drivers.md"
     assert f"`{name}`" in documents.read_text(), f"add {name} to the table of protocols in docs/extend/drivers.md"
 
 
