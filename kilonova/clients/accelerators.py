@@ -1,4 +1,4 @@
-"""Accelerators (Cyborg v2): device profiles, and the accelerator requests (ARQs) by which a server gets its devices.
+"""Client for Cyborg (v2): device profiles, and the accelerator requests (ARQs) that give a server devices.
 
 An ARQ is created for each device that a device profile requests, and then bound to a host, a resource provider and a
 server. Binding takes time: the `state` of the ARQ changes at its end, and Cyborg sends an external event.
@@ -28,7 +28,10 @@ class DeviceProfileNotFound(NotFound):
 
 @dataclass(frozen=True, slots=True)
 class Binding:
-    """Where to bind an ARQ. hostname: the hypervisor's name. provider: the device's resource provider in Placement."""
+    """The target of an accelerator request (ARQ) binding.
+
+    hostname: the hypervisor's name. provider: the device's resource provider in Placement.
+    """
 
     arq: str
     hostname: str
@@ -62,16 +65,16 @@ class HttpAccelerators:
         self._rest = rest
 
     def as_user(self, ctx: Context | None) -> Self:
-        """This client with the user's own token, if the request has one."""
+        """Return a client that uses the user's own token, if the request context has one."""
         return type(self)(self._rest.as_user(ctx))
 
     def device_profiles(self, name: str) -> list[Doc]:
-        """Device profiles of this name.
+        """Return the device profiles with this name.
 
         Their `groups` are maps with keys `resources:CLASS`, `trait:NAME` and `accel:…`.
         """
-        found = self._rest.call("GET", "/v2/device_profiles" + query({"name": name}))
-        return [row for row in found["device_profiles"] if row["name"] == name]
+        body = self._rest.call("GET", "/v2/device_profiles" + query({"name": name}))
+        return [row for row in body["device_profiles"] if row["name"] == name]
 
     def create_requests(self, profile: str) -> list[Doc]:
         """Create unbound ARQs for a profile; each has a `device_profile_group_id`. Raises DeviceProfileNotFound."""
@@ -88,11 +91,11 @@ class HttpAccelerators:
 
         Raises RemoteInvalid, also if the server has bound ARQs already.
         """
-        body = {one.arq: _patch(one) for one in bindings}
+        body = {binding.arq: _patch(binding) for binding in bindings}
         self._rest.call("PATCH", _REQUESTS, json=body, version=_WITH_PROJECT)
 
     def delete_request(self, arq: str) -> bool:
-        """Delete an ARQ, which frees its device. Returns False if there is none of this id."""
+        """Delete an accelerator request, which frees its device. Returns False if it does not exist."""
         response = self._rest.request("DELETE", f"{_REQUESTS}?arqs={segment(arq)}")
         if response.status == 404:
             return False

@@ -1,6 +1,6 @@
-"""Creates service users, roles and catalogue entries in an identity service (Keystone v3), as an administrator.
+"""Creation of service users, roles and catalog entries in Keystone (v3), with administrator credentials.
 
-Only missing ones are created. Of those that exist, only passwords of service users and URLs of endpoints are changed.
+Only missing resources are created. Of existing ones, only service users' passwords and endpoint URLs are updated.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ PROJECT: Final = "service"
 
 @dataclass(frozen=True)
 class ServiceAccount:
-    """A service in the catalogue, and the roles of its user, who has the same name, in the project `service`."""
+    """A service's catalog entry, and the roles that its user of the same name has in the project `service`."""
 
     type: str
     name: str
@@ -37,7 +37,7 @@ SERVICES: Final = (
 
 
 OTHERS: Final = (
-    # Their own installation makes these entries, except where `kilonova embedded` serves them beside a Keystone.
+    # Normally registered by their own installation; needed here when `kilonova embedded` runs with a real Keystone.
     ServiceAccount("image", "glance", "Images", ()),
     ServiceAccount("network", "neutron", "Network", ()),
     ServiceAccount("block-storage", "cinder", "Volumes", ()),
@@ -46,7 +46,10 @@ OTHERS: Final = (
 
 @dataclass(frozen=True)
 class Done:
-    """The result for one resource. how: `made`, `changed`, or `there` if it needed no change."""
+    """The outcome of ensuring one Keystone resource.
+
+    what: the resource type. how: `made` (created), `changed` (updated) or `there` (unchanged).
+    """
 
     what: str
     name: str
@@ -76,7 +79,7 @@ class NoPassword(Invalid):
 
 
 class Accounts:
-    """The identity service, with the credentials of a keystoneauth session. auth_url: with or without `/v3`."""
+    """A Keystone client that creates service accounts with a keystoneauth session. auth_url: `/v3` is optional."""
 
     def __init__(self, session: Any, auth_url: str, region: str, domain: str = "default") -> None:
         self._session, self._auth_url, self._region = session, auth_url, region
@@ -96,7 +99,7 @@ class Accounts:
             raise IdentityUnreachable(url=self._auth_url, reason=_reason_of(error)) from error
 
     def ensure(self, password: str | None, urls: Mapping[str, Mapping[str, str]]) -> Iterator[Done]:
-        """Create or correct everything that is missing or wrong, and yield each result.
+        """Create or update the service users, roles, region, services and endpoints, and yield each result.
 
         password: for the service users. urls: endpoint URLs by service type and interface. Raises the errors of this
         module.
@@ -109,11 +112,11 @@ class Accounts:
                 raise NoPassword(user=name)
         roles: dict[str, str] = {}
         for name in ROLES:
-            role, done = self._ensure("roles", {"name": name}, {})
+            role, result = self._ensure("roles", {"name": name}, {})
             roles[name] = role["id"]
-            yield done
-        project, done = self._ensure("projects", {"name": PROJECT, **where}, {"description": "Services"})
-        yield done
+            yield result
+        project, result = self._ensure("projects", {"name": PROJECT, **where}, {"description": "Services"})
+        yield result
         for service in SERVICES:
             yield from self._ensure_user(service, users[service.name], domain, password, project["id"], roles)
         yield self._ensure_region()
@@ -124,13 +127,13 @@ class Accounts:
                 yield from self._ensure_service(service, urls[service.type])
 
     def _domain_id(self) -> str:
-        found = self._send("GET", f"/domains/{segment(self._domain)}", what="showing domains", missing=True)
-        if found is None:
+        body = self._send("GET", f"/domains/{segment(self._domain)}", what="showing domains", missing=True)
+        if body is None:
             by_name = self._find("domains", {"name": self._domain})
             if by_name is None:
                 raise IdentityRefuses(what=f"the domain {self._domain}", reason="there is none", status=404)
             return str(by_name["id"])
-        return str(found["domain"]["id"])
+        return str(body["domain"]["id"])
 
     def _ensure_user(
         self,
@@ -160,9 +163,9 @@ class Accounts:
 
     def _has_password(self, user: str, password: str) -> bool:
         """Return whether this is the user's password."""
-        who = {"methods": ["password"], "password": {"user": {"id": user, "password": password}}}
-        answer = self._request("POST", "/auth/tokens", {"auth": {"identity": who}}, authenticated=False)
-        return bool(answer.status_code == 201)
+        identity = {"methods": ["password"], "password": {"user": {"id": user, "password": password}}}
+        response = self._request("POST", "/auth/tokens", {"auth": {"identity": identity}}, authenticated=False)
+        return bool(response.status_code == 201)
 
     def _ensure_region(self) -> Done:
         path = f"/regions/{segment(self._region)}"
@@ -172,12 +175,15 @@ class Accounts:
         return Done("region", self._region, "made")
 
     def _ensure_service(self, service: ServiceAccount, urls: Mapping[str, str]) -> Iterator[Done]:
-        found = self._all("services", {"type": service.type})
-        entry = next((one for one in found if one.get("name") == service.name), found[0] if found else None)
+        existing = self._all("services", {"type": service.type})
+        entry = next(
+            (service_entry for service_entry in existing if service_entry.get("name") == service.name),
+            existing[0] if existing else None,
+        )
         if entry is None:
             body = {"type": service.type, "name": service.name, "description": service.description, "enabled": True}
             entry = self._make("services", body)
-        yield Done("service", f"{service.name} ({service.type})", "there" if found else "made")
+        yield Done("service", f"{service.name} ({service.type})", "there" if existing else "made")
         for interface in INTERFACES:
             if interface in urls:
                 yield self._ensure_endpoint(service, entry["id"], interface, urls[interface])
@@ -185,50 +191,53 @@ class Accounts:
     def _ensure_endpoint(self, service: ServiceAccount, service_id: str, interface: str, url: str) -> Done:
         where = {"service_id": service_id, "interface": interface, "region_id": self._region}
         name = f"{service.type} {interface} {url}"
-        found = self._all("endpoints", where)
-        if any(endpoint["url"] == url for endpoint in found):
+        existing = self._all("endpoints", where)
+        if any(endpoint["url"] == url for endpoint in existing):
             return Done("endpoint", name, "there")
-        if not found:
+        if not existing:
             self._make("endpoints", {**where, "url": url, "enabled": True})
             return Done("endpoint", name, "made")
-        what = f"changing the endpoint {found[0]['id']}"
-        self._send("PATCH", f"/endpoints/{found[0]['id']}", {"endpoint": {"url": url}}, what=what)
+        what = f"changing the endpoint {existing[0]['id']}"
+        self._send("PATCH", f"/endpoints/{existing[0]['id']}", {"endpoint": {"url": url}}, what=what)
         return Done("endpoint", name, "changed")
 
-    def _ensure(self, nouns: str, where: Mapping[str, str], more: Mapping[str, Any]) -> tuple[Doc, Done]:
-        found = self._find(nouns, where)
-        done = Done(nouns[:-1], where["name"], "made" if found is None else "there")
-        return found or self._make(nouns, {**where, **more}), done
+    def _ensure(self, collection: str, where: Mapping[str, str], more: Mapping[str, Any]) -> tuple[Doc, Done]:
+        existing = self._find(collection, where)
+        result = Done(collection[:-1], where["name"], "made" if existing is None else "there")
+        return existing or self._make(collection, {**where, **more}), result
 
-    def _find(self, nouns: str, where: Mapping[str, str]) -> Doc | None:
-        return next(iter(self._all(nouns, where)), None)
+    def _find(self, collection: str, where: Mapping[str, str]) -> Doc | None:
+        return next(iter(self._all(collection, where)), None)
 
-    def _all(self, nouns: str, where: Mapping[str, str]) -> list[Doc]:
-        """Return the resources that match.
+    def _all(self, collection: str, where: Mapping[str, str]) -> list[Doc]:
+        """Return the resources that match the filters.
 
-        Filters are applied here too, because a service ignores those that it does not know.
+        The filters are also applied locally, because Keystone ignores unknown ones.
         """
         rows = pagination.read_all(
-            lambda path: self._send("GET", path, what=f"listing {nouns}") or {}, f"/{nouns}", nouns, where
+            lambda path: self._send("GET", path, what=f"listing {collection}") or {},
+            f"/{collection}",
+            collection,
+            where,
         )
         return [row for row in rows if all(row.get(name) == value for name, value in where.items())]
 
-    def _make(self, nouns: str, body: Mapping[str, Any]) -> Doc:
-        noun = nouns[:-1]
+    def _make(self, collection: str, body: Mapping[str, Any]) -> Doc:
+        noun = collection[:-1]
         name = body.get("name") or body.get("url") or body.get("id")
-        answer = self._send("POST", f"/{nouns}", {noun: body}, what=f"creating the {noun} {name}") or {}
-        return dict(answer[noun])
+        response = self._send("POST", f"/{collection}", {noun: body}, what=f"creating the {noun} {name}") or {}
+        return dict(response[noun])
 
     def _send(self, method: str, path: str, body: Any = None, *, what: str, missing: bool = False) -> Doc | None:
         """Return the JSON document of the response, `{}` if it has none. missing: return None for a 404."""
-        answer = self._request(method, path, body)
-        if answer.status_code < 400:
-            return dict(answer.json()) if answer.content else {}
-        if answer.status_code == 404 and missing:
+        response = self._request(method, path, body)
+        if response.status_code < 400:
+            return dict(response.json()) if response.content else {}
+        if response.status_code == 404 and missing:
             return None
-        if answer.status_code in (401, 403):
-            raise NotAdministrator(what=what, reason=_message_of(answer))
-        raise IdentityRefuses(what=what, reason=_message_of(answer), status=answer.status_code)
+        if response.status_code in (401, 403):
+            raise NotAdministrator(what=what, reason=_message_of(response))
+        raise IdentityRefuses(what=what, reason=_message_of(response), status=response.status_code)
 
     def _request(self, method: str, path: str, body: Any = None, **options: Any) -> Any:
         from keystoneauth1 import exceptions
@@ -241,11 +250,11 @@ class Accounts:
             raise IdentityUnreachable(url=self._auth_url, reason=_reason_of(error)) from error
 
 
-def _message_of(answer: Any) -> str:
+def _message_of(response: Any) -> str:
     try:
-        return str(answer.json()["error"]["message"]).split("\n")[0].rstrip(".")
+        return str(response.json()["error"]["message"]).split("\n")[0].rstrip(".")
     except (ValueError, KeyError, TypeError):
-        return str(answer.reason).lower()
+        return str(response.reason).lower()
 
 
 def _reason_of(error: Exception) -> str:

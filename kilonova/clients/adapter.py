@@ -17,7 +17,7 @@ from kilonova.clients.rest import NoAnswer, Transport
 
 
 class TransportAdapter(BaseAdapter):
-    """Sends the prepared requests of a session through a transport; `NoAnswer` becomes requests' ConnectionError."""
+    """A requests adapter that sends through a Transport, and raises ConnectionError if there is no response."""
 
     def __init__(self, transport: Transport) -> None:
         super().__init__()
@@ -35,12 +35,14 @@ class TransportAdapter(BaseAdapter):
         body = request.body.encode() if isinstance(request.body, str) else request.body
         headers = {str(name): _text(value) for name, value in request.headers.items()}
         try:
-            status, answered, content = self._transport.send(str(request.method), str(request.url), headers, body)
+            status, response_headers, content = self._transport.send(
+                str(request.method), str(request.url), headers, body
+            )
         except NoAnswer as error:
             raise requests.ConnectionError(str(error), request=request) from error
         response = requests.Response()
         response.status_code = status
-        response.headers = CaseInsensitiveDict(answered)
+        response.headers = CaseInsensitiveDict(response_headers)
         response.url = str(request.url)
         response.request = request
         response.raw = io.BytesIO(content)
@@ -48,7 +50,7 @@ class TransportAdapter(BaseAdapter):
         return response
 
     def close(self) -> None:
-        """Does nothing: the owner of the transport closes it."""
+        """Do nothing: the owner of the transport closes it."""
 
 
 def _text(value: Any) -> str:
@@ -57,23 +59,23 @@ def _text(value: Any) -> str:
 
 def session(transport: Transport) -> requests.Session:
     """Return a requests session that sends everything through the transport and ignores proxies in the environment."""
-    made = requests.Session()
-    made.trust_env = False
+    http_session = requests.Session()
+    http_session.trust_env = False
     for prefix in ("http://", "https://"):
-        made.mount(prefix, TransportAdapter(transport))
-    return made
+        http_session.mount(prefix, TransportAdapter(transport))
+    return http_session
 
 
 def without_rate(session: Any) -> Any:
-    """Return a keystoneauth session without rate limits.
+    """Disable the rate limiting of a keystoneauth session, and return the session.
 
     Even without a limit, keystoneauth compares the wall clock with the time of the last request. When the clock is set
     back, each request would sleep until that time comes again.
     """
     request = session.request
 
-    def at_once(url: str, method: str, **options: Any) -> Any:
+    def request_unlimited(url: str, method: str, **options: Any) -> Any:
         return request(url, method, **(options | {"rate_semaphore": None}))
 
-    session.request = at_once
+    session.request = request_unlimited
     return session

@@ -1,4 +1,4 @@
-"""Aggregates, hosts and flavors of a cloud, read over the Compute API with an administrator's token."""
+"""A Compute API client that reads aggregates, hosts and flavors with an administrator's token."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ VERSION = "2.61"
 
 
 class HttpAggregates:
-    """The compute service over its REST API."""
+    """A read-only Compute API client for aggregates, hosts, hypervisors and flavors."""
 
     def __init__(self, rest: RestClient) -> None:
         self._rest = rest
@@ -23,8 +23,8 @@ class HttpAggregates:
 
     def hosts(self) -> set[str]:
         """Return the hosts that have a compute service."""
-        found = self._rest.call("GET", "/os-services" + query({"binary": "nova-compute"}), version=VERSION)
-        return {row["host"] for row in found["services"]}
+        body = self._rest.call("GET", "/os-services" + query({"binary": "nova-compute"}), version=VERSION)
+        return {row["host"] for row in body["services"]}
 
     def nodes(self) -> dict[str, str]:
         """Return the host of each hypervisor, by the UUID of its resource provider."""

@@ -1,6 +1,6 @@
-"""The service's own token and the service catalogue, through keystoneauth1, and clients made from option groups.
+"""Service user tokens and catalog lookups through keystoneauth1, and REST clients built from option groups.
 
-keystoneauth only gets tokens and reads the catalogue. The results are cached here, so that API calls do not pass
+keystoneauth only fetches tokens and reads the catalog. The results are cached here, so that API calls do not pass
 through it. Its session uses the same transport as all other clients.
 """
 
@@ -18,7 +18,7 @@ from kilonova.core.errors import Invalid
 
 LOG = logging.getLogger(__name__)
 
-RENEW_BEFORE = 120.0  # seconds before its expiry a token is renewed
+RENEW_BEFORE = 120.0  # a token is renewed this many seconds before it expires
 
 
 class CredentialsUnusable(Invalid):
@@ -26,7 +26,7 @@ class CredentialsUnusable(Invalid):
 
 
 class ServiceAccount(Protocol):
-    """The tokens of a service user, and the catalogue that it sees. `ServiceTokens` describes the methods."""
+    """The interface to a service user's tokens and service catalog, as implemented by `ServiceTokens`."""
 
     def headers(self) -> Mapping[str, str]: ...
 
@@ -62,10 +62,7 @@ class ServiceTokens:
             return self._headers
 
     def renew(self, stale: Mapping[str, str]) -> bool:
-        """Replace a token that was refused, unless another thread has done so.
-
-        Returns True: the request can be repeated.
-        """
+        """Replace a rejected token, unless another thread already has. Always returns True: retry the request."""
         with self._lock:
             if self._headers is None or stale.get("X-Auth-Token") == self._headers["X-Auth-Token"]:
                 self._plugin.invalidate()
@@ -73,15 +70,15 @@ class ServiceTokens:
         return True
 
     def endpoint(self, types: Sequence[str], interfaces: Sequence[str], region: str | None, name: str | None) -> str:
-        """The first URL in the catalogue for one of the service types. Earlier types and interfaces are preferred.
+        """Return the first catalog URL for one of the service types, preferring earlier types and interfaces.
 
         Raises EndpointNotFound and RemoteUnavailable.
         """
         catalog = self._access().service_catalog
         for service_type in types:
             for interface in interfaces:
-                wanted = {"service_type": service_type, "interface": interface, "region_name": region}
-                urls = catalog.get_urls(**wanted, service_name=name)
+                criteria = {"service_type": service_type, "interface": interface, "region_name": region}
+                urls = catalog.get_urls(**criteria, service_name=name)
                 if urls:
                     return str(urls[0])
         raise EndpointNotFound(service=types[0])
@@ -97,8 +94,8 @@ class ServiceTokens:
 
     def _fetch(self) -> None:
         access = self._access()
-        left = (access.expires.replace(tzinfo=None) - clock.utcnow()).total_seconds()
-        self._until = clock.monotonic() + max(left - RENEW_BEFORE, left / 2)
+        lifetime = (access.expires.replace(tzinfo=None) - clock.utcnow()).total_seconds()
+        self._until = clock.monotonic() + max(lifetime - RENEW_BEFORE, lifetime / 2)
         self._headers = {"X-Auth-Token": str(access.auth_token)}
 
     def _access(self) -> Any:
@@ -111,7 +108,7 @@ class ServiceTokens:
 
 
 def refused(error: RemoteUnavailable) -> bool:
-    """Return whether the identity service answered and refused the credentials."""
+    """Return whether the error means that Keystone was reachable but rejected the credentials."""
     from keystoneauth1 import exceptions
 
     cause = error.__cause__
@@ -127,9 +124,9 @@ def has_credentials(conf: Any, group: str) -> bool:
 
 
 def service_tokens(conf: Any, groups: Sequence[str], transport: Transport) -> ServiceTokens:
-    """Tokens for the credentials of the first option group that has an `auth_type`. Raises CredentialsUnusable.
+    """Return a token source for the credentials in the first option group that has an `auth_type`.
 
-    keystoneauth registers the options of its plugin on `conf`.
+    keystoneauth registers its plugin's options on `conf`. Raises CredentialsUnusable.
     """
     from keystoneauth1 import exceptions, loading, session
 
@@ -157,7 +154,7 @@ def password_tokens(
     user_domain_id: str = "default",
     project_domain_id: str = "default",
 ) -> ServiceTokens:
-    """Tokens for a user's password, without a configuration file."""
+    """Return a token source for a user name and password, without a configuration file."""
     from keystoneauth1 import session
     from keystoneauth1.identity import v3
 
@@ -183,16 +180,16 @@ def catalog_endpoint(
     name: str | None = None,
     trim: re.Pattern[str] | None = None,
 ) -> Callable[[], str]:
-    """Return a function that returns a service's URL from the catalogue.
+    """Return a function that looks up a service's URL in the catalog once, and caches it.
 
-    It asks once. trim: matches the part to remove.
+    trim: a pattern for the part of the URL to remove.
     """
-    found: list[str] = []
+    cached: list[str] = []
 
     def endpoint() -> str:
-        if not found:
-            found.append(_trimmed(tokens.endpoint(types, interfaces, region, name), trim))
-        return found[0]
+        if not cached:
+            cached.append(_trimmed(tokens.endpoint(types, interfaces, region, name), trim))
+        return cached[0]
 
     return endpoint
 
@@ -201,7 +198,7 @@ def _trimmed(url: str, trim: re.Pattern[str] | None) -> str:
     return trim.sub("", url) if trim is not None else url
 
 
-# Ends of endpoint URLs to remove: versions, which the clients add themselves, and project ids.
+# Suffixes to remove from endpoint URLs: versions, which the clients add themselves, and project ids.
 _TRIM = {
     "neutron": re.compile(r"/v2\.0/?$"),
     "glance": re.compile(r"/v2/?$"),
@@ -227,10 +224,10 @@ SERVICES: Mapping[str, tuple[tuple[str, ...], str]] = {
 def rest_client(
     conf: Any, group: str, transport: Transport, tokens: ServiceAccount, service: ServiceAccount | None = None
 ) -> RestClient:
-    """A client of the service that an option group describes. service: gives the service token; by default `tokens`.
+    """Create a REST client for the service that an option group such as [neutron] describes.
 
-    The URL is `endpoint_override` (for volumes `endpoint_template`) if it is set, or else that of the catalogue. Its
-    project id is removed for volumes.
+    service: the source of the service token; by default `tokens`. The URL is `endpoint_override` (for Cinder
+    `endpoint_template`) if set, otherwise the URL in the catalog. A project id is removed from Cinder's URL.
     """
     types, microversion = SERVICES[group]
     options = conf[group]
@@ -261,7 +258,7 @@ def rest_client(
 
 
 def _volume_endpoint(options: Any, types: Sequence[str], tokens: ServiceAccount) -> Callable[[], str]:
-    """Return the endpoint from `catalog_info`, which is `<type>:<name>:<interface>`."""
+    """Return a catalog lookup for Cinder's URL, based on `catalog_info` (`<type>:<name>:<interface>`)."""
     kind, _, rest = options.catalog_info.partition(":")
     name, _, interface = rest.partition(":")
     return catalog_endpoint(

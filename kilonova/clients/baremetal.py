@@ -1,4 +1,4 @@
-"""Bare metal (Ironic v1): nodes and their ports. Ironic shows them to administrators and services."""
+"""Client for Ironic (v1): nodes and their ports, which only administrators and services can read."""
 
 from __future__ import annotations
 
@@ -49,4 +49,4 @@ class HttpBareMetal:
 
 
 _NODE: Final[Errors] = {404: NodeNotFound, 400: NodeNotFound}
-"""Ironic answers 400 to what can be neither the id nor the name of a node."""
+"""Ironic responds with 400 if the identifier is neither a valid node uuid nor a valid name."""

@@ -1,4 +1,4 @@
-"""The Compute API for the network and volume services."""
+"""The Compute API client that the embedded network and volume services use."""
 
 from __future__ import annotations
 
@@ -39,17 +39,17 @@ class HttpCompute:
         return list(response.json()["events"])
 
     def swap_volume(self, server: str, old: str, new: str) -> None:
-        """Have compute copy the data of a server's volume to a new one. Raises an error if compute refuses."""
+        """Ask Compute to swap a server's volume for a new one, copying the data. Raises an error if it is rejected."""
         path = f"/servers/{segment(server)}/os-volume_attachments/{segment(old)}"
         response = self._rest.request("PUT", path, json={"volumeAttachment": {"volumeId": new}}, version=VERSION)
         if response.status != 202:
             raise failure("compute", response)
 
     def attachment_of(self, server: str, volume: str) -> str | None:
-        """Return the id of the attachment by which a server has a volume; None if there is no such server or volume."""
+        """Return the id of a volume's attachment to a server, or None if the server or attachment does not exist."""
         path = f"/servers/{segment(server)}/os-volume_attachments/{segment(volume)}"
         response = self._rest.request("GET", path, version=VERSION)
         if response.status == 404:
             return None
-        found: str | None = self._rest.expect(response)["volumeAttachment"]["attachment_id"]
-        return found
+        attachment_id: str | None = self._rest.expect(response)["volumeAttachment"]["attachment_id"]
+        return attachment_id

@@ -1,4 +1,4 @@
-"""Identity (Keystone v3): projects, limits, and validation of tokens."""
+"""Client for Keystone (v3): projects, unified limits and token validation."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ _PROJECT_CACHE_S = 3600.0
 
 
 def compute_zones(project: Doc) -> frozenset[str]:
-    """The zones in a project's attribute `compute_zones`, a list with commas; empty if it may use all zones (`ALL`)."""
+    """Return the availability zones in a project's comma-separated `compute_zones` attribute.
+
+    The result is empty if the project may use all zones (`ALL`).
+    """
     text = str(project.get("compute_zones") or "").strip()
     return frozenset() if text == "ALL" else frozenset(zone.strip() for zone in text.split(",") if zone.strip())
 
@@ -38,7 +41,7 @@ class Identity(Protocol):
 
 
 class HttpIdentity:
-    """The identity service over its REST API. The endpoint ends in `/v3` or not."""
+    """A Keystone client over the REST API. The endpoint may or may not end in `/v3`."""
 
     def __init__(self, rest: RestClient) -> None:
         self._rest = rest
@@ -46,11 +49,11 @@ class HttpIdentity:
         self._service_types: dict[str, str] = {}
 
     def as_user(self, ctx: Context | None) -> Self:
-        """This client with the user's own token, if the request has one."""
+        """Return a client that uses the user's own token, if the request context has one."""
         return type(self)(self._rest.as_user(ctx))
 
     def project_exists(self, project_id: str) -> bool:
-        """Return whether a project exists. True also if this service is not allowed to look."""
+        """Return whether a project exists. Also returns True if Keystone forbids the lookup."""
         response = self._rest.request("GET", self._path(f"/projects/{segment(project_id)}"))
         if response.status in (200, 404):
             return response.status == 200
@@ -62,11 +65,11 @@ class HttpIdentity:
     def project(self, project_id: str) -> Doc | None:
         """Return a project with its tags and custom attributes, cached for an hour; None if there is none."""
         now = clock.monotonic()
-        known = self._projects.get(project_id)
-        if known is None or now - known[0] >= _PROJECT_CACHE_S:
+        cached = self._projects.get(project_id)
+        if cached is None or now - cached[0] >= _PROJECT_CACHE_S:
             self._projects = {key: row for key, row in self._projects.items() if now - row[0] < _PROJECT_CACHE_S}
-            known = self._projects[project_id] = (now, self._project(project_id))
-        return known[1]
+            cached = self._projects[project_id] = (now, self._project(project_id))
+        return cached[1]
 
     def _project(self, project_id: str) -> Doc | None:
         response = self._rest.request("GET", self._path(f"/projects/{segment(project_id)}"))
@@ -86,15 +89,15 @@ class HttpIdentity:
         return dict(response.json()["token"])
 
     def list_projects(self, name: str | None = None) -> list[Doc]:
-        """Return all projects, or those of a name."""
+        """Return all projects, or only the projects with this name."""
         return self._list("projects", name=name)
 
     def limits(self, project_id: str, region: str | None = None, service: str | None = None) -> dict[str, int]:
-        """The unified limits of a project by resource: its own, or else the registered defaults; -1 for unlimited.
+        """Return a project's unified limits by resource, falling back to the registered limits; -1 is unlimited.
 
-        Keystone shows a project's own limits to it and to services. region: leave out limits of other regions, and
-        prefer those of this region to those without one. service: a type in the catalogue; leave out the limits of
-        other services.
+        Keystone shows a project's limits to that project and to services. region: omit limits of other regions, and
+        prefer this region's limits to limits without a region. service: a service type in the catalog; omit the limits
+        of other services.
         """
         registered = self.registered_limits(region, service)
         limits = self._of_service(self._list("limits", project_id=project_id), service)
@@ -102,14 +105,14 @@ class HttpIdentity:
         return registered | _by_resource(own, "resource_limit", region)
 
     def registered_limits(self, region: str | None = None, service: str | None = None) -> dict[str, int]:
-        """Return the unified limits of projects without their own, by resource. region, service: as in `limits`."""
+        """Return Keystone's registered (default) limits by resource, optionally for one region and service type."""
         return _by_resource(self._of_service(self._list("registered_limits"), service), "default_limit", region)
 
     def _of_service(self, limits: list[Doc], kind: str | None) -> list[Doc]:
         if kind is None:
             return limits
         if any(row["service_id"] not in self._service_types for row in limits):
-            catalog = self._rest.get(self._path("/auth/catalog"))["catalog"]  # which, unlike /services, all may read
+            catalog = self._rest.get(self._path("/auth/catalog"))["catalog"]  # unlike /services, readable by all
             unlisted = {row["service_id"]: "" for row in limits}
             self._service_types |= unlisted | {service["id"]: service["type"] for service in catalog}
         return [row for row in limits if self._service_types[row["service_id"]] == kind]
@@ -125,7 +128,9 @@ class HttpIdentity:
         return path if self._rest.url("").rstrip("/").endswith("/v3") else "/v3" + path
 
 
-def _by_resource(rows: list[Doc], number: str, region: str | None) -> dict[str, int]:
-    """Return the limits in rows, of which those of a region come last. number: the key of the limit."""
+def _by_resource(rows: list[Doc], limit_key: str, region: str | None) -> dict[str, int]:
+    """Map resource names to limits; regional limits override global ones. limit_key: the limit's key in a row."""
     chosen = [row for row in rows if region is None or row["region_id"] in (None, region)]
-    return {row["resource_name"]: row[number] for row in sorted(chosen, key=lambda row: row["region_id"] is not None)}
+    return {
+        row["resource_name"]: row[limit_key] for row in sorted(chosen, key=lambda row: row["region_id"] is not None)
+    }

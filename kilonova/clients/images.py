@@ -1,4 +1,4 @@
-"""Images (Glance v2): records are flat dictionaries, image data is streamed."""
+"""Client for Glance (v2). Image records are flat dictionaries, and image data is streamed."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ class HttpImages:
         return self._rest.url("")
 
     def as_user(self, ctx: Context | None) -> Self:
-        """This client with the user's own token, if the request has one."""
+        """Return a client that uses the user's own token, if the request context has one."""
         return type(self)(self._rest.as_user(ctx))
 
     def show(self, image: str) -> Doc:
@@ -69,8 +69,8 @@ class HttpImages:
 
         Raises ImageNotFound, also for a hidden image.
         """
-        found: Doc = self._rest.call("GET", f"/v2/images/{segment(image)}", errors=_IMAGE, image=image)
-        return found
+        record: Doc = self._rest.call("GET", f"/v2/images/{segment(image)}", errors=_IMAGE, image=image)
+        return record
 
     def list_images(self, /, **filters: Any) -> list[Doc]:  # a property may have the name `self`
         """Return all images that match.
@@ -80,10 +80,10 @@ class HttpImages:
         return pagination.read_all(self._rest.get, "/v2/images", "images", filters)
 
     def create(self, body: Doc) -> Doc:
-        """Create a record without data. body: may contain the `id`. Raises ImageConflict if the id is taken."""
+        """Create an image record without data. body: may contain the `id`. Raises ImageConflict if the id is taken."""
         errors = {409: ImageConflict}
-        found: Doc = self._rest.call("POST", "/v2/images", json=body, errors=errors, image=body.get("id", ""))
-        return found
+        record: Doc = self._rest.call("POST", "/v2/images", json=body, errors=errors, image=body.get("id", ""))
+        return record
 
     def update(self, image: str, changes: Doc, remove: Iterable[str] = ()) -> Doc:
         """Set and remove properties. Raises ImageNotFound, and RemoteForbidden for a protected property."""
@@ -95,8 +95,8 @@ class HttpImages:
             data=json.dumps(patch),
             headers={"Content-Type": "application/openstack-images-v2.1-json-patch"},
         )
-        found: Doc = self._rest.expect(response, {404: ImageNotFound, 409: ImageConflict}, image=image)
-        return found
+        record: Doc = self._rest.expect(response, {404: ImageNotFound, 409: ImageConflict}, image=image)
+        return record
 
     def share(self, image: str, project: str) -> None:
         """Make a project a member of a shared image. Raises RemoteForbidden and RemoteNotFound."""
@@ -113,24 +113,24 @@ class HttpImages:
         return self._rest.expect(response, {409: ImageConflict}, image=image) is None
 
     def upload(self, image: str, data: bytes | Iterable[bytes]) -> None:
-        """Store the data of a new record.
+        """Upload the data of a new image.
 
-        Raises ImageNotFound, ImageConflict if the image has data already, and RemoteInvalid if they do not have its
-        disk format.
+        Raises ImageNotFound, ImageConflict if the image already has data, and RemoteInvalid if the data does not match
+        the image's disk format.
         """
         path = f"/v2/images/{segment(image)}/file"
         kind = {"Content-Type": "application/octet-stream"}
-        status, headers, pieces = self._rest.stream("PUT", path, data, headers=kind)
-        self._rest.expect(Response(status, headers, b"".join(pieces)), _UPLOAD, image=image)
+        status, headers, chunks = self._rest.stream("PUT", path, data, headers=kind)
+        self._rest.expect(Response(status, headers, b"".join(chunks)), _UPLOAD, image=image)
 
     def download(self, image: str) -> Iterator[bytes]:
         """Return the data of an image in chunks. Raises ImageNotFound, and ImageNotActive if it has none."""
-        status, headers, pieces = self._rest.stream("GET", f"/v2/images/{segment(image)}/file")
+        status, headers, chunks = self._rest.stream("GET", f"/v2/images/{segment(image)}/file")
         if status == 204:
             raise ImageNotActive(image=image)
         if status != 200:
-            raise failure("image", Response(status, headers, b"".join(pieces)), _IMAGE, image=image)
-        return pieces
+            raise failure("image", Response(status, headers, b"".join(chunks)), _IMAGE, image=image)
+        return chunks
 
 
 _IMAGE = {404: ImageNotFound, 403: ImageNotFound}

@@ -1,4 +1,4 @@
-"""Network (Neutron v2.0): networks, ports, security groups, floating IPs.
+"""Client for Neutron (v2.0): networks, ports, security groups and floating IPs.
 
 Request and response bodies are Neutron's own dictionaries without the outer key.
 """
@@ -79,9 +79,9 @@ class AutoAllocationFailed(Invalid):
 
 
 class Network(Protocol):
-    """Calls that compute makes to the network service. Lists are complete.
+    """The calls that Compute makes to Neutron. List methods return all pages.
 
-    A filter may be a list of any length, of which a row must match one value.
+    A filter's value may be a list of any length; a resource must match one of its items.
     """
 
     def as_user(self, ctx: Context | None) -> Self: ...
@@ -151,13 +151,13 @@ class HttpNetwork:
         self._extensions: tuple[float, frozenset[str]] = (float("-inf"), frozenset())
 
     def as_user(self, ctx: Context | None) -> Self:
-        """This client with the user's own token, if the request has one."""
+        """Return a client that uses the user's own token, if the request context has one."""
         return type(self)(self._rest.as_user(ctx))
 
     def list_networks(
         self, project_id: str | None = None, ids: Iterable[str] | None = None, **filters: Any
     ) -> list[Doc]:
-        """Networks that match. filters: Neutron's query parameters.
+        """Return the matching networks. filters: Neutron's query parameters.
 
         project_id: only networks on which this project can boot servers, its own and shared ones. ids: only these
         networks.
@@ -173,11 +173,11 @@ class HttpNetwork:
         return self._show("network", network, {404: NetworkNotFound}, network=network)
 
     def list_subnets(self, **filters: Any) -> list[Doc]:
-        """Subnets that match. filters: Neutron's query parameters, such as `network_id`."""
+        """Return the matching subnets. filters: Neutron's query parameters, such as `network_id`."""
         return self._list("subnets", filters)
 
     def list_ports(self, **filters: Any) -> list[Doc]:
-        """Ports that match. filters: Neutron's query parameters, such as `device_id` and `binding:host_id`."""
+        """Return the matching ports. filters: Neutron's query parameters, such as `device_id`."""
         return self._list("ports", filters)
 
     def show_port(self, port: str) -> Doc:
@@ -196,8 +196,8 @@ class HttpNetwork:
     def create_ports(self, bodies: list[Doc]) -> list[Doc]:
         """Create several ports in one call, all or none. Raises the errors of `create_port`."""
         network = bodies[0].get("network_id") if bodies else None
-        found = self._rest.call("POST", "/v2.0/ports", json={"ports": bodies}, errors=_CREATE, network=network)
-        return list(found["ports"])
+        result = self._rest.call("POST", "/v2.0/ports", json={"ports": bodies}, errors=_CREATE, network=network)
+        return list(result["ports"])
 
     def update_port(self, port: str, body: Doc) -> Doc:
         """Change the given keys of a port. Raises PortNotFound, FixedIpInUse and MacInUse.
@@ -216,24 +216,28 @@ class HttpNetwork:
         return pagination.read_all(partial(self._rest.get, errors=_PORT, port=port), _bindings(port), "bindings")
 
     def create_binding(self, port: str, host: str, *, vnic_type: str = "normal", profile: Doc | None = None) -> Doc:
-        """Bind a port on another host; inactive if the port has an active binding.
+        """Create a port binding on another host. It is inactive if the port already has an active binding.
 
         An existing binding is returned, but an inactive one is replaced if it differs or is no longer bound. Raises
         PortNotFound and BindingRefused.
         """
-        wanted = {"host": host, "vnic_type": vnic_type, "profile": profile or {}}
-        create = partial(self._rest.request, "POST", _bindings(port), json={"binding": wanted})
+        requested = {"host": host, "vnic_type": vnic_type, "profile": profile or {}}
+        create = partial(self._rest.request, "POST", _bindings(port), json={"binding": requested})
         response = create()
         if response.status == 409:
-            found: Doc = self._expect_binding(self._rest.request("GET", _bindings(port, host)), port, host)["binding"]
-            if found["status"] == "ACTIVE" or (found["vif_type"] != "unbound" and found | wanted == found):
-                return found
+            existing: Doc = self._expect_binding(self._rest.request("GET", _bindings(port, host)), port, host)[
+                "binding"
+            ]
+            if existing["status"] == "ACTIVE" or (
+                existing["vif_type"] != "unbound" and existing | requested == existing
+            ):
+                return existing
             self.delete_binding(port, host)
             response = create()
         return dict(self._expect_binding(response, port, host)["binding"])
 
     def activate_binding(self, port: str, host: str) -> None:
-        """Make the binding on a host the active one, unless it is. The former one stays, inactive.
+        """Activate a port's binding on a host; the previously active binding becomes inactive. Idempotent.
 
         Raises PortNotFound, and BindingRefused, also if there is no such binding.
         """
@@ -243,7 +247,7 @@ class HttpNetwork:
 
     def _expect_binding(self, response: Response, port: str, host: str) -> Any:
         if response.status == 500 and explain(response)[0] != "PortBindingError":
-            self.show_port(port)  # Neutron answers 500 for a port that does not exist
+            self.show_port(port)  # Neutron responds with 500 for a port that does not exist
         return self._rest.expect(response, _BINDING, port=port, host=host)
 
     def delete_binding(self, port: str, host: str) -> None:
@@ -253,9 +257,9 @@ class HttpNetwork:
             self._rest.expect(response, {})
 
     def list_security_groups(self, project_id: str | None = None, **filters: Any) -> list[Doc]:
-        """Security groups with their rules.
+        """Return the matching security groups with their rules.
 
-        project_id: only those of a project, whose `default` is created on first use.
+        project_id: only this project's groups; Neutron creates its `default` group on first use.
         """
         return self._list("security-groups", filters if project_id is None else {**filters, "tenant_id": project_id})
 
@@ -280,7 +284,10 @@ class HttpNetwork:
         return self._delete("security-group-rule", rule, {})
 
     def list_floatingips(self, port_ids: Iterable[str] | None = None, **filters: Any) -> list[Doc]:
-        """Floating IPs that match. port_ids: only those of these ports. A service without routers has none."""
+        """Return the matching floating IPs; none if Neutron lacks the router extension.
+
+        port_ids: only floating IPs associated with these ports.
+        """
         chosen = filters if port_ids is None else {**filters, "port_id": sorted(set(port_ids))}
         try:
             return self._list("floatingips", chosen)
@@ -307,15 +314,15 @@ class HttpNetwork:
         return self._delete("floatingip", floatingip, {})
 
     def extensions(self) -> frozenset[str]:
-        """Aliases of the extensions that the service has, cached for ten minutes."""
-        at, known = self._extensions
-        if clock.monotonic() - at >= _EXTENSIONS_CACHE_S:
-            known = frozenset(row["alias"] for row in self._list("extensions", {}))
-            self._extensions = (clock.monotonic(), known)
-        return known
+        """Return the aliases of Neutron's extensions, cached for ten minutes."""
+        fetched_at, aliases = self._extensions
+        if clock.monotonic() - fetched_at >= _EXTENSIONS_CACHE_S:
+            aliases = frozenset(row["alias"] for row in self._list("extensions", {}))
+            self._extensions = (clock.monotonic(), aliases)
+        return aliases
 
     def quotas(self, project_id: str) -> dict[str, int]:
-        """Quotas of a project by resource; -1 for unlimited."""
+        """Return a project's network quotas by resource; -1 is unlimited."""
         return dict(self._rest.call("GET", f"/v2.0/quotas/{segment(project_id)}")["quota"])
 
     def quota_usage(self, project_id: str, resource: str) -> tuple[int, int]:
@@ -324,44 +331,47 @@ class HttpNetwork:
         return int(row["limit"]), int(row["used"]) + int(row.get("reserved") or 0)
 
     def auto_allocate(self, project_id: str, *, dry_run: bool = False) -> str:
-        """Return the id of the project's auto-allocated network, created on first use.
+        """Return the id of the project's auto-allocated network, which is created on first use.
 
-        dry_run: only check that it can be.
+        dry_run: only check that auto-allocation is possible.
         """
         path = f"/v2.0/auto-allocated-topology/{segment(project_id)}"
         errors = {400: AutoAllocationFailed, 404: AutoAllocationFailed, 409: AutoAllocationFailed}
-        found = self._rest.call("GET", path + ("?fields=dry-run" if dry_run else ""), errors=errors)
-        return str(found["auto_allocated_topology"]["id"])
+        result = self._rest.call("GET", path + ("?fields=dry-run" if dry_run else ""), errors=errors)
+        return str(result["auto_allocated_topology"]["id"])
 
     def _list(self, plural: str, filters: Doc) -> list[Doc]:
         path, key = f"/v2.0/{plural}", plural.replace("-", "_")
         return [row for part in _split(filters) for row in pagination.read_all(self._rest.get, path, key, part)]
 
     def _show(self, noun: str, key: str, errors: Errors, **details: Any) -> Doc:
-        found = self._rest.call("GET", f"/v2.0/{noun}s/{segment(key)}", errors=errors, **details)
-        return dict(found[noun])
+        result = self._rest.call("GET", f"/v2.0/{noun}s/{segment(key)}", errors=errors, **details)
+        return dict(result[noun])
 
     def _create(self, noun: str, body: Doc, errors: Errors, **details: Any) -> Doc:
         key = noun.replace("-", "_")
         return dict(self._rest.call("POST", f"/v2.0/{noun}s", json={key: body}, errors=errors, **details)[key])
 
-    def _update(self, noun: str, which: str, body: Doc, errors: Errors, **details: Any) -> Doc:
-        key, path = noun.replace("-", "_"), f"/v2.0/{noun}s/{segment(which)}"
+    def _update(self, noun: str, resource_id: str, body: Doc, errors: Errors, **details: Any) -> Doc:
+        key, path = noun.replace("-", "_"), f"/v2.0/{noun}s/{segment(resource_id)}"
         return dict(self._rest.call("PUT", path, json={key: body}, errors=errors, **details)[key])
 
-    def _delete(self, noun: str, which: str, errors: Errors, **details: Any) -> bool:
-        response = self._rest.request("DELETE", f"/v2.0/{noun}s/{segment(which)}")
+    def _delete(self, noun: str, resource_id: str, errors: Errors, **details: Any) -> bool:
+        response = self._rest.request("DELETE", f"/v2.0/{noun}s/{segment(resource_id)}")
         if response.status == 404:
             return False
         return self._rest.expect(response, errors, **details) is None
 
 
 def _split(filters: Doc) -> list[Doc]:
-    """Filters whose URLs are short enough, and which together match the same rows. An empty list matches none."""
+    """Split filters into several sets whose URLs are short enough and that together match the same resources.
+
+    A filter with an empty list matches nothing.
+    """
     parts = [filters]
     for name, values in filters.items():
         if isinstance(values, list) and name != "fields":
-            parts = [part | {name: some} for some in _batches(name, values) for part in parts]
+            parts = [part | {name: batch} for batch in _batches(name, values) for part in parts]
     return parts
 
 

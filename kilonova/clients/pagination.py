@@ -1,7 +1,7 @@
-"""Reads all pages of a list from another OpenStack service.
+"""Reading all pages of a list from another OpenStack service.
 
-Only the marker is taken from a link to the next page, and added to the request for the first one. So tokens never go to
-a host that a link names, and links that a proxy or `public_endpoint` has made wrong still work.
+Only the marker is taken from the link to the next page, and added to the request for the first page. So tokens are
+never sent to a host named in a link, and links broken by a proxy or by `public_endpoint` still work.
 """
 
 from __future__ import annotations
@@ -16,19 +16,19 @@ from kilonova.clients.rest import Doc, query
 from kilonova.core.errors import Invalid, NotFound, Unavailable
 
 Get = Callable[[str], Doc]
-"""Requests a path with its query, and returns the body of the response."""
+"""A function that sends a GET for a path with its query string, and returns the response body."""
 
 _ATTEMPTS: Final = 3
 
 
 class ListIncomplete(Unavailable):
-    """A list could not be read to its end. A part of it must not be taken for the whole."""
+    """Not all pages of a list could be read. The partial result must not be treated as complete."""
 
     code, message = "list_incomplete", "The list of {key} could not be read completely: {reason}"
 
 
 class MarkerLost(ListIncomplete):
-    """The service has refused a marker: the last row of a page was deleted before the next one was read."""
+    """The service rejected a marker, because the last row of a page was deleted before the next page was read."""
 
     code = "marker_lost"
 
@@ -36,7 +36,10 @@ class MarkerLost(ListIncomplete):
 def read_all(
     get: Get, path: str, key: str, filters: Mapping[str, Any] | None = None, *, marker_key: str | None = None
 ) -> list[Doc]:
-    """Return all rows of a list; see `pages`. A filter `limit` is the greatest number of rows to return."""
+    """Return the rows of all pages of a list, starting over if a marker is lost.
+
+    The filter `limit` caps the total number of rows. The other arguments are those of `iter_pages`.
+    """
     limit = (filters or {}).get("limit")
 
     def read() -> list[Doc]:
@@ -54,8 +57,8 @@ def pages(
 ) -> Iterator[list[Doc]]:
     """Yield the pages of a list. Raises ListIncomplete, and the errors of `get`.
 
-    key: of the rows in the body. marker_key: for a list that is cut off without a link, as Cinder's attachments are:
-    the key of a row that is the marker. Such a list ends with an empty page.
+    key: the key of the rows in the response body. marker_key: for lists that are truncated without a next link, such as
+    Cinder's attachments, the row key to use as the marker. Such a list ends with an empty page.
     """
     first = dict(filters or {})
     body = get(path + query(first))
@@ -88,10 +91,13 @@ def _linked_marker(body: Doc, key: str) -> str | None:
 
 
 def _next_link(body: Doc) -> str | None:
-    """Neutron, Cinder, Manila and Nova send `…_links`, Keystone `links`, and Glance and Ironic `next`."""
+    """Return the link to the next page, or None.
+
+    Neutron, Cinder, Manila and Nova send it in `…_links`, Keystone in `links`, and Glance and Ironic in `next`.
+    """
     for name, links in body.items():
         if name.endswith("_links"):  # not always the key of the rows: `volume_types` has `volume_type_links`
             return next((str(link["href"]) for link in links or () if link.get("rel") == "next"), None)
     links = body.get("links")
-    found: str | None = links.get("next") if isinstance(links, dict) else body.get("next")
-    return found
+    next_link: str | None = links.get("next") if isinstance(links, dict) else body.get("next")
+    return next_link

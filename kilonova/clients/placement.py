@@ -1,4 +1,4 @@
-"""Placement: allocation candidates, allocations, and resource providers with inventories, traits and aggregates.
+"""Client for Placement: allocation candidates, allocations, and resource providers with their details.
 
 Only the public API is used, so that OpenStack's Placement can serve as well. Generations come from responses.
 """
@@ -53,10 +53,11 @@ class ProviderSummary(msgspec.Struct, frozen=True, gc=False):
 
 
 class Candidates(msgspec.Struct, frozen=True):
-    """The body of `GET /allocation_candidates`. Allocation requests stay raw JSON, because few of them are needed.
+    """The body of `GET /allocation_candidates`. Allocation requests stay raw JSON, because few are needed.
 
-    position: with which the differences to this answer can be requested later; None if they cannot. changed: roots of
-    the provider trees that changed since a position; the answer is about these trees only. None if it is about all.
+    position: a cursor for requesting the changes since this response; None if that is not possible. changed: in such an
+    incremental response, the roots of the changed provider trees, which are all that it covers; None in a full
+    response.
     """
 
     allocation_requests: list[msgspec.Raw]
@@ -141,16 +142,17 @@ class HttpPlacement:
         self._rest = rest
 
     def allocation_candidates(self, query: str, version: str = DEFAULT_VERSION) -> Candidates | None:
-        """Allocation candidates for a query string without `?`.
+        """Return the allocation candidates for a query string (without `?`).
 
-        None, with an error in the log, if Placement refuses it.
+        Logs an error and returns None if Placement rejects the query.
         """
         return self._candidates(query, version, None)
 
     def candidate_changes(self, query: str, since: int | None, version: str = DEFAULT_VERSION) -> Candidates | None:
-        """The same, but only the differences to the answer with the position `since`, if Placement can tell them.
+        """Return only the allocation candidates that changed since an earlier response, if Placement supports it.
 
-        Only Kilonova's Placement can. since: None for a whole answer with a position.
+        Only Kilonova's Placement does. since: the earlier response's `position`; None requests a full response with a
+        position.
         """
         return self._candidates(query, version, {CHANGES_SINCE: "none" if since is None else str(since)})
 
@@ -176,13 +178,13 @@ class HttpPlacement:
         version: str = DEFAULT_VERSION,
         merge: bool = False,
     ) -> bool:
-        """Claim a candidate for a consumer. Returns False if another host should be tried.
+        """Claim an allocation candidate for a consumer. Returns False if another host should be tried.
 
-        The candidate replaces the consumer's allocations if their generation is `generation`; None: there must be none.
-        merge: add it to the current allocations instead, for evacuations and forced moves. When a provider is changed
-        at the same time, up to four attempts are made.
+        The candidate replaces the consumer's allocations if their generation is `generation`; None means that there
+        must be none. merge: add it to the current allocations instead, for evacuations and forced moves. Up to four
+        attempts are made if a provider changes concurrently.
 
-        Raises ConsumerConflict if somebody else changed the consumer's allocations, and RemoteUnavailable.
+        Raises ConsumerConflict if the consumer's allocations changed concurrently, and RemoteUnavailable.
         """
         body = _claim_body(allocation_request, project_id, user_id, generation)
 
@@ -206,9 +208,9 @@ class HttpPlacement:
         current = self.allocations(consumer)
         if not current["allocations"]:
             return body
-        kept = {uuid: {"resources": row["resources"]} for uuid, row in current["allocations"].items()}
+        existing = {uuid: {"resources": row["resources"]} for uuid, row in current["allocations"].items()}
         return body | {
-            "allocations": body["allocations"] | kept,
+            "allocations": body["allocations"] | existing,
             "consumer_generation": current.get("consumer_generation"),
         }
 
@@ -217,8 +219,8 @@ class HttpPlacement:
 
         `allocations` is `{provider: {resources}}`, and empty if the consumer has none.
         """
-        found: Doc = self._rest.call("GET", f"/allocations/{segment(consumer)}", version="1.28")
-        return found
+        result: Doc = self._rest.call("GET", f"/allocations/{segment(consumer)}", version="1.28")
+        return result
 
     def put_allocations(
         self,
@@ -232,7 +234,7 @@ class HttpPlacement:
     ) -> None:
         """Replace all allocations of a consumer.
 
-        Raises ConsumerConflict if their generation has changed, and AllocationRefused if a provider has no room.
+        Raises ConsumerConflict if their generation has changed, and AllocationRefused if a provider lacks capacity.
         """
         body = {
             "allocations": allocations,
@@ -243,7 +245,7 @@ class HttpPlacement:
         self._write("PUT", f"/allocations/{segment(consumer)}", body, version, consumer)
 
     def post_allocations(self, body: Doc, version: str = DEFAULT_VERSION) -> None:
-        """Replace the allocations of several consumers, all or none. body: by consumer, as for `put_allocations`."""
+        """Replace the allocations of several consumers atomically. body: the request body, keyed by consumer uuid."""
         self._write("POST", "/allocations", body, version, ", ".join(body))
 
     def _write(self, method: str, path: str, body: Doc, version: str, consumer: str) -> None:
@@ -277,11 +279,11 @@ class HttpPlacement:
     def provider_allocations(self, uuid: str) -> Doc:
         """Return the allocations on a provider, as `{consumer: {resources}}`. Raises ProviderNotFound."""
         path = f"/resource_providers/{segment(uuid)}/allocations"
-        found: Doc = self._rest.call("GET", path, errors=_PROVIDER, provider=uuid)
-        return dict(found["allocations"])
+        result: Doc = self._rest.call("GET", path, errors=_PROVIDER, provider=uuid)
+        return dict(result["allocations"])
 
     def usages(self, project_id: str, user_id: str | None = None) -> dict[str, int]:
-        """Usage by resource class of a project, or of one user in it."""
+        """Return the usage of a project, or of one user in it, by resource class."""
         path = "/usages" + query({"project_id": project_id, "user_id": user_id})
         return dict(self._rest.call("GET", path, version="1.9")["usages"])
 
@@ -299,15 +301,15 @@ class HttpPlacement:
             raise ProviderConflict(provider=name, reason=explain(response)[1]) from None
 
     def list_providers(self, **filters: Any) -> list[Doc]:
-        """Providers that match. filters: query parameters, such as `name`, `in_tree`, `member_of` and `resources`."""
-        found = self._rest.call("GET", "/resource_providers" + query(filters), version=DEFAULT_VERSION)
-        return list(found["resource_providers"])
+        """Return the matching resource providers. filters: query parameters, such as `in_tree` and `member_of`."""
+        result = self._rest.call("GET", "/resource_providers" + query(filters), version=DEFAULT_VERSION)
+        return list(result["resource_providers"])
 
     def show_provider(self, uuid: str) -> Doc:
         """Return the record of a provider. Raises ProviderNotFound."""
         path = f"/resource_providers/{segment(uuid)}"
-        found: Doc = self._rest.call("GET", path, version="1.20", errors=_PROVIDER, provider=uuid)
-        return found
+        result: Doc = self._rest.call("GET", path, version="1.20", errors=_PROVIDER, provider=uuid)
+        return result
 
     def delete_provider(self, uuid: str) -> bool:
         """Delete a provider.
@@ -333,7 +335,7 @@ class HttpPlacement:
         Raises ProviderConflict if the generation has changed, or if a class to be removed is in use.
         """
         body = {"inventories": inventory, "resource_provider_generation": generation}
-        return self._put(uuid, "inventories", body, "1.26")  # from which all of an inventory may be reserved
+        return self._put(uuid, "inventories", body, "1.26")  # 1.26 allows reserved == total
 
     def traits(self, uuid: str) -> tuple[list[str], int]:
         """Return the traits and the provider's generation. Raises ProviderNotFound."""
@@ -370,8 +372,8 @@ class HttpPlacement:
 
     def _put(self, uuid: str, part: str, body: Doc, version: str) -> int:
         path = f"/resource_providers/{segment(uuid)}/{part}"
-        answer = self._rest.call("PUT", path, json=body, version=version, errors=_PROVIDER, provider=uuid)
-        return int(answer["resource_provider_generation"])
+        result = self._rest.call("PUT", path, json=body, version=version, errors=_PROVIDER, provider=uuid)
+        return int(result["resource_provider_generation"])
 
 
 _PROVIDER = {404: ProviderNotFound, 409: ProviderConflict}
@@ -386,7 +388,7 @@ def _is_consumer_conflict(reason: str) -> bool:
 
 
 def _retried(attempt: Callable[[], tuple[int, str, str]]) -> tuple[int, str, str]:
-    """Repeat a write while other writers change its providers.
+    """Retry a write while it conflicts with concurrent updates of its providers.
 
     Returns status, error code and message of the last attempt.
     """

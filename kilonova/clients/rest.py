@@ -1,4 +1,4 @@
-"""JSON over HTTP to other OpenStack services: endpoints, tokens, microversions, request ids, errors.
+"""A JSON client for other OpenStack services: endpoints, tokens, microversions, request ids and errors.
 
 A client has a `Transport` (a socket, or a WSGI application in this process) and a `TokenSource`, and does not know
 which program serves it. Calls are on hot paths, so this module does not use the requests library.
@@ -26,13 +26,13 @@ class RemoteUnavailable(Unavailable):
 
 
 class RemoteBusy(RemoteUnavailable, TryAgain):
-    """The service answered 503 with a Retry-After header."""
+    """The service responded with 503 and a Retry-After header."""
 
     code, message = "remote_busy", "The {service} service cannot do this at the moment: {reason}"
 
 
 class RemoteUnauthorized(RemoteUnavailable):
-    """The service answered 401: it refuses the user's token, the service user's, or the service token."""
+    """The service responded with 401: it rejects the user's token, the service user's, or the service token."""
 
     code, message = "remote_unauthorized", "The {service} service does not accept the token: {reason}"
 
@@ -62,13 +62,14 @@ class EndpointNotFound(Unavailable):
 
 
 class NoAnswer(Exception):
-    """A transport got no response; the message says why. `RestClient` raises RemoteUnavailable for it."""
+    """A transport received no response; the message says why. `RestClient` converts it to RemoteUnavailable."""
 
 
 class Transport(Protocol):
-    """Sends one request. Names of response headers are in lower case.
+    """The interface for sending one HTTP request. Response header names are in lower case.
 
-    Raises NoAnswer if there is no response, and RuntimeError if this thread has an open database transaction.
+    Its methods raise TransportError if there is no response, and RuntimeError if this thread has an open database
+    transaction.
     """
 
     def send(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> tuple[int, dict[str, str], bytes]:
@@ -83,14 +84,14 @@ class Transport(Protocol):
 
 
 class TokenSource(Protocol):
-    """Credentials as request headers."""
+    """A source of authentication headers for requests."""
 
     def headers(self) -> Mapping[str, str]:
-        """`X-Auth-Token`, and `X-Service-Token` if there is one."""
+        """Return the header `X-Auth-Token`, and `X-Service-Token` if there is a service token."""
         ...
 
     def renew(self, stale: Mapping[str, str]) -> bool:
-        """Renew refused credentials. stale: the headers that were refused. Returns whether to repeat the request."""
+        """Renew rejected credentials. stale: the rejected headers. Returns whether to retry the request."""
         ...
 
 
@@ -109,7 +110,10 @@ class FixedToken:
 
 @dataclass(frozen=True, slots=True)
 class WithServiceToken:
-    """A caller's token and a service token, which shows that Compute calls, and keeps an expired token valid."""
+    """A token source that sends a service token along with the caller's token.
+
+    The service token proves that the call comes from Compute, and keeps an expired user token valid.
+    """
 
     caller: TokenSource
     service: TokenSource
@@ -118,7 +122,7 @@ class WithServiceToken:
         return {**self.caller.headers(), "X-Service-Token": self.service.headers()["X-Auth-Token"]}
 
     def renew(self, stale: Mapping[str, str]) -> bool:
-        """Return a 401 does not say which token was refused, so both are renewed."""
+        """Renew both tokens, because a 401 does not say which was rejected. Returns whether to retry."""
         renewed = self.caller.renew(stale)
         return self.service.renew({"X-Auth-Token": stale["X-Service-Token"]}) or renewed
 
@@ -142,10 +146,10 @@ class Response:
 
 
 class RestClient:
-    """A client of one service at one endpoint. endpoint: a URL, or a function that returns it and is called each time.
+    """A REST client for one OpenStack service at one endpoint.
 
-    microversion: the name of the service in the `OpenStack-API-Version` header. service_tokens: sent as
-    `X-Service-Token` with every request.
+    endpoint: a URL, or a function that returns it and is called for each request. microversion: the service's name in
+    the `OpenStack-API-Version` header. service_tokens: sent as `X-Service-Token` with every request.
     """
 
     def __init__(
@@ -166,7 +170,7 @@ class RestClient:
         self._service_tokens = service_tokens
 
     def as_user(self, ctx: context.Context | None) -> Self:
-        """This client with the user's own token; unchanged if the context has none (work from the bus)."""
+        """Return a client that uses the user's own token, or this client if the context has none (as in RPC calls)."""
         if ctx is None or not ctx.auth_token:
             return self
         return type(self)(
@@ -179,12 +183,12 @@ class RestClient:
         )
 
     def without_service_token(self) -> Self:
-        """This client with its caller's token alone."""
+        """Return a client that sends only the caller's token, without a service token."""
         own = self._tokens.caller if isinstance(self._tokens, WithServiceToken) else self._tokens
         return type(self)(self.service, self._endpoint, self._transport, own, microversion=self._microversion)
 
     def url(self, path: str) -> str:
-        """Return the URL of a path that begins with a slash."""
+        """Return the full URL for a path, which must begin with a slash."""
         endpoint = self._endpoint if isinstance(self._endpoint, str) else self._endpoint()
         return endpoint.rstrip("/") + path
 
@@ -222,13 +226,15 @@ class RestClient:
         url = self.url(path)
         tokens = self._tokens.headers()
         try:
-            status, answered, content = self._transport.send(method, url, self._headers(tokens, version, extra), body)
+            status, response_headers, content = self._transport.send(
+                method, url, self._headers(tokens, version, extra), body
+            )
             if status == 401 and self._tokens.renew(tokens):
-                again = self._headers(self._tokens.headers(), version, extra)
-                status, answered, content = self._transport.send(method, url, again, body)
+                retry_headers = self._headers(self._tokens.headers(), version, extra)
+                status, response_headers, content = self._transport.send(method, url, retry_headers, body)
         except NoAnswer as error:
             raise RemoteUnavailable(service=self.service, reason=str(error)) from error
-        response = Response(status, answered, content)
+        response = Response(status, response_headers, content)
         if _is_busy(response) or _is_foreign_404(response):
             raise failure(self.service, response)
         return response
@@ -252,9 +258,9 @@ class RestClient:
         return self.expect(self.request(method, path, json=json, headers=headers, version=version), errors, **details)
 
     def get(self, path: str, **options: Any) -> Doc:
-        """Return the body of the response to a GET. options: those of `call`, whose errors it raises."""
-        found: Doc = self.call("GET", path, **options)
-        return found
+        """Send a GET request and return the decoded body. Takes the options of `call` and raises its errors."""
+        body: Doc = self.call("GET", path, **options)
+        return body
 
     def expect(self, response: Response, errors: Errors | None = None, **details: Any) -> Any:
         """Return the decoded body of a response, None if it is empty. Raises the errors of `call`."""
@@ -265,7 +271,7 @@ class RestClient:
     def stream(
         self, method: str, path: str, body: Body = None, *, headers: Mapping[str, str] | None = None
     ) -> tuple[int, dict[str, str], Iterator[bytes]]:
-        """Send or receive a body in chunks. Never repeated, because a stream can be read only once."""
+        """Send a request whose body or response is streamed. It is never retried: a stream can be read only once."""
         sent = self._headers(self._tokens.headers(), None, headers)
         try:
             return self._transport.open(method, self.url(path), sent, body)
@@ -289,20 +295,26 @@ _BY_STATUS: Errors = {
 
 
 def failure(service: str, response: Response, errors: Errors | None = None, **details: Any) -> KilonovaError:
-    """The exception for a response of 300 or more: from `errors`, or else by status, or else RemoteUnavailable."""
+    """Return the exception for a response with a status of 300 or more.
+
+    It is looked up in `errors`, then in the defaults by status; the fallback is RemoteUnavailable.
+    """
     if _is_foreign_404(response):
         return RemoteUnavailable(service=service, reason="HTTP 404 without an error in JSON, probably from a proxy")
     kind, reason = explain(response)
     table = errors or {}
-    found = table.get((response.status, kind)) or table.get(response.status) or _BY_STATUS.get(response.status)
-    if found is None:
-        away = RemoteBusy if _is_busy(response) else RemoteUnavailable
-        return away(service=service, reason=f"HTTP {response.status} {reason}".strip())
-    return found(**{"service": service, "reason": reason, **details})
+    error_class = table.get((response.status, kind)) or table.get(response.status) or _BY_STATUS.get(response.status)
+    if error_class is None:
+        fallback_class = RemoteBusy if _is_busy(response) else RemoteUnavailable
+        return fallback_class(service=service, reason=f"HTTP {response.status} {reason}".strip())
+    return error_class(**{"service": service, "reason": reason, **details})
 
 
 def _is_foreign_404(response: Response) -> bool:
-    """OpenStack services send errors as JSON to a client that accepts it. Any other 404 says nothing of a resource."""
+    """Return whether a 404 has no JSON body, and so does not come from the service itself.
+
+    OpenStack services send errors as JSON. Any other 404 does not prove that the resource is missing.
+    """
     return response.status == 404 and not isinstance(response.json(), dict)
 
 
@@ -311,7 +323,7 @@ def _is_busy(response: Response) -> bool:
 
 
 def explain(response: Response) -> tuple[str, str]:
-    """The type (or code) and the message of an error body in the formats that OpenStack services use; empty if none."""
+    """Return (type or code, message) from an OpenStack error response. Missing parts are empty strings."""
     body = response.json()
     if not isinstance(body, dict):
         return "", response.body[:200].decode("utf-8", "replace") if not response.body.lstrip().startswith(b"<") else ""
@@ -324,9 +336,10 @@ def explain(response: Response) -> tuple[str, str]:
 
 
 def segment(value: object) -> str:
-    """Quote an id as one segment of a path.
+    """Quote an id for use as one segment of a URL path.
 
-    Raises NotFound for an empty one, for dots, and for `detail`: these name other paths, such as the list with details.
+    Raises NotFound if the id is empty, only dots, or `detail`: these would address other paths, such as the detailed
+    list.
     """
     text = str(value)
     if text.strip(".") in ("", "detail"):
@@ -335,9 +348,9 @@ def segment(value: object) -> str:
 
 
 def query(pairs: Mapping[str, Any]) -> str:
-    """Return a query string with `?`.
+    """Return a query string with its leading `?`, or an empty string if there are no values.
 
-    Lists repeat their key, None is left out, booleans are lower case; empty without pairs.
+    Lists repeat their key, None is omitted, and booleans are lower case.
     """
     flat: list[tuple[str, str]] = []
     for key, value in pairs.items():

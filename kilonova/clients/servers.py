@@ -1,6 +1,6 @@
-"""Servers and migrations of a cloud, read over the Compute API with an administrator's token.
+"""A Compute API client that reads servers and migrations with an administrator's token.
 
-Microversion 2.69 is required: older ones leave out servers of a cell that does not answer, so they would seem deleted.
+Microversion 2.69 is required: older ones omit the servers of an unreachable cell, which would then seem deleted.
 """
 
 from __future__ import annotations
@@ -34,7 +34,10 @@ class Size:
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """A server. node: the hypervisor's name, empty if it is on none. size: None if its cell does not answer."""
+    """A server as the Compute API shows it.
+
+    node: the hypervisor's name; empty if it has none. size: its flavor; None if its cell is unreachable.
+    """
 
     id: str
     project_id: str
@@ -62,7 +65,7 @@ class Migration:
 
 
 class Servers(Protocol):
-    """Calls that a comparison with Placement makes to the compute service."""
+    """The Compute API calls needed to compare servers with their allocations in Placement."""
 
     def every(self) -> dict[str, Server]: ...
 
@@ -72,7 +75,7 @@ class Servers(Protocol):
 
 
 class HttpServers:
-    """The servers of all projects over the Compute API. The endpoint ends in `/v2.1`."""
+    """A read-only Compute API client for the servers of all projects. The endpoint ends in `/v2.1`."""
 
     def __init__(self, rest: RestClient) -> None:
         self._rest = rest
@@ -84,14 +87,14 @@ class HttpServers:
         """
         for attempt in range(1, _TRIES + 1):
             try:
-                return {found.id: found for found in self._listed()}
+                return {server.id: server for server in self._listed()}
             except pagination.MarkerLost:
                 if attempt == _TRIES:
                     raise
         raise AssertionError("unreachable")
 
     def show(self, server: str) -> Server | None:
-        """Return a server; None if there is none of this id."""
+        """Return a server, or None if it does not exist."""
         response = self._rest.request("GET", f"/servers/{segment(server)}", version=VERSION)
         if response.status == 404:
             return None
@@ -100,7 +103,7 @@ class HttpServers:
         return _server(response.json()["server"], {})
 
     def migrations(self, server: str | None = None) -> Iterator[Migration]:
-        """Migrations of all servers or of one, newest first; none if the service has no such API."""
+        """Yield the migrations of one server or of all, newest first; nothing if the service lacks that API."""
         get = partial(self._rest.get, version=VERSION)
         try:
             for page in pagination.pages(
@@ -118,9 +121,9 @@ class HttpServers:
 
 
 def _server(row: Doc, sizes: dict[Size, Size]) -> Server:
-    """Convert a record.
+    """Convert a server record of the API, most of whose fields are missing if its cell is unreachable.
 
-    sizes: known sizes, shared by the servers that have the same. An unreachable cell hides most fields.
+    sizes: flavors seen so far, so that servers with equal flavors share one object.
     """
     size = _size(row["flavor"]) if "vcpus" in row.get("flavor", {}) else None
     return Server(

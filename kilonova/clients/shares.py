@@ -1,7 +1,7 @@
-"""Shared file systems (Manila v2): shares, where they are exported, and who may mount them.
+"""Client for Manila (v2): shares, their export locations and their access rules.
 
-Access rules need microversion 2.82, in which their owner can lock them: then users cannot take a share away from a
-server that has it, and see neither the addresses of hosts nor the keys.
+Microversion 2.82 is required, in which access rules can be locked. Users then cannot revoke the access of a server that
+has the share attached, and see neither host addresses nor keys.
 """
 
 from __future__ import annotations
@@ -53,13 +53,13 @@ class HttpShares:
         self._rest = rest
 
     def as_user(self, ctx: Context | None) -> Self:
-        """This client with the user's own token, if the request has one."""
+        """Return a client that uses the user's own token, if the request context has one."""
         return type(self)(self._rest.as_user(ctx))
 
     def show(self, share: str) -> Doc:
         """Return one share, with `status` and `share_proto`. Raises ShareNotFound and EndpointNotFound."""
-        found = self._rest.call("GET", _path(share), errors=_SHARE, headers=_HEADERS, share=share)
-        return dict(found["share"])
+        body = self._rest.call("GET", _path(share), errors=_SHARE, headers=_HEADERS, share=share)
+        return dict(body["share"])
 
     def exports(self, share: str) -> list[Doc]:
         """Return the export locations of a share, with `path` and `preferred`. Raises ShareNotFound."""
@@ -69,25 +69,25 @@ class HttpShares:
         )
 
     def access_rule(self, share: str, access_type: str, access_to: str) -> Doc | None:
-        """The rule that gives access to an address or a user, with `state` and `access_key`; None if there is none."""
+        """Return the share's access rule for an address or user, with `state` and `access_key`, or None."""
         get = partial(self._rest.get, errors={400: ShareNotFound, **_SHARE}, headers=_HEADERS, share=share)
         try:
             rules = pagination.read_all(get, "/v2/share-access-rules", "access_list", {"share_id": share})
-        except ShareNotFound:  # the share is gone, and its rules with it; Manila answers 400
+        except ShareNotFound:  # the share is gone, and its rules with it; Manila responds with 400
             return None
-        wanted = (access_type, access_to)
-        return next((rule for rule in rules if (rule["access_type"], rule["access_to"]) == wanted), None)
+        access = (access_type, access_to)
+        return next((rule for rule in rules if (rule["access_type"], rule["access_to"]) == access), None)
 
     def allow(self, share: str, access_type: str, access_to: str) -> Doc:
-        """Begin to give an address or a user access to a share: a locked rule, whose `state` changes at the end.
+        """Create a locked access rule that gives an address or user access to a share.
 
-        Raises ShareNotFound.
+        Manila applies the rule asynchronously and then changes its `state`. Raises ShareNotFound.
         """
         rule = {"access_type": access_type, "access_to": access_to, "access_level": "rw", "metadata": _OURS, **_LOCKED}
         return dict(self._act(share, {"allow_access": rule})["access"])
 
     def deny(self, share: str, rule: Doc) -> bool:
-        """Begin to delete an access rule that `allow` has created. Returns False for any other rule, which stays."""
+        """Start deleting an access rule that `allow` created. Any other rule is kept, and False is returned."""
         if not (rule.get("metadata") or {}).items() >= _OURS.items():
             return False
         body = {"deny_access": {"access_id": rule["id"], "unrestrict": True}}

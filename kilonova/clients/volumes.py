@@ -1,4 +1,4 @@
-"""Volumes (Cinder v3): volumes, attachments, snapshots, types.
+"""Client for Cinder (v3): volumes, attachments, snapshots and volume types.
 
 Each method takes the request's context. With a user's token, the URL contains the user's project. Without one, the
 service user calls a URL without a project. A new volume or snapshot belongs to the project of the token that creates
@@ -115,7 +115,7 @@ class HttpVolumes:
         return self._one(ctx, "volume", volume, {404: VolumeNotFound}, volume=volume)
 
     def list_volumes(self, ctx: Context | None, **filters: Any) -> list[Doc]:
-        """Volumes with details that match. filters: Cinder's query parameters."""
+        """Return the matching volumes with details. filters: Cinder's query parameters."""
         return pagination.read_all(self._getter(ctx), "/volumes/detail", "volumes", _of_project(ctx, filters))
 
     def create(self, ctx: Context | None, *, size: int, **fields: Any) -> Doc:
@@ -126,8 +126,8 @@ class HttpVolumes:
         given = {key: value for key, value in fields.items() if value is not None}
         errors: Errors = {413: VolumeQuotaExceeded, 404: VolumeNotFound}
         source = given.get("source_volid") or given.get("snapshot_id") or given.get("imageRef")
-        found = self._call(ctx, "POST", "/volumes", {"volume": {"size": size, **given}}, errors, volume=source)
-        return dict(found["volume"])
+        result = self._call(ctx, "POST", "/volumes", {"volume": {"size": size, **given}}, errors, volume=source)
+        return dict(result["volume"])
 
     def delete(self, ctx: Context | None, volume: str, *, cascade: bool = False, force: bool = False) -> bool:
         """Begin to delete a volume. Returns False if it does not exist. Raises VolumeUnusable if it is in use."""
@@ -135,10 +135,10 @@ class HttpVolumes:
         return self._delete(ctx, f"/volumes/{segment(volume)}{flags}", _VOLUME, volume=volume)
 
     def action(self, ctx: Context | None, volume: str, name: str, body: Doc | None = None) -> Doc | None:
-        """Do an action of a volume, such as `os-extend`. Raises VolumeNotFound and VolumeUnusable."""
+        """Run a volume action, such as `os-extend`. Raises VolumeNotFound and VolumeUnusable."""
         path = f"/volumes/{segment(volume)}/action"
-        found: Doc | None = self._call(ctx, "POST", path, {name: body}, _VOLUME, volume=volume)
-        return found
+        result: Doc | None = self._call(ctx, "POST", path, {name: body}, _VOLUME, volume=volume)
+        return result
 
     def reserve(self, ctx: Context | None, volume: str) -> None:
         """Change the status from available to attaching, so that nobody else can attach the volume."""
@@ -157,7 +157,7 @@ class HttpVolumes:
         self.action(ctx, volume, "os-roll_detaching")
 
     def reimage(self, ctx: Context | None, volume: str, image: str) -> None:
-        """Begin to replace the content of a reserved volume by an image. The event `volume-reimaged` tells the end.
+        """Start rewriting a reserved volume from an image. Cinder sends the event `volume-reimaged` when done.
 
         Raises VolumeNotFound and VolumeUnusable.
         """
@@ -165,7 +165,7 @@ class HttpVolumes:
         self._call(ctx, "POST", f"/volumes/{segment(volume)}/action", body, _VOLUME, "3.68", volume=volume)
 
     def finish_migration(self, ctx: Context | None, volume: str, target: str, *, failed: bool = False) -> None:
-        """Tell that a volume's data have moved to the target of its migration, or that they could not.
+        """Notify Cinder that a volume's data was copied to the migration's target volume, or that the copy failed.
 
         Raises VolumeNotFound and VolumeUnusable.
         """
@@ -177,28 +177,28 @@ class HttpVolumes:
         return dict(self._call(ctx, "POST", path, {"metadata": metadata}, _VOLUME, volume=volume)["metadata"])
 
     def list_attachments(self, ctx: Context | None, **filters: Any) -> list[Doc]:
-        """Attachments with details that match. filters: Cinder's query parameters, such as `volume_id`."""
+        """Return the matching attachments with details. filters: Cinder's query parameters, such as `volume_id`."""
         return pagination.read_all(
             self._getter(ctx), _ATTACHMENTS, "attachments", _of_project(ctx, filters), marker_key="id"
         )
 
     def attachment_pages(self, ctx: Context | None, **filters: Any) -> Iterator[list[Doc]]:
-        """Return the attachments of `list_attachments`, a page at a time."""
+        """Return the matching attachments with details, one page at a time."""
         return pagination.pages(
             self._getter(ctx), _ATTACHMENTS, "attachments", _of_project(ctx, filters), marker_key="id"
         )
 
     def show_attachment(self, ctx: Context | None, attachment: str) -> Doc:
         """Return an attachment with its connection_info. Raises AttachmentNotFound."""
-        found = self._one(ctx, "attachment", attachment, {404: AttachmentNotFound}, attachment=attachment)
-        return self._with_multiattach(ctx, found)
+        result = self._one(ctx, "attachment", attachment, {404: AttachmentNotFound}, attachment=attachment)
+        return self._with_multiattach(ctx, result)
 
     def create_attachment(
         self, ctx: Context | None, volume: str, server: str, *, connector: Doc | None = None, mode: str | None = None
     ) -> Doc:
-        """Reserve a volume for a server.
+        """Create an attachment, which reserves a volume for a server.
 
-        connector: of the host to connect it to as well. Raises VolumeNotFound and VolumeUnusable.
+        connector: if given, also connect the volume to this host. Raises VolumeNotFound and VolumeUnusable.
         """
         body: Doc = {"volume_uuid": volume, "instance_uuid": server}
         if connector is not None:
@@ -206,8 +206,8 @@ class HttpVolumes:
         version = VERSION
         if mode is not None:
             body["mode"], version = mode, "3.54"
-        found = self._call(ctx, "POST", "/attachments", {"attachment": body}, _VOLUME, version, volume=volume)
-        return self._with_multiattach(ctx, found["attachment"])
+        result = self._call(ctx, "POST", "/attachments", {"attachment": body}, _VOLUME, version, volume=volume)
+        return self._with_multiattach(ctx, result["attachment"])
 
     def update_attachment(self, ctx: Context | None, attachment: str, connector: Doc) -> Doc:
         """Connect a reserved volume to a host; returns the attachment with its connection_info.
@@ -216,11 +216,14 @@ class HttpVolumes:
         """
         path = f"/attachments/{segment(attachment)}"
         body = {"attachment": {"connector": connector}}
-        found = self._call(ctx, "PUT", path, body, {404: AttachmentNotFound}, attachment=attachment)
-        return self._with_multiattach(ctx, found["attachment"])
+        result = self._call(ctx, "PUT", path, body, {404: AttachmentNotFound}, attachment=attachment)
+        return self._with_multiattach(ctx, result["attachment"])
 
     def _with_multiattach(self, ctx: Context | None, attachment: Doc) -> Doc:
-        """Return a hypervisor must know whether guests share a volume, and Cinder's connections do not say so."""
+        """Add the volume's `multiattach` flag to an attachment's connection_info.
+
+        The hypervisor must know whether guests share a volume, and Cinder omits that from the connection info.
+        """
         connection = attachment.get("connection_info")
         if not connection or "multiattach" in connection:
             return attachment
@@ -241,7 +244,7 @@ class HttpVolumes:
         return self._one(ctx, "snapshot", snapshot, {404: SnapshotNotFound}, snapshot=snapshot)
 
     def list_snapshots(self, ctx: Context | None, **filters: Any) -> list[Doc]:
-        """Snapshots with details that match. filters: Cinder's query parameters."""
+        """Return the matching snapshots with details. filters: Cinder's query parameters."""
         return pagination.read_all(self._getter(ctx), "/snapshots/detail", "snapshots", _of_project(ctx, filters))
 
     def create_snapshot(self, ctx: Context | None, volume: str, *, force: bool = False, **fields: Any) -> Doc:
@@ -255,16 +258,17 @@ class HttpVolumes:
         return self._delete(ctx, f"/snapshots/{segment(snapshot)}", {})
 
     def report_snapshot(self, ctx: Context | None, snapshot: str, status: str) -> None:
-        """Tell that the hypervisor has done its part of a snapshot. Raises SnapshotNotFound.
+        """Report the outcome of the hypervisor's part of an assisted snapshot to Cinder. Raises SnapshotNotFound.
 
-        status: creating or deleting after a success, which the volume service then completes; error or error_deleting.
+        status: `creating` or `deleting` on success, after which Cinder completes the operation; otherwise `error` or
+        `error_deleting`.
         """
         body = {"os-update_snapshot_status": {"status": status, "progress": "90%"}}
         path = f"/snapshots/{segment(snapshot)}/action"
         self._call(ctx, "POST", path, body, {404: SnapshotNotFound}, snapshot=snapshot)
 
     def list_types(self, ctx: Context | None) -> list[Doc]:
-        """Volume types."""
+        """Return all volume types."""
         return pagination.read_all(self._getter(ctx), "/types", "volume_types")
 
     def show_type(self, ctx: Context | None, volume_type: str) -> Doc:

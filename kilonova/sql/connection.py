@@ -22,11 +22,11 @@ class Observer(Protocol):
     """A hook called around every statement and COMMIT. Tests use it to count statements or inject faults."""
 
     def before(self, connection: Connection, text: str) -> None:
-        """Called before the driver executes a statement."""
+        """Handle a statement just before the driver executes it."""
         ...
 
     def after(self, connection: Connection, text: str) -> None:
-        """Called after the driver has executed a statement."""
+        """Handle a statement just after the driver has executed it."""
         ...
 
 

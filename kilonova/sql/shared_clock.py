@@ -1,4 +1,4 @@
-"""Makes the database's clock the clock of this process, so that all hosts agree on the time.
+"""A process clock that follows the database's clock, so that all hosts agree on the time.
 
 Heartbeats, leases and updated_at are timestamps that one host writes and another compares. Between two synchronizations
 time advances with the host's monotonic clock, so a step of the host's wall clock has no effect. Clock skew is logged.
@@ -64,7 +64,7 @@ class SharedClock:
         return (self._previous or _HOST).monotonic()
 
     def sleep(self, seconds: float) -> None:
-        """Sleep by the host's clock."""
+        """Sleep for `seconds`, measured by the host's clock."""
         (self._previous or _HOST).sleep(seconds)
 
     def synchronize(self) -> None:
@@ -90,7 +90,7 @@ class SharedClock:
 
 
 def database_time(database: Database) -> datetime:
-    """Return the time of a database's clock."""
+    """Return the current time of the database's clock."""
     with database.read() as connection:
         return _EPOCH + timedelta(milliseconds=connection.execute(sa.select(database.now())).scalar_one())
 

@@ -1,7 +1,7 @@
 """Consistent online backup of several SQLite files.
 
-All files are locked against writes together for some milliseconds, and a read transaction begins in each. Its snapshot
-stays valid after the locks are released, however long the copying takes.
+All files are write-locked together for a few milliseconds, while a read transaction begins in each. These snapshots
+stay valid after the locks are released, however long the copying takes.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ def copy_together(
     timeout: float = 30.0,
     emptied: Collection[str] = (),
 ) -> None:
-    """Copy each file (key) to a new file (value), all as of the same moment.
+    """Copy each SQLite file (key) to a new file (value), all as of the same moment.
 
     while_locked: called while all files are locked against writes. timeout: seconds to wait for the write locks.
     emptied: tables that have no rows in the copies. Raises DatabasesBusy and DatabaseDamaged, and OSError if a copy
@@ -109,7 +109,7 @@ def _lock(path: Path, writer: sqlite3.Connection) -> bool:
 
 @contextmanager
 def _translated_errors(path: Path) -> Iterator[None]:
-    """Raises DatabaseDamaged if SQLite finds the file corrupt, and OSError for its other errors."""
+    """Convert SQLite's errors: to DatabaseDamaged if the file is corrupt, otherwise to OSError."""
     try:
         yield
     except sqlite3.DatabaseError as error:

@@ -1,8 +1,8 @@
-"""Compiles SQLAlchemy statements to text for the driver, each once.
+"""A cache of SQLAlchemy statements, each compiled once to SQL text for the driver.
 
-SQLAlchemy builds the statements. To run one through SQLAlchemy costs ten times as much as the driver needs, because it
-looks up the compiled form, and prepares cursors and results for all that a statement might want. A `Prepared` has only
-what this statement wants.
+Executing through SQLAlchemy costs ten times as much as the driver alone, because it looks up the compiled form and sets
+up cursors and results for every feature that a statement might use. A `PreparedStatement` does only the work that its
+statement needs.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ Processor = Callable[[Any], Any]
 Parameters = Mapping[str, Any]
 
 _LENGTHS: Final = (0, 1, 2, 3, 4, 6, 8, 12, 16, 24, 32, 48, 64, 96, 128, 192, 256, 384, 512, 768, 1024)
-"""Lengths of the lists after IN that get a text of their own. A list in between is filled up with its last value."""
+"""IN list lengths that get their own SQL text. Other lists are padded to the next length with their last value."""
 _KEPT: Final = 2048  # statements
 
 
 class Prepared:
-    """A statement as text with positional parameters, for one dialect and one set of parameter names."""
+    """A statement compiled to SQL text with positional parameters, for one dialect and set of parameter names."""
 
     __slots__ = (
         "_callables",
@@ -42,7 +42,7 @@ class Prepared:
     )
 
     def __init__(self, statement: Any, dialect: sa.Dialect, names: Sequence[str] | None, *, many: bool) -> None:
-        """names: of the parameters of an INSERT or UPDATE, which sets the columns of these names."""
+        """Compile a statement. names: for an INSERT or UPDATE, the parameters, which name the columns to set."""
         compiled: Any = statement.compile(dialect=dialect, column_keys=names, for_executemany=many)
         binds = {name: bind for bind, name in compiled.bind_names.items()}
         self._compiled, self.text = compiled, compiled.string
@@ -73,19 +73,19 @@ class Prepared:
         try:
             if self._lists:
                 return self._bind_lists(values)
-            found = [values[name] for name in self._names]
+            positional = [values[name] for name in self._names]
         except KeyError as error:
             raise sa.exc.StatementError(f"no value for the parameter {error}", self.text, None, error) from error
         if self._processors:
             get = self._processors.get
-            found = [
+            positional = [
                 value if (process := get(name)) is None else process(value)
-                for name, value in zip(self._names, found, strict=True)
+                for name, value in zip(self._names, positional, strict=True)
             ]
-        return self.text, found
+        return self.text, positional
 
-    def rows(self, description: Sequence[Sequence[Any]], found: Sequence[Sequence[Any]]) -> list[Any]:
-        """Return the driver's rows as named tuples with Python's types. description: the cursor's."""
+    def rows(self, description: Sequence[Sequence[Any]], driver_rows: Sequence[Sequence[Any]]) -> list[Any]:
+        """Convert the driver's rows to named tuples of Python values. description: the cursor's `description`."""
         if self._row_type is None:
             self._row_processors = [
                 (index, process)
@@ -95,9 +95,9 @@ class Prepared:
             self._row_type = _row_type(tuple(column[0] for column in description))
         make = self._row_type._make
         if not self._row_processors:
-            return [make(row) for row in found]
+            return [make(row) for row in driver_rows]
         rows = []
-        for row in found:
+        for row in driver_rows:
             values = list(row)
             for index, process in self._row_processors:
                 values[index] = process(values[index])
@@ -106,21 +106,21 @@ class Prepared:
 
     def _bind_lists(self, values: Parameters) -> tuple[str, list[Any]]:
         lists = {name: _filled_up(values[name]) for name in self._lists}
-        lengths = tuple(len(one) for one in lists.values())
+        lengths = tuple(len(items) for items in lists.values())
         layout = self._layouts.get(lengths)
         if layout is None:
             layout = self._layouts[lengths] = self._layout(lists)
         text, names = layout
-        found: list[Any] = []
+        positional: list[Any] = []
         for name in names:
-            process, several = self._processors.get(name), lists.get(name)
-            some = (values[name],) if several is None else several
-            found += some if process is None else [process(value) for value in some]
-        return text, found
+            process, list_values = self._processors.get(name), lists.get(name)
+            raw_values = (values[name],) if list_values is None else list_values
+            positional += raw_values if process is None else [process(value) for value in raw_values]
+        return text, positional
 
     def _layout(self, lists: Mapping[str, Sequence[Any]]) -> tuple[str, tuple[str, ...]]:
-        """Return the text for lists of these lengths, and the names of the parameters in the text's order."""
-        values = dict.fromkeys(self._names) | {name: list(one) for name, one in lists.items()}
+        """Return the SQL text for IN lists of these lengths, and the parameter names in positional order."""
+        values = dict.fromkeys(self._names) | {name: list(members) for name, members in lists.items()}
         state = self._compiled.construct_expanded_state(values)
         list_of = {item: name for name, items in state.parameter_expansion.items() for item in items}
         names: list[str] = []
@@ -132,9 +132,9 @@ class Prepared:
 
 
 class PreparedStatements:
-    """The prepared statements of one dialect.
+    """An LRU cache of the prepared statements of one dialect.
 
-    Most statements are built at import, and stay here. Those that are built for a single request push each other out.
+    Most statements are built at import and stay cached. Statements built for a single request evict each other.
     """
 
     def __init__(self, dialect: sa.Dialect) -> None:
@@ -144,12 +144,12 @@ class PreparedStatements:
         self._get = lru_cache(maxsize=_KEPT)(prepare)
 
     def get(self, statement: Any, names: tuple[str, ...] | None, many: bool) -> Prepared:
-        """Return the prepared form of a statement. names: of the parameters, where they decide about its columns."""
+        """Return the prepared form of a statement. names: the parameter names of an INSERT or UPDATE."""
         return self._get(statement, names, many)
 
     @property
     def misses(self) -> int:
-        """How many statements had to be prepared so far."""
+        """The number of cache misses so far, each of which compiled a statement."""
         return self._get.cache_info().misses
 
 
@@ -159,12 +159,12 @@ def _of_dialect(dialect: _Dialect) -> PreparedStatements:
 
 
 def prepared_statements(dialect: sa.Dialect) -> PreparedStatements:
-    """Return the prepared statements for a dialect. All databases of one kind and version share them."""
+    """Return the statement cache for a dialect. All databases of the same kind and version share it."""
     return _of_dialect(_Dialect(dialect))
 
 
 class _Dialect:
-    """A dialect that equals others for which SQLAlchemy compiles the same text."""
+    """A cache key that is equal for all dialects for which SQLAlchemy compiles the same SQL text."""
 
     def __init__(self, dialect: sa.Dialect) -> None:
         self.value = dialect
@@ -179,13 +179,13 @@ class _Dialect:
 
 
 def _filled_up(values: Any) -> list[Any]:
-    found = list(values)
-    length = next((length for length in _LENGTHS if length >= len(found)), len(found))
-    return found + found[-1:] * (length - len(found))
+    items = list(values)
+    length = next((length for length in _LENGTHS if length >= len(items)), len(items))
+    return items + items[-1:] * (length - len(items))
 
 
 def _defaults(compiled: Any) -> list[tuple[Any, Any]]:
-    """Return the columns that the statement fills from their defaults, with these."""
+    """Return (column, default) for the columns that the statement fills from their default or onupdate value."""
     if compiled.isinsert:
         return [(column, column.default) for column in compiled.insert_prefetch]
     if compiled.isupdate:
@@ -200,7 +200,7 @@ def _result_columns(statement: Any, compiled: Any) -> Sequence[Any]:
 
 
 def _row_type(names: tuple[str, ...]) -> Any:
-    """Return a named tuple, whose `_mapping` is the row as a dictionary."""
+    """Create a named tuple class for rows, whose `_mapping` property is the row as a dictionary."""
     plain: Any = namedtuple("Row", names, rename=True)  # type: ignore[misc]  # the fields are known at run time only
     mapping = property(lambda row: dict(zip(names, row, strict=True)))
     return type("Row", (plain,), {"__slots__": (), "_mapping": mapping})

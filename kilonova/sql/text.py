@@ -1,4 +1,4 @@
-"""Collation: text compares exactly, by code point, on every database.
+"""The collation setting that makes text compare exactly, by code point, on every database.
 
 The default collations of MariaDB and MySQL treat `a`, `A` and `á` as equal, all emoji as equal, and ignore trailing
 spaces.

@@ -1,4 +1,4 @@
-"""Collects the statements that one thread runs, for the request log. Their texts have placeholders, never values."""
+"""Tracing of the SQL statements that a thread runs, for the request log. Parameter values are never recorded."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ _LONGEST_TEXT: Final = 4000  # characters; long lists of placeholders exceed it
 
 
 class StatementTrace:
-    """A context manager. count: the statements that its thread has run in the block. texts: the first of them."""
+    """A context manager that records the SQL statements that its thread runs inside the block.
+
+    count: their number. texts: the SQL text of the first 50.
+    """
 
     __slots__ = ("count", "texts")
 
@@ -26,7 +29,7 @@ class StatementTrace:
         current.trace = None
 
     def add(self, text: str) -> None:
-        """Note a statement."""
+        """Record a statement."""
         self.count += 1
         if self.count <= _MOST_TEXTS:
             self.texts.append(text[:_LONGEST_TEXT])

@@ -1,6 +1,7 @@
-"""Temporary faults: no disk space, memory, threads or file descriptors, or a database that is locked or unreachable.
+"""Detection of transient errors: exhausted disk, memory, threads or descriptors, or an unavailable database.
 
-The operation itself is valid and should be retried: HTTP answers 503 with Retry-After, workflows wait and continue.
+The database may be locked or unreachable. The operation itself is valid and should be retried: the API responds with
+503 and Retry-After, and workflows wait and continue.
 """
 
 from __future__ import annotations
@@ -26,13 +27,13 @@ _BY_NUMBER: Final = {
 
 
 class Shortage(TryAgain):
-    """A temporary fault. API users see only its kind; the details, such as a database's address, are logged."""
+    """A transient failure. API users see only its category; details such as a database's address are logged."""
 
     code, message = "shortage", "{what}; try again in a moment."
 
 
 def shortage(error: BaseException) -> TryAgain | None:
-    """Return the TryAgain to raise in place of an error that a temporary fault caused; None for any other error."""
+    """Convert an error with a transient cause to a TryAgain exception. Returns None for any other error."""
     if isinstance(error, TryAgain):
         return error
     what = _describe(error)
@@ -40,18 +41,18 @@ def shortage(error: BaseException) -> TryAgain | None:
 
 
 def is_local(error: BaseException) -> bool:
-    """Return whether the error is a temporary fault of this host, and not of a remote server."""
+    """Return whether the error is a transient failure of this host, not of a remote server."""
     if isinstance(error, sa.exc.DBAPIError):
         return isinstance(error.orig, sqlite3.Error) and unreachable(error)
     return not isinstance(error, sa.exc.SQLAlchemyError | TryAgain) and shortage(error) is not None
 
 
-def log_failure(log: logging.Logger, error: Exception, text: str, *words: object) -> None:
-    """Log a background thread's failure: one line for a temporary fault, with a traceback for any other."""
+def log_failure(log: logging.Logger, error: Exception, text: str, *args: object) -> None:
+    """Log a background thread's failure: one line if it is transient, otherwise with a traceback."""
     if shortage(error) is None:
-        log.error(text, *words, exc_info=error)
+        log.error(text, *args, exc_info=error)
     else:
-        log.warning(f"{text} for now: %s", *words, error)
+        log.warning(f"{text} for now: %s", *args, error)
 
 
 def _describe(error: BaseException) -> str | None:
@@ -59,7 +60,7 @@ def _describe(error: BaseException) -> str | None:
         return _MEMORY
     if isinstance(error, OSError):
         return _BY_NUMBER.get(error.errno or 0)
-    if isinstance(error, ImportError):  # the loader of compiled modules gives only a text
+    if isinstance(error, ImportError):  # the loader of extension modules gives no errno
         return _MEMORY if "failed to map segment" in str(error) else None
     if isinstance(error, RuntimeError):
         return "There is no thread left for this request" if "start new thread" in str(error) else None

@@ -42,13 +42,13 @@ BigId = sa.BigInteger().with_variant(sa.Integer(), "sqlite")
 
 
 def only_on(index: sa.Index, dialects: tuple[str, ...]) -> None:
-    """Make an index only on databases of these kinds."""
+    """Restrict an index, so that it is created only on databases of these dialects."""
     index.ddl_if(dialect=dialects)  # type: ignore[arg-type]  # a tuple is documented
     index.info["dialects"] = dialects
 
 
 def is_made(item: Any, dialect: str) -> bool:
-    """Return whether a part of a table definition exists on databases of this kind. See `only_on`."""
+    """Return whether a schema item is created on this dialect: False for an index restricted to other dialects."""
     return not isinstance(item, sa.Index) or dialect in item.info.get("dialects", (dialect,))
 
 

@@ -1,4 +1,4 @@
-"""Switches a SQLite file to write-ahead logging, also while other processes open it."""
+"""Switching an SQLite file to write-ahead logging (WAL), even while other processes are opening it."""
 
 from __future__ import annotations
 

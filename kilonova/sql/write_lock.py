@@ -1,4 +1,4 @@
-"""Serializes the writes of this process to an SQLite file, and limits the wait for other processes.
+"""A lock that serializes this process's writes to an SQLite file and limits the wait for other processes.
 
 A writer waits as long as the writers before it make progress. It gives up after LOCK_TIMEOUT without a new write if
 another process has the file locked (a backup, a shell), and after WRITE_TIMEOUT if a write of this process is slow, as
@@ -54,7 +54,7 @@ class WriteLock:
             self._lock.release()
 
     def begin(self, driver: Any) -> None:
-        """Begin a write transaction (BEGIN IMMEDIATE), in the thread that holds the lock. driver: its connection."""
+        """Run BEGIN IMMEDIATE on the sqlite3 connection `driver`. The calling thread must hold the lock."""
         deadline: float | None = None
         try:
             while not _try_begin(driver):
@@ -88,7 +88,7 @@ class WriteLock:
         return max(_LEAST_TIMEOUT, LOCK_TIMEOUT - self._stalled(start))
 
     def _stalled(self, start: float) -> float:
-        """Seconds since `start`, or since the latest write transaction began if that is later."""
+        """Return the seconds since `start`, or since the latest write transaction began if that is later."""
         return clock.monotonic() - max(start, self._last_begin)
 
 
