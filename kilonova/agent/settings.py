@@ -8,14 +8,10 @@ from typing import Any, Final
 
 from kilonova.agent.consoles import proxies_of
 from kilonova.bus.live_migration import Steering
+from kilonova.conf.settings import option, read_settings
 from kilonova.core.pci.devices import DeviceSpec, parse_specs
 
-_COMPUTE: Final = (
-    "image_type_exclude_list", "cpu_shared_set", "cpu_dedicated_set", "packing_host_numa_cells_allocation_strategy",
-)  # fmt: skip
-_LIBVIRT: Final = (
-    "live_migration_completion_timeout", "live_migration_timeout_action", "live_migration_permit_post_copy",
-)  # fmt: skip
+_RATIOS: Final = ("cpu_allocation_ratio", "ram_allocation_ratio", "disk_allocation_ratio")
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,51 +21,41 @@ class AgentSettings:
     console_proxies: for each type of console that is enabled, the address of its proxy for users.
     """
 
-    report_interval: float = 10
-    update_resources_interval: int = 0
-    periodic_enable: bool = True
-    max_concurrent_builds: int = 10
-    max_concurrent_snapshots: int = 5
-    reserved_host_memory_mb: int = 512
-    reserved_host_disk_mb: int = 0
-    reserved_host_cpus: int = 0
-    cpu_allocation_ratio: float | None = None
-    ram_allocation_ratio: float | None = None
-    disk_allocation_ratio: float | None = None
-    initial_cpu_allocation_ratio: float = 4.0
-    initial_ram_allocation_ratio: float = 1.0
-    initial_disk_allocation_ratio: float = 1.0
-    image_type_exclude_list: tuple[str, ...] = ()
-    cpu_shared_set: str | None = None
-    cpu_dedicated_set: str | None = None
-    packing_host_numa_cells_allocation_strategy: bool = False
-    reserved_huge_pages: tuple[Mapping[str, str], ...] = ()
+    report_interval: float = option("DEFAULT.report_interval")
+    update_resources_interval: int = option("DEFAULT.update_resources_interval")
+    periodic_enable: bool = option("DEFAULT.periodic_enable")
+    max_concurrent_builds: int = option("DEFAULT.max_concurrent_builds")
+    max_concurrent_snapshots: int = option("DEFAULT.max_concurrent_snapshots")
+    reserved_host_memory_mb: int = option("DEFAULT.reserved_host_memory_mb")
+    reserved_host_disk_mb: int = option("DEFAULT.reserved_host_disk_mb")
+    reserved_host_cpus: int = option("DEFAULT.reserved_host_cpus")
+    cpu_allocation_ratio: float | None = option("DEFAULT.cpu_allocation_ratio")
+    ram_allocation_ratio: float | None = option("DEFAULT.ram_allocation_ratio")
+    disk_allocation_ratio: float | None = option("DEFAULT.disk_allocation_ratio")
+    initial_cpu_allocation_ratio: float = option("DEFAULT.initial_cpu_allocation_ratio")
+    initial_ram_allocation_ratio: float = option("DEFAULT.initial_ram_allocation_ratio")
+    initial_disk_allocation_ratio: float = option("DEFAULT.initial_disk_allocation_ratio")
+    image_type_exclude_list: tuple[str, ...] = option("compute.image_type_exclude_list")
+    cpu_shared_set: str | None = option("compute.cpu_shared_set")
+    cpu_dedicated_set: str | None = option("compute.cpu_dedicated_set")
+    packing_host_numa_cells_allocation_strategy: bool = option("compute.packing_host_numa_cells_allocation_strategy")
+    reserved_huge_pages: tuple[Mapping[str, str], ...] = option("DEFAULT.reserved_huge_pages", default=())
     device_spec: tuple[DeviceSpec, ...] = ()
-    report_in_placement: bool = False
-    sqlite_synchronous: str = "normal"
-    my_shared_fs_storage_ip: str | None = None
+    report_in_placement: bool = option("pci.report_in_placement")
+    sqlite_synchronous: str = option("DEFAULT.sqlite_synchronous")
+    my_shared_fs_storage_ip: str | None = option("DEFAULT.my_shared_fs_storage_ip", default=None)
     console_proxies: Mapping[str, str] = field(default_factory=dict)
-    max_concurrent_live_migrations: int = 1
-    live_migration_completion_timeout: int = 800
-    live_migration_timeout_action: Steering = "abort"
-    live_migration_permit_post_copy: bool = False
-    report_only: bool = False
+    max_concurrent_live_migrations: int = option("DEFAULT.max_concurrent_live_migrations")
+    live_migration_completion_timeout: int = option("libvirt.live_migration_completion_timeout")
+    live_migration_timeout_action: Steering = option("libvirt.live_migration_timeout_action")
+    live_migration_permit_post_copy: bool = option("libvirt.live_migration_permit_post_copy")
+    report_only: bool = option("reconcilers.report_only")
 
     @classmethod
     def from_conf(cls, conf: Any) -> AgentSettings:
         """From the options of the same names in `[DEFAULT]`, `[compute]`, `[libvirt]`, `[pci]` and `[reconcilers]`.
         A ratio of 0 means unset, as in Nova. DeviceSpecInvalid.
         """
-        elsewhere = {*_COMPUTE, *_LIBVIRT, "device_spec", "report_in_placement", "console_proxies", "report_only"}
-        values = {name: getattr(conf, name) for name in cls.__dataclass_fields__ if name not in elsewhere}
-        values |= {name: getattr(conf.compute, name) for name in _COMPUTE}
-        values |= {name: getattr(conf.libvirt, name) for name in _LIBVIRT}
-        values["image_type_exclude_list"] = tuple(conf.compute.image_type_exclude_list)
-        values["reserved_huge_pages"] = tuple(conf.reserved_huge_pages or ())
-        values["device_spec"] = parse_specs(conf.pci.device_spec)
-        values["report_in_placement"] = conf.pci.report_in_placement
-        values["report_only"] = conf.reconcilers.report_only
-        values["console_proxies"] = proxies_of(conf)
-        for name in ("cpu_allocation_ratio", "ram_allocation_ratio", "disk_allocation_ratio"):
-            values[name] = values[name] or None
-        return cls(**values)
+        ratios = {name: getattr(conf, name) or None for name in _RATIOS}
+        devices, proxies = parse_specs(conf.pci.device_spec), proxies_of(conf)
+        return read_settings(cls, conf, device_spec=devices, console_proxies=proxies, **ratios)

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+from kilonova.conf.settings import option, read_settings
+
 
 @dataclass(frozen=True, slots=True)
 class ProxySettings:
@@ -13,19 +15,13 @@ class ProxySettings:
     origins: hosts whose pages may open consoles. ends_with_token: whether a connection ends when its token expires.
     """
 
-    connections: int = 200
-    connections_per_project: int = 50
-    connections_per_token: int = 10
-    origins: tuple[str, ...] = ()
-    ends_with_token: bool = False
+    connections: int = option("console.max_connections")
+    connections_per_project: int = option("console.max_connections_per_project")
+    connections_per_token: int = option("console.max_connections_per_token")
+    origins: tuple[str, ...] = option("console.allowed_origins")
+    ends_with_token: bool = option("consoleauth.enforce_session_timeout")
 
 
 def from_conf(conf: Any) -> ProxySettings:
     """Return the settings of a loaded configuration."""
-    return ProxySettings(
-        connections=conf.console.max_connections,
-        connections_per_project=conf.console.max_connections_per_project,
-        connections_per_token=conf.console.max_connections_per_token,
-        origins=tuple(conf.console.allowed_origins),
-        ends_with_token=conf.consoleauth.enforce_session_timeout,
-    )
+    return read_settings(ProxySettings, conf)

@@ -17,6 +17,7 @@ from urllib.parse import quote
 
 from oslo_context import context as oslo
 
+from kilonova.conf.settings import option, read_settings
 from kilonova.core import clock, ids, log
 from kilonova.core.context import Context
 from kilonova.core.metrics import NO_OPERATION, OFF, Meters
@@ -48,9 +49,9 @@ class MiddlewareSettings:
     """max_body: largest body in bytes. streamed: the operations whose body may be larger, by their whole path.
     conf: for the oslo.middleware layers. meters: where requests are counted."""
 
-    max_body: int = 114688
+    max_body: int = option("oslo_middleware.max_request_body_size")
     streamed: Router = field(default_factory=lambda: Router(()))
-    proxy_headers: bool = False
+    proxy_headers: bool = option("oslo_middleware.enable_proxy_headers_parsing")
     cors: bool = False
     conf: Any = None
     meters: Meters = OFF
@@ -58,10 +59,10 @@ class MiddlewareSettings:
 
 def settings(conf: Any, *, streamed: Router | None = None, meters: Meters = OFF) -> MiddlewareSettings:
     """Return the settings in `[oslo_middleware]` and `[cors]`."""
-    return MiddlewareSettings(
-        max_body=conf.oslo_middleware.max_request_body_size,
+    return read_settings(
+        MiddlewareSettings,
+        conf,
         streamed=streamed or Router(()),
-        proxy_headers=conf.oslo_middleware.enable_proxy_headers_parsing,
         cors=bool(conf.cors.allowed_origin),
         conf=conf,
         meters=meters,

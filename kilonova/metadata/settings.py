@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from kilonova.conf.load import ConfigError
+from kilonova.conf.settings import option, read_settings
 from kilonova.core import json
 from kilonova.metadata import vendor_services
 from kilonova.metadata.vendor_services import VendorServices
@@ -26,10 +27,10 @@ class MetadataSettings:
     DynamicJSON.
     """
 
-    proxy: bool = False
-    secret: str = field(default="", repr=False)
-    cache: float = 15
-    dhcp_domain: str = "novalocal"
+    proxy: bool = option("neutron.service_metadata_proxy")
+    secret: str = option("neutron.metadata_proxy_shared_secret", repr=False)
+    cache: float = option("api.metadata_cache_expiration")
+    dhcp_domain: str = option("api.dhcp_domain")
     static: dict[str, Any] | None = field(default_factory=dict)
     vendor_services: VendorServices = field(default_factory=VendorServices)
 
@@ -40,11 +41,9 @@ def from_conf(conf: Any) -> MetadataSettings:
     for name in providers:
         if name not in (_STATIC, _DYNAMIC):
             LOG.warning("[api] vendordata_providers names %s, which is neither %s nor %s", name, _STATIC, _DYNAMIC)
-    return MetadataSettings(
-        proxy=conf.neutron.service_metadata_proxy,
-        secret=conf.neutron.metadata_proxy_shared_secret,
-        cache=conf.api.metadata_cache_expiration,
-        dhcp_domain=conf.api.dhcp_domain,
+    return read_settings(
+        MetadataSettings,
+        conf,
         static=_vendor_data(conf.api.vendordata_jsonfile_path) if _STATIC in providers else None,
         vendor_services=vendor_services.from_conf(conf) if _DYNAMIC in providers else VendorServices(),
     )

@@ -5,11 +5,16 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
+from kilonova.conf.settings import get_default
 from kilonova.core.metrics import OFF, Meters
 from kilonova.placement.store.claims import IncompleteConsumer
 from kilonova.placement.store.snapshot_cache import SnapshotCache
 from kilonova.placement.store.transactions import Writer
 from kilonova.sql.engine import Database
+
+
+def _get_default(name: str) -> Any:
+    return get_default(f"placement.{name}", application="placement")
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,10 +27,10 @@ class PlacementSettings:
     """
 
     incomplete: IncompleteConsumer = field(default_factory=IncompleteConsumer)
-    max_candidates: int = -1
-    randomize: bool = False
-    retries: int = 10
-    breadth: bool = True
+    max_candidates: int = _get_default("max_allocation_candidates")
+    randomize: bool = _get_default("randomize_allocation_candidates")
+    retries: int = _get_default("allocation_conflict_retry_count")
+    breadth: bool = _get_default("allocation_candidates_generation_strategy") == "breadth-first"
 
 
 def settings(group: Any) -> PlacementSettings:

@@ -7,124 +7,87 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 from typing import Any
+
+from kilonova.conf.settings import get_default, option, read_settings
 
 LOG = logging.getLogger(__name__)
 
-DEFAULT_FILTERS = (
-    "ComputeFilter",
-    "ComputeCapabilitiesFilter",
-    "ImagePropertiesFilter",
-    "ServerGroupAntiAffinityFilter",
-    "ServerGroupAffinityFilter",
-)
-ALL_FILTERS = "nova.scheduler.filters.all_filters"
-ALL_WEIGHERS = "nova.scheduler.weights.all_weighers"
+DEFAULT_FILTERS: tuple[str, ...] = get_default("filter_scheduler.enabled_filters")
 
 
 @dataclass(frozen=True, slots=True)
 class SchedulerSettings:
-    """One field per option, mostly with the option's name; `_METRICS` has the exceptions, `_GROUPS` the groups."""
+    """The options that the scheduler and its plug-ins read."""
 
-    # [DEFAULT]
-    default_availability_zone: str = "nova"
-    service_down_time: int = 60  # seconds without a heartbeat after which a service counts as down
-    report_interval: int = 10  # seconds between heartbeats; a long one raises service_down_time
-    restrict_zones: bool = False
-    # [scheduler]
-    max_attempts: int = 3
-    max_placement_results: int = 1000
-    log_hosts: int = 20  # hosts that a filter's log line names
-    limit_tenants_to_placement_aggregate: bool = False
-    placement_aggregate_required_for_tenants: bool = False
-    query_placement_for_image_type_support: bool = False
-    enable_isolated_aggregate_filtering: bool = False
-    image_metadata_prefilter: bool = False
-    query_placement_for_routed_network_aggregates: bool = False
-    request_filters: tuple[str, ...] = ()
-    # [workarounds]
-    disable_fallback_pcpu_query: bool = False
-    # [filter_scheduler]
-    host_subset_size: int = 1
-    shuffle_best_same_weighed_hosts: bool = False
-    available_filters: tuple[str, ...] = (ALL_FILTERS,)
-    enabled_filters: tuple[str, ...] = DEFAULT_FILTERS
-    weight_classes: tuple[str, ...] = (ALL_WEIGHERS,)
-    image_properties_default_architecture: str | None = None
-    max_io_ops_per_host: int = 8
-    max_instances_per_host: int = 50
-    isolated_images: tuple[str, ...] = ()
-    isolated_hosts: tuple[str, ...] = ()
-    restrict_isolated_hosts_to_isolated_images: bool = True
-    aggregate_image_properties_isolation_namespace: str | None = None
-    aggregate_image_properties_isolation_separator: str = "."
-    ram_weight_multiplier: float = 1.0
-    cpu_weight_multiplier: float = 1.0
-    disk_weight_multiplier: float = 1.0
-    io_ops_weight_multiplier: float = -1.0
-    hypervisor_version_weight_multiplier: float = 1.0
-    num_instances_weight_multiplier: float = 0.0
-    build_failure_weight_multiplier: float = 1000000.0
-    soft_affinity_weight_multiplier: float = 1.0
-    soft_anti_affinity_weight_multiplier: float = 1.0
-    cross_cell_move_weight_multiplier: float = 1000000.0
-    image_props_weight_multiplier: float = 0.0
+    default_availability_zone: str = option("DEFAULT.default_availability_zone")
+    service_down_time: int = option("DEFAULT.service_down_time")
+    report_interval: int = option("DEFAULT.report_interval")
+    restrict_zones: bool = option("DEFAULT.restrict_zones")
+    max_attempts: int = option("scheduler.max_attempts")
+    max_placement_results: int = option("scheduler.max_placement_results")
+    log_hosts: int = option("scheduler.log_hosts")
+    limit_tenants_to_placement_aggregate: bool = option("scheduler.limit_tenants_to_placement_aggregate")
+    placement_aggregate_required_for_tenants: bool = option("scheduler.placement_aggregate_required_for_tenants")
+    query_placement_for_image_type_support: bool = option("scheduler.query_placement_for_image_type_support")
+    enable_isolated_aggregate_filtering: bool = option("scheduler.enable_isolated_aggregate_filtering")
+    image_metadata_prefilter: bool = option("scheduler.image_metadata_prefilter")
+    query_placement_for_routed_network_aggregates: bool = option(
+        "scheduler.query_placement_for_routed_network_aggregates"
+    )
+    request_filters: tuple[str, ...] = option("scheduler.request_filters")
+    disable_fallback_pcpu_query: bool = option("workarounds.disable_fallback_pcpu_query")
+    host_subset_size: int = option("filter_scheduler.host_subset_size")
+    shuffle_best_same_weighed_hosts: bool = option("filter_scheduler.shuffle_best_same_weighed_hosts")
+    available_filters: tuple[str, ...] = option("filter_scheduler.available_filters")
+    enabled_filters: tuple[str, ...] = option("filter_scheduler.enabled_filters")
+    weight_classes: tuple[str, ...] = option("filter_scheduler.weight_classes")
+    image_properties_default_architecture: str | None = option("filter_scheduler.image_properties_default_architecture")
+    max_io_ops_per_host: int = option("filter_scheduler.max_io_ops_per_host")
+    max_instances_per_host: int = option("filter_scheduler.max_instances_per_host")
+    isolated_images: tuple[str, ...] = option("filter_scheduler.isolated_images")
+    isolated_hosts: tuple[str, ...] = option("filter_scheduler.isolated_hosts")
+    restrict_isolated_hosts_to_isolated_images: bool = option(
+        "filter_scheduler.restrict_isolated_hosts_to_isolated_images"
+    )
+    aggregate_image_properties_isolation_namespace: str | None = option(
+        "filter_scheduler.aggregate_image_properties_isolation_namespace"
+    )
+    aggregate_image_properties_isolation_separator: str = option(
+        "filter_scheduler.aggregate_image_properties_isolation_separator"
+    )
+    ram_weight_multiplier: float = option("filter_scheduler.ram_weight_multiplier")
+    cpu_weight_multiplier: float = option("filter_scheduler.cpu_weight_multiplier")
+    disk_weight_multiplier: float = option("filter_scheduler.disk_weight_multiplier")
+    io_ops_weight_multiplier: float = option("filter_scheduler.io_ops_weight_multiplier")
+    hypervisor_version_weight_multiplier: float = option("filter_scheduler.hypervisor_version_weight_multiplier")
+    num_instances_weight_multiplier: float = option("filter_scheduler.num_instances_weight_multiplier")
+    build_failure_weight_multiplier: float = option("filter_scheduler.build_failure_weight_multiplier")
+    soft_affinity_weight_multiplier: float = option("filter_scheduler.soft_affinity_weight_multiplier")
+    soft_anti_affinity_weight_multiplier: float = option("filter_scheduler.soft_anti_affinity_weight_multiplier")
+    cross_cell_move_weight_multiplier: float = option("filter_scheduler.cross_cell_move_weight_multiplier")
+    image_props_weight_multiplier: float = option("filter_scheduler.image_props_weight_multiplier")
     image_props_weight_setting: tuple[tuple[str, float], ...] = ()
-    project_tags_allowed: tuple[str, ...] = ("preemptible",)  # tags that ProjectTagsFilter looks at a project for
-    pci_weight_multiplier: float = 1.0
-    pci_in_placement: bool = False
-    # [compute]
-    packing_host_numa_cells_allocation_strategy: bool = False
-    # [metrics]
-    metrics_weight_multiplier: float = 1.0
+    project_tags_allowed: tuple[str, ...] = option("filter_scheduler.project_tags_allowed")
+    pci_weight_multiplier: float = option("filter_scheduler.pci_weight_multiplier")
+    pci_in_placement: bool = option("filter_scheduler.pci_in_placement")
+    packing_host_numa_cells_allocation_strategy: bool = option("compute.packing_host_numa_cells_allocation_strategy")
+    metrics_weight_multiplier: float = option("metrics.weight_multiplier")
     metrics_weight_setting: tuple[tuple[str, float], ...] = ()
-    metrics_required: bool = True
-    metrics_weight_of_unavailable: float = -10000.0
-
-
-_GROUPS = {
-    "default_availability_zone": "DEFAULT",
-    "service_down_time": "DEFAULT",
-    "report_interval": "DEFAULT",
-    "restrict_zones": "DEFAULT",
-    "max_attempts": "scheduler",
-    "max_placement_results": "scheduler",
-    "limit_tenants_to_placement_aggregate": "scheduler",
-    "placement_aggregate_required_for_tenants": "scheduler",
-    "query_placement_for_image_type_support": "scheduler",
-    "enable_isolated_aggregate_filtering": "scheduler",
-    "image_metadata_prefilter": "scheduler",
-    "query_placement_for_routed_network_aggregates": "scheduler",
-    "log_hosts": "scheduler",
-    "request_filters": "scheduler",
-    "disable_fallback_pcpu_query": "workarounds",
-    "packing_host_numa_cells_allocation_strategy": "compute",
-}
-"""Field to configuration group; a field that is neither here nor in `_METRICS` is in [filter_scheduler]."""
-_METRICS = {
-    "metrics_weight_multiplier": "weight_multiplier",
-    "metrics_weight_setting": "weight_setting",
-    "metrics_required": "required",
-    "metrics_weight_of_unavailable": "weight_of_unavailable",
-}
-"""Field to option of [metrics]."""
-
-_RATIOS = ("image_props_weight_setting", "metrics_weight_setting")
+    metrics_required: bool = option("metrics.required")
+    metrics_weight_of_unavailable: float = option("metrics.weight_of_unavailable")
 
 
 def from_conf(conf: Any) -> SchedulerSettings:
     """Return the settings in an oslo.config object."""
-    values: dict[str, Any] = {}
-    for field in fields(SchedulerSettings):
-        group, name = _GROUPS.get(field.name, "filter_scheduler"), field.name
-        if name in _METRICS:
-            group, name = "metrics", _METRICS[name]
-        value = getattr(conf if group == "DEFAULT" else getattr(conf, group), name)
-        if field.name in _RATIOS:
-            value = ratios(f"[{group}] {name}", value)
-        values[field.name] = tuple(value) if isinstance(value, list) else value
-    return SchedulerSettings(**values)
+    image_weights = ratios(
+        "[filter_scheduler] image_props_weight_setting", conf.filter_scheduler.image_props_weight_setting
+    )
+    metric_weights = ratios("[metrics] weight_setting", conf.metrics.weight_setting)
+    return read_settings(
+        SchedulerSettings, conf, image_props_weight_setting=image_weights, metrics_weight_setting=metric_weights
+    )
 
 
 def ratios(option: str, parts: Sequence[str]) -> tuple[tuple[str, float], ...]:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
+from kilonova.conf.settings import option
 from kilonova.core import clock
 from kilonova.embedded.identity.passwords import Verifier
 from kilonova.embedded.identity.throttle import LoginThrottle
@@ -32,7 +33,7 @@ class IdentitySettings:
     token_expiration: float = 3600.0
     allow_expired_window: float = 172800.0
     tokens: int = 5000
-    application_credentials: int = 100
+    application_credentials: int = option("application_credential.user_limit")
 
 
 @dataclass(frozen=True)

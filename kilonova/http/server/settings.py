@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from kilonova.conf.load import ConfigError
+from kilonova.conf.settings import get_default, option, read_settings
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,12 +22,12 @@ class ServerSettings:
     tls: with the certificate; None for plain HTTP.
     """
 
-    max_body: int = 114688
-    connections: int = 1000
-    connections_per_address: int = 800
-    request_seconds: float = 30
-    transfer_seconds: float = 60
-    idle_seconds: int = 75
+    max_body: int = option("oslo_middleware.max_request_body_size")
+    connections: int = get_default("http.max_connections")
+    connections_per_address: int = option("http.max_connections_per_address")
+    request_seconds: float = option("http.request_timeout")
+    transfer_seconds: float = option("http.transfer_timeout")
+    idle_seconds: int = option("http.keep_alive_timeout")
     workers: int = 2
     most_workers: int = 32
     uploads: int = 32
@@ -37,13 +38,10 @@ class ServerSettings:
 def server_settings(conf: Any) -> ServerSettings:
     """Read the settings from a configuration. Raises ConfigError for a certificate that cannot be used."""
     files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return ServerSettings(
-        max_body=conf.oslo_middleware.max_request_body_size,
+    return read_settings(
+        ServerSettings,
+        conf,
         connections=min(conf.http.max_connections, files // 2),
-        connections_per_address=conf.http.max_connections_per_address,
-        request_seconds=conf.http.request_timeout,
-        transfer_seconds=conf.http.transfer_timeout,
-        idle_seconds=conf.http.keep_alive_timeout,
         tls=tls_context(conf.http.cert_file, conf.http.key_file) if conf.http.cert_file else None,
     )
 

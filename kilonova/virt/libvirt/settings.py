@@ -2,91 +2,75 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, fields
-from typing import Any, Final
+from dataclasses import dataclass
+from typing import Any
 
 from kilonova.conf.load import ConfigError
-
-_OF_OTHER_GROUPS: Final = {
-    "vnc_enabled": ("vnc", "enabled"),
-    "vnc_listen": ("vnc", "server_listen"),
-    "vnc_address": ("vnc", "server_proxyclient_address"),
-    "spice_enabled": ("spice", "enabled"),
-    "spice_listen": ("spice", "server_listen"),
-    "spice_address": ("spice", "server_proxyclient_address"),
-    "serial_enabled": ("serial_console", "enabled"),
-    "serial_address": ("serial_console", "proxyclient_address"),
-    "serial_port_range": ("serial_console", "port_range"),
-    "image_cache_interval": ("image_cache", "manager_interval"),
-    "remove_unused_base_images": ("image_cache", "remove_unused_base_images"),
-    "remove_unused_original_minimum_age_seconds": ("image_cache", "remove_unused_original_minimum_age_seconds"),
-    "report_only": ("reconcilers", "report_only"),
-    "cpu_shared_set": ("compute", "cpu_shared_set"),
-}
+from kilonova.conf.settings import option, read_settings
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LibvirtSettings:
-    """A field has the name of its option in `[libvirt]` or `[DEFAULT]`, or is listed in `_OF_OTHER_GROUPS`."""
+    """The options that the libvirt driver reads."""
 
-    instances_path: str = ""
-    my_ip: str | None = None
-    virt_type: str = "kvm"
-    connection_uri: str = ""
+    instances_path: str = option("DEFAULT.instances_path", default="")
+    my_ip: str | None = option("DEFAULT.my_ip")
+    virt_type: str = option("libvirt.virt_type")
+    connection_uri: str = option("libvirt.connection_uri")
 
-    report_only: bool = False
-    image_cache_interval: int = 2400
-    remove_unused_base_images: bool = True
-    remove_unused_original_minimum_age_seconds: int = 86400
-    default_ephemeral_format: str | None = None
-    volume_use_multipath: bool = False
-    num_volume_scan_tries: int = 5
-    rbd_user: str | None = None
-    rbd_secret_uuid: str | None = None
-    nfs_mount_point_base: str = ""
-    nfs_mount_options: str | None = None
-    ceph_mount_options: tuple[str, ...] = ()
+    report_only: bool = option("reconcilers.report_only")
+    image_cache_interval: int = option("image_cache.manager_interval")
+    remove_unused_base_images: bool = option("image_cache.remove_unused_base_images")
+    remove_unused_original_minimum_age_seconds: int = option("image_cache.remove_unused_original_minimum_age_seconds")
+    default_ephemeral_format: str | None = option("DEFAULT.default_ephemeral_format")
+    volume_use_multipath: bool = option("libvirt.volume_use_multipath")
+    num_volume_scan_tries: int = option("libvirt.num_volume_scan_tries")
+    rbd_user: str | None = option("libvirt.rbd_user")
+    rbd_secret_uuid: str | None = option("libvirt.rbd_secret_uuid")
+    nfs_mount_point_base: str = option("libvirt.nfs_mount_point_base", default="")
+    nfs_mount_options: str | None = option("libvirt.nfs_mount_options")
+    ceph_mount_options: tuple[str, ...] = option("libvirt.ceph_mount_options", default=())
 
-    cpu_mode: str | None = None
-    cpu_models: tuple[str, ...] = ()
-    cpu_model_extra_flags: tuple[str, ...] = ()
-    cpu_shared_set: str | None = None
-    hw_machine_type: tuple[str, ...] = ()
-    num_pcie_ports: int = 0
-    disk_cachemodes: tuple[str, ...] = ()
-    hw_disk_discard: str | None = None
-    rx_queue_size: int | None = None
-    max_queues: int | None = None
-    rng_dev_path: str = "/dev/urandom"
-    mem_stats_period_seconds: int = 10
-    realtime_scheduler_priority: int = 1
-    tb_cache_size: int = 64
-    swtpm_enabled: bool = False
+    cpu_mode: str | None = option("libvirt.cpu_mode")
+    cpu_models: tuple[str, ...] = option("libvirt.cpu_models")
+    cpu_model_extra_flags: tuple[str, ...] = option("libvirt.cpu_model_extra_flags")
+    cpu_shared_set: str | None = option("compute.cpu_shared_set")
+    hw_machine_type: tuple[str, ...] = option("libvirt.hw_machine_type", default=())
+    num_pcie_ports: int = option("libvirt.num_pcie_ports")
+    disk_cachemodes: tuple[str, ...] = option("libvirt.disk_cachemodes")
+    hw_disk_discard: str | None = option("libvirt.hw_disk_discard")
+    rx_queue_size: int | None = option("libvirt.rx_queue_size")
+    max_queues: int | None = option("libvirt.max_queues")
+    rng_dev_path: str = option("libvirt.rng_dev_path")
+    mem_stats_period_seconds: int = option("libvirt.mem_stats_period_seconds")
+    realtime_scheduler_priority: int = option("libvirt.realtime_scheduler_priority")
+    tb_cache_size: int = option("libvirt.tb_cache_size", default=64)
+    swtpm_enabled: bool = option("libvirt.swtpm_enabled")
 
-    snapshot_image_format: str | None = None
-    snapshot_compression: bool = False
-    remote_filesystem_transport: str = "ssh"
-    migration_inbound_addr: str | None = None
-    live_migration_inbound_addr: str | None = None
-    live_migration_scheme: str | None = None
-    live_migration_uri: str | None = None
-    live_migration_with_native_tls: bool = False
-    live_migration_bandwidth: int = 0
-    live_migration_downtime: int = 500
-    live_migration_downtime_steps: int = 10
-    live_migration_downtime_delay: int = 75
-    live_migration_permit_auto_converge: bool = False
-    live_migration_permit_post_copy: bool = False
+    snapshot_image_format: str | None = option("libvirt.snapshot_image_format")
+    snapshot_compression: bool = option("libvirt.snapshot_compression")
+    remote_filesystem_transport: str = option("libvirt.remote_filesystem_transport")
+    migration_inbound_addr: str | None = option("libvirt.migration_inbound_addr", default=None)
+    live_migration_inbound_addr: str | None = option("libvirt.live_migration_inbound_addr")
+    live_migration_scheme: str | None = option("libvirt.live_migration_scheme")
+    live_migration_uri: str | None = option("libvirt.live_migration_uri")
+    live_migration_with_native_tls: bool = option("libvirt.live_migration_with_native_tls")
+    live_migration_bandwidth: int = option("libvirt.live_migration_bandwidth")
+    live_migration_downtime: int = option("libvirt.live_migration_downtime")
+    live_migration_downtime_steps: int = option("libvirt.live_migration_downtime_steps")
+    live_migration_downtime_delay: int = option("libvirt.live_migration_downtime_delay")
+    live_migration_permit_auto_converge: bool = option("libvirt.live_migration_permit_auto_converge")
+    live_migration_permit_post_copy: bool = option("libvirt.live_migration_permit_post_copy")
 
-    vnc_enabled: bool = True
-    vnc_listen: str = "127.0.0.1"
-    vnc_address: str = "127.0.0.1"
-    spice_enabled: bool = False
-    spice_listen: str = "127.0.0.1"
-    spice_address: str = "127.0.0.1"
-    serial_enabled: bool = False
-    serial_address: str = "127.0.0.1"
-    serial_port_range: str = "10000:20000"
+    vnc_enabled: bool = option("vnc.enabled")
+    vnc_listen: str = option("vnc.server_listen")
+    vnc_address: str = option("vnc.server_proxyclient_address")
+    spice_enabled: bool = option("spice.enabled")
+    spice_listen: str = option("spice.server_listen")
+    spice_address: str = option("spice.server_proxyclient_address")
+    serial_enabled: bool = option("serial_console.enabled")
+    serial_address: str = option("serial_console.proxyclient_address")
+    serial_port_range: str = option("serial_console.port_range")
 
     def __post_init__(self) -> None:
         if self.virt_type not in ("kvm", "qemu"):
@@ -101,8 +85,7 @@ class LibvirtSettings:
     @classmethod
     def from_conf(cls, conf: Any) -> LibvirtSettings:
         """Raises ConfigError for options that contradict each other."""
-        options = {field.name: _option(conf, field.name) for field in fields(cls)}
-        return cls(**{name: value for name, value in options.items() if value is not None})
+        return read_settings(cls, conf)
 
     @property
     def emulated(self) -> bool:
@@ -123,9 +106,3 @@ def bracketed(address: str) -> str:
 def lookup(pairs: tuple[str, ...], key: str) -> str | None:
     """Return the value of a key in an option that is a list of key=value."""
     return dict(pair.split("=", 1) for pair in pairs).get(key)
-
-
-def _option(conf: Any, field: str) -> Any:
-    group, name = _OF_OTHER_GROUPS.get(field) or ("libvirt" if field in conf.libvirt else None, field)
-    value = getattr(conf[group] if group else conf, name)
-    return tuple(value) if isinstance(value, list) else value

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
+from kilonova.conf.settings import option, read_settings
 from kilonova.virt.simulated import faults, hardware
 from kilonova.virt.simulated.faults import InjectedFault
 from kilonova.virt.simulated.hardware import Hardware
@@ -14,20 +15,20 @@ from kilonova.virt.simulated.hardware import Hardware
 class Sizes:
     """One host. memory in MiB, disk in GiB. The defaults hold ten m1.xlarge (8 vCPU, 16 GiB, 160 GB)."""
 
-    vcpus: int = 32
-    memory_mb: int = 196608
-    local_gb: int = 4096
+    vcpus: int = option("simulated.vcpus")
+    memory_mb: int = option("simulated.memory_mb")
+    local_gb: int = option("simulated.local_gb")
 
 
 @dataclass(frozen=True, slots=True)
 class Delays:
     """Seconds that a command takes."""
 
-    spawn: float = 0.0
-    destroy: float = 0.0
-    power: float = 0.0
-    disk: float = 0.0
-    snapshot: float = 0.0
+    spawn: float = option("simulated.spawn_delay")
+    destroy: float = option("simulated.destroy_delay")
+    power: float = option("simulated.power_delay")
+    disk: float = option("simulated.disk_delay")
+    snapshot: float = option("simulated.snapshot_delay")
 
     @property
     def none(self) -> bool:
@@ -38,54 +39,47 @@ class Delays:
 class MigrationLink:
     """How guests move while they run. Rates in MiB/s; a speed of 0 takes no time. shared_storage: its name, if any."""
 
-    speed: float = 0.0
-    dirty_rate: float = 0.0
-    shared_storage: str = ""
+    speed: float = option("simulated.migration_speed")
+    dirty_rate: float = option("simulated.dirty_rate")
+    shared_storage: str = option("simulated.shared_storage")
 
 
 @dataclass(frozen=True, slots=True)
 class ConsoleAddresses:
     """Where the consoles of guests listen, and the addresses at which the console proxy reaches them."""
 
-    listen: str = "127.0.0.1"
-    vnc: str = "127.0.0.1"
-    serial: str = "127.0.0.1"
+    listen: str = option("vnc.server_listen")
+    vnc: str = option("vnc.server_proxyclient_address")
+    serial: str = option("serial_console.proxyclient_address")
 
 
 @dataclass(frozen=True, slots=True)
 class SimulatedSettings:
     """How many hosts, how large, how slow, how broken."""
 
-    hosts: int = 1
-    prefix: str = "sim-"
+    hosts: int = option("simulated.hosts")
+    prefix: str = option("simulated.host_prefix")
     sizes: Sizes = Sizes()
     delays: Delays = Delays()
     faults: tuple[InjectedFault, ...] = ()
-    host_ip: str | None = None
+    host_ip: str | None = option("DEFAULT.my_ip")
     hardware: Hardware = field(default_factory=Hardware)
-    synchronous: str = "normal"
+    synchronous: str = option("DEFAULT.sqlite_synchronous")
     consoles: ConsoleAddresses = field(default_factory=ConsoleAddresses)
     link: MigrationLink = MigrationLink()
 
     @classmethod
     def from_conf(cls, conf: Any) -> SimulatedSettings:
         """From the option group `[simulated]` and `my_ip`. FaultInvalid for a fault that cannot be read."""
-        group = conf.simulated
-        return cls(
-            hosts=group.hosts,
-            prefix=group.host_prefix,
-            sizes=Sizes(group.vcpus, group.memory_mb, group.local_gb),
-            delays=Delays(
-                group.spawn_delay, group.destroy_delay, group.power_delay, group.disk_delay, group.snapshot_delay
-            ),
-            faults=tuple(faults.parse(text) for text in group.faults),
-            host_ip=conf.my_ip,
-            synchronous=conf.sqlite_synchronous,
-            consoles=ConsoleAddresses(
-                conf.vnc.server_listen, conf.vnc.server_proxyclient_address, conf.serial_console.proxyclient_address
-            ),
-            hardware=hardware.from_conf(group),
-            link=MigrationLink(group.migration_speed, group.dirty_rate, group.shared_storage),
+        return read_settings(
+            cls,
+            conf,
+            sizes=read_settings(Sizes, conf),
+            delays=read_settings(Delays, conf),
+            faults=tuple(faults.parse(text) for text in conf.simulated.faults),
+            consoles=read_settings(ConsoleAddresses, conf),
+            hardware=hardware.from_conf(conf.simulated),
+            link=read_settings(MigrationLink, conf),
         )
 
 

@@ -13,7 +13,7 @@ from kilonova.core.scheduling.errors import NoValidHost, PluginBroken, UnknownPl
 from kilonova.core.scheduling.request_spec import ImageSpec
 from kilonova.scheduler import registry
 from kilonova.scheduler.plugins import Additions
-from kilonova.scheduler.settings import ALL_WEIGHERS, SchedulerSettings
+from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.scheduler.weighing import Ranking
 from tests.scheduler.states import aggregate, request, state
 
@@ -56,7 +56,9 @@ def test_its_filter_is_enabled_by_its_name_and_keeps_room() -> None:
 
 @pytest.mark.usefixtures("example")
 def test_its_weigher_stands_beside_ours_with_a_multiplier_of_its_own() -> None:
-    rows = registry.enabled_weighers(SchedulerSettings(weight_classes=(ALL_WEIGHERS, "QuietestWeigher")))
+    rows = registry.enabled_weighers(
+        SchedulerSettings(weight_classes=("nova.scheduler.weights.all_weighers", "QuietestWeigher"))
+    )
     assert [row.name for row in rows] == [*registry.WEIGHERS, "QuietestWeigher"]
     few, many = state("few", num_instances=1), state("many", num_instances=3)
     scores, _ = Ranking(rows[-1:], request(), [few, many]).scores([0, 1])
