@@ -9,7 +9,7 @@ and storing that response, the volume would stay reserved forever. So the reques
     call.proceed(params)                                             # 3. store the response, release the workflow
 
 If the service rejects the call, step 1 is rolled back. If the request dies or gets no response, the workflow runs
-without an answer: its first step is wrapped in `workflows.steps.request_guard.if_answered`, which fails then, so that the undo
+without the response. The guard on its first step (`workflows.steps.request_guard`) then fails, so that the undo
 reverts any effect of the call. `hold` journals work that needs no claim on a server and that the workflow can also
 do by itself; the request then calls `finish` instead of `proceed`.
 """

@@ -1,4 +1,4 @@
-"""Compute services: listed, disabled, forced down and deleted by the administrator."""
+"""The os-services operations: list, enable, disable, force down and delete services."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ LOG = logging.getLogger(__name__)
 
 
 class ServiceIdInvalid(Invalid):
-    """The service id in the path has not the form that this API version requires."""
+    """The service id in the URL path does not have the form that this microversion requires."""
 
     code, message = "service_id_invalid", "Invalid service id {value!r}: it must be {what}."
 
@@ -38,13 +38,13 @@ class ServiceIdAmbiguous(Invalid):
 
 
 class NotCompute(Invalid):
-    """Only compute services can be changed."""
+    """The service is not nova-compute, the only kind that can be updated."""
 
     code, message = "not_compute", "Updating a {binary} service is not supported; only nova-compute services are."
 
 
 class NothingToUpdate(Invalid):
-    """The request changes nothing."""
+    """The service update request has neither status nor forced_down."""
 
     code = "nothing_to_update"
     message = "No updates were requested. At least one of status and forced_down has to be given."
@@ -57,7 +57,7 @@ class ReasonWithoutDisabling(Invalid):
 
 
 class EvacuationsPending(Invalid):
-    """Servers were evacuated from the host, which has not deleted its copies yet."""
+    """The host has not yet deleted its local copies of the servers evacuated from it."""
 
     code = "evacuations_pending"
     message = "Service on host {host} still has evacuations to clean up after; start the service there first."
@@ -71,7 +71,7 @@ class ServiceInUse(Conflict):
 
 @dataclass(frozen=True, slots=True)
 class ListedService:
-    """A service, its availability zone, and whether it is up. service: None while its cell cannot be read."""
+    """A service, its availability zone, and whether it is up. service: None if its cell is unreachable."""
 
     binary: str
     host: str
@@ -81,18 +81,20 @@ class ListedService:
 
 
 def every(api: ApiContext, host: str | None = None, binary: str | None = None) -> list[ListedService]:
-    """Services of all cells, by exact host and binary.
+    """List the services of all cells, optionally filtered by exact host and binary.
 
-    For a cell that is down, only the names of its hosts are known.
+    For a cell that is down, only the host names are returned.
     """
-    of_host = zones.by_host(api.cells.api)
-    listed: list[ListedService] = []
-    for cell, found in read_each(api, partial(services.list_services, host=host, binary=binary)):
-        if found is None:
-            listed += _hosts_of_unreadable_cell(api, cell, host, binary)
+    zone_by_host = zones.by_host(api.cells.api)
+    statuses: list[ListedService] = []
+    for cell, cell_services in read_each(api, partial(services.list_services, host=host, binary=binary)):
+        if cell_services is None:
+            statuses += _hosts_of_unreadable_cell(api, cell, host, binary)
             continue
-        listed += [_listed(api, service, of_host) for service in found if service.binary not in HIDDEN_SERVICES]
-    return listed
+        statuses += [
+            _listed(api, service, zone_by_host) for service in cell_services if service.binary not in HIDDEN_SERVICES
+        ]
+    return statuses
 
 
 def _hosts_of_unreadable_cell(api: ApiContext, cell: Cell, host: str | None, binary: str | None) -> list[ListedService]:
@@ -103,17 +105,17 @@ def _hosts_of_unreadable_cell(api: ApiContext, cell: Cell, host: str | None, bin
     return [ListedService(COMPUTE, name) for name, uuid in mapped if uuid == cell.uuid and host in (None, name)]
 
 
-def _listed(api: ApiContext, service: Service, of_host: dict[str, str]) -> ListedService:
+def _listed(api: ApiContext, service: Service, zone_by_host: dict[str, str]) -> ListedService:
     settings = api.settings
     zone = settings.internal_service_availability_zone
     if service.binary == COMPUTE:
-        zone = of_host.get(service.host, settings.default_availability_zone)
+        zone = zone_by_host.get(service.host, settings.default_availability_zone)
     up = service.up(clock.utcnow(), settings.service_down_time)
     return ListedService(service.binary, service.host, zone, up, service)
 
 
 def listed(api: ApiContext, service: Service) -> ListedService:
-    """Return a service with its zone and its state."""
+    """Return a service together with its availability zone and whether it is up."""
     return _listed(api, service, zones.by_host(api.cells.api))
 
 
@@ -139,24 +141,27 @@ def by_number(api: ApiContext, text: str) -> FoundService:
 
 
 def _with_key(api: ApiContext, key: str | int) -> list[tuple[Service, Cell]]:
-    return [(found, cell) for cell, found in read_each(api, partial(services.get_service, key=key)) if found]
+    return [(service, cell) for cell, service in read_each(api, partial(services.get_service, key=key)) if service]
 
 
-def _only(found: list[tuple[Service, Cell]], text: str) -> FoundService:
-    if not found:
+def _only(matches: list[tuple[Service, Cell]], text: str) -> FoundService:
+    if not matches:
         raise ServiceNotFound(service=text)
-    if len(found) > 1:
+    if len(matches) > 1:
         raise ServiceIdAmbiguous(value=text)
-    return found[0]
+    return matches[0]
 
 
 def on_host(api: ApiContext, host: str, binary: str) -> FoundService:
-    """Return the compute service of a host. binary: must be nova-compute. Raises HostNotFound and NotCompute."""
+    """Return a host's compute service and its cell. binary: must be nova-compute.
+
+    Raises HostNotFound and NotComputeService.
+    """
     if binary != COMPUTE:
         raise NotCompute(binary=binary)
-    for cell, found in read_each(api, partial(services.list_services, host=host, binary=binary)):
-        if found:
-            return found[0], cell
+    for cell, matches in read_each(api, partial(services.list_services, host=host, binary=binary)):
+        if matches:
+            return matches[0], cell
     raise HostNotFound(host=host)
 
 
@@ -164,9 +169,9 @@ def on_host(api: ApiContext, host: str, binary: str) -> FoundService:
 
 
 def set_status(api: ApiContext, service: Service, cell: Cell, *, enabled: bool, reason: str | None = None) -> None:
-    """Enable or disable a compute service.
+    """Enable or disable a compute service. Raises NotComputeService.
 
-    A disabled host gets no new servers and keeps those it has. Raises NotCompute.
+    A disabled host gets no new servers but keeps its existing servers.
     """
     _check_compute(service)
     with cell.database.write() as connection:
@@ -175,7 +180,7 @@ def set_status(api: ApiContext, service: Service, cell: Cell, *, enabled: bool, 
 
 
 def set_forced_down(api: ApiContext, service: Service, cell: Cell, *, forced_down: bool) -> None:
-    """Mark a host that was fenced as down, or remove the mark. Raises NotCompute and EvacuationsPending."""
+    """Set or clear the forced_down flag of a fenced host. Raises NotComputeService and EvacuationsPending."""
     _check_compute(service)
     with cell.database.write() as connection:
         if not forced_down and service.forced_down and host_use.was_evacuated(connection, service.host):
@@ -189,7 +194,7 @@ def update(
 ) -> ListedService:
     """Change the status (enabled or disabled) and forced_down of a compute service; None changes nothing.
 
-    Raises ReasonWithoutDisabling, NothingToUpdate, NotCompute and EvacuationsPending.
+    Raises ReasonWithoutDisabling, NothingToUpdate, NotComputeService and EvacuationsPending.
     """
     _check_compute(service)
     if reason is not None and status == "enabled":
@@ -233,14 +238,14 @@ def delete(api: ApiContext, service: Service, cell: Cell) -> None:
         services.delete_service(connection, service)
         compute_nodes.delete_node(connection, host)
         params = hosts.ForgetHost(host, tuple(providers))
-        new = NewWorkflow(ids.new_uuid(), "forget_host", service.uuid, params, ctx.to_message())
-        call = hold(connection, api, ctx, cell.uuid, new)
+        workflow = NewWorkflow(ids.new_uuid(), "forget_host", service.uuid, params, ctx.to_message())
+        call = hold(connection, api, ctx, cell.uuid, workflow)
     try:
         with call.made():
             hosts.forget(api, cell.uuid, host, providers)
         call.finish()
     except Unavailable as error:
-        LOG.warning("Host %s is removed from placement later: %s", host, error.text)
+        LOG.warning("Failed to remove host %s from Placement; will retry: %s", host, error.text)
     hosts.notify_scheduler(api, [host])
 
 

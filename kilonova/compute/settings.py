@@ -1,4 +1,4 @@
-"""Configuration that use cases and workflows read, as one object made at start."""
+"""ComputeSettings: the configuration that API operations and workflows read, loaded once at startup."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ QUOTA_RESOURCES = (
 
 @dataclass(frozen=True, slots=True)
 class ComputeSettings:
-    """Options under the names that Nova gives them; ram in MiB, times in seconds.
+    """Configuration options under their Nova names; ram is in MiB, times are in seconds.
 
-    quotas: default limits by resource, -1 for unlimited. quota_driver: the last part of Nova's name, such as
-    UnifiedLimitsDriver. limits_strategy, limits_list: which resources need a limit in the identity service.
-    only_compute_service: no other compute service uses the same volume service; set by `wiring`, not by an option.
+    quotas: default limits by resource, -1 for unlimited. quota_driver: the class name of Nova's driver, such as
+    UnifiedLimitsDriver. limits_strategy, limits_list: which resources need a limit in Keystone. only_compute_service:
+    no other compute service uses the same Cinder; set by `wiring`, not by an option.
     """
 
     quotas: dict[str, int] = field(

@@ -1,4 +1,4 @@
-"""Names of disks in guests: /dev/vda, …, /dev/vdz, /dev/vdaa, …"""
+"""Device names of disks in guests: /dev/vda to /dev/vdz, then /dev/vdaa and so on."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def path_of(name: str | None) -> str | None:
 
 
 def free(taken: Collection[str | None]) -> Iterator[str]:
-    """Yield unused device paths indefinitely: /dev/vda, /dev/vdb, …"""
+    """Yield unused device paths indefinitely, starting from /dev/vda."""
     for length in count(1):
         for letters in product(ascii_lowercase, repeat=length):
             path = "/dev/vd" + "".join(letters)

@@ -11,7 +11,7 @@ _LONGEST_LABEL = 63
 
 
 def numbered(name: str, index: int) -> str:
-    """Return the display name of a server in a multi-create request: `web-1`, `web-2`, …"""
+    """Return the display name of a server in a multi-create request, such as `web-2`."""
     return f"{name}-{index + 1}"
 
 

@@ -1,8 +1,7 @@
-"""The network information in a server's row: its interfaces with their addresses, as the network service has them.
+"""The network info cache in a server's row: its interfaces and their addresses, copied from Neutron.
 
-A refresh reads the server's ports and floating IPs again, and replaces those in the row. It neither adds nor removes an
-interface: a port that the network service does not list may still exist. The row's version prevents that newer data
-are overwritten.
+A refresh re-reads the server's ports and floating IPs and updates the cached entries. It neither adds nor removes an
+interface, because a port that Neutron does not list may still exist. The row's version prevents overwriting newer data.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from kilonova.core.context import service_context
 from kilonova.core.server import Server
 from kilonova.db.queries import requests, servers
 
-_MAX_ATTEMPTS = 5  # while others change the row
+_MAX_ATTEMPTS = 5  # on concurrent changes of the row
 _DETACH: Final = ROWS["detach-interface"]
 
 
@@ -49,30 +48,30 @@ def refresh(api: ApiContext, cell: str, uuid: str) -> bool:
 
 
 def remove_interfaces(api: ApiContext, cell: str, uuid: str, ports: Collection[str]) -> bool:
-    """Remove the interfaces of deleted ports from a server's row and its guest. Returns whether it had any of them."""
+    """Remove the interfaces of deleted ports from a server and its guest; return whether it had any."""
     database, ctx = api.cells.database(cell), service_context(overwrite=False)
     with database.write() as connection:
         servers.lock(connection, uuid)
         server = servers.read(connection, uuid)
-        if server is None or not (gone := [vif for vif in server.network_info if vif["id"] in ports]):
+        if server is None or not (removed := [vif for vif in server.network_info if vif["id"] in ports]):
             return False
-        servers.change(connection, uuid, {"network_info": [vif for vif in server.network_info if vif not in gone]})
-        lost = [vif for vif in gone if not is_detaching(vif)]
+        servers.change(connection, uuid, {"network_info": [vif for vif in server.network_info if vif not in removed]})
+        to_detach = [vif for vif in removed if not is_detaching(vif)]
         detaching = [
             accept(connection, api, ctx, cell, server, _DETACH, DetachInterface(vif))
-            for vif in lost
+            for vif in to_detach
             if _can_detach(server)
         ]
     for workflow in detaching:
         wake(api, cell, workflow.id, ctx)
     if not detaching:
-        for vif in lost:
+        for vif in to_detach:
             port_claims.release(api, database, uuid, vif)
     return True
 
 
 def _can_detach(server: Server) -> bool:
-    """Return whether the guest can lose an interface now. Others lose it when they are started the next time."""
+    """Return whether an interface can be detached from the guest now. If not, it goes at the next start."""
     return bool(server.host) and server.vm_state in _DETACH.vm_states and server.task_state is None
 
 

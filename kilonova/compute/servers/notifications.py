@@ -1,7 +1,7 @@
-"""Notifications about servers. A row of NOTIFICATIONS declares each kind; both formats follow from it.
+"""Server notifications, versioned and legacy, both derived from the entries of NOTIFICATIONS.
 
-The rows of `actions.ACTIONS` name the notifications of workflows, which the recorder sends when they start and end.
-Names, fields and version numbers are those of Nova 34.
+The entries of `actions.ACTIONS` name the notification of each workflow, which is sent when the workflow starts and
+ends. Names, fields and version numbers are those of Nova 34.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from kilonova.core.server import Server, ServerExtra
 
 
 class Failure(Protocol):
-    """Why a workflow failed; see `workflows.engine.step.Failure`."""
+    """The failure of a workflow, as the engine reports it."""
 
     @property
     def step(self) -> str: ...
@@ -41,11 +41,11 @@ class Failure(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Occasion:
-    """A server at the moment of the notification, and what the rows need besides.
+    """The data from which a server notification is built.
 
-    phase: start, end or error; empty for notifications without phases. params: of the workflow. extra, tags: read them
-    from the database, for the few notifications that have them. guest: the server's name at the hypervisor. period:
-    start and end of the reported period. host: of the publisher, where that is not the server's.
+    phase: start, end or error; empty for notifications without phases. params: the workflow's parameters. extra, tags:
+    functions that load these from the database, for the few notifications that include them. guest: the server's name
+    on the hypervisor. period: start and end of the audit period. host: the publisher's host, if it is not the server's.
     """
 
     server: Server
@@ -60,8 +60,8 @@ class Occasion:
     host: str | None = None
 
 
-def _fault(about: Occasion) -> dict[str, Any]:
-    failure = about.failure
+def _fault(source: Occasion) -> dict[str, Any]:
+    failure = source.failure
     if failure is None:
         return {"fault": None}
     fields = {
@@ -74,67 +74,69 @@ def _fault(about: Occasion) -> dict[str, Any]:
     return {"fault": versioned("ExceptionPayload", "1.1", fields)}
 
 
-def _created(about: Occasion) -> dict[str, Any]:
-    extra = about.extra()
+def _created(source: Occasion) -> dict[str, Any]:
+    extra = source.extra()
     keys = [
-        key | {"user_id": about.server.user_id, "fingerprint": fingerprint_of(key["type"], key["public_key"])}
+        key | {"user_id": source.server.user_id, "fingerprint": fingerprint_of(key["type"], key["public_key"])}
         for key in extra.keypairs
     ]
-    return _fault(about) | {
+    return _fault(source) | {
         "keypairs": [versioned("KeypairPayload", "1.0", key) for key in keys],
-        "tags": list(about.tags()),
+        "tags": list(source.tags()),
         "trusted_image_certificates": extra.trusted_certs,
-        "instance_name": about.guest,
+        "instance_name": source.guest,
     }
 
 
-def _of_snapshot(about: Occasion) -> dict[str, Any]:
-    return _fault(about) | {"snapshot_image_id": about.params.image}
+def _of_snapshot(source: Occasion) -> dict[str, Any]:
+    return _fault(source) | {"snapshot_image_id": source.params.image}
 
 
-def _rescued(about: Occasion) -> dict[str, Any]:
-    return _fault(about) | {"rescue_image_ref": about.params.image}
+def _rescued(source: Occasion) -> dict[str, Any]:
+    return _fault(source) | {"rescue_image_ref": source.params.image}
 
 
-def _new_flavor(about: Occasion) -> dict[str, Any]:
-    return _fault(about) | {"new_flavor": flavor_payload(about.params.flavor or _flavor(about.server))}
+def _new_flavor(source: Occasion) -> dict[str, Any]:
+    return _fault(source) | {"new_flavor": flavor_payload(source.params.flavor or _flavor(source.server))}
 
 
-def _rebuilt(about: Occasion) -> dict[str, Any]:
-    return _fault(about) | {"trusted_image_certificates": about.extra().trusted_certs}
+def _rebuilt(source: Occasion) -> dict[str, Any]:
+    return _fault(source) | {"trusted_image_certificates": source.extra().trusted_certs}
 
 
-def _of_volume(about: Occasion) -> dict[str, Any]:
-    return _fault(about) | {"volume_id": about.params.device.volume_id}
+def _of_volume(source: Occasion) -> dict[str, Any]:
+    return _fault(source) | {"volume_id": source.params.device.volume_id}
 
 
-def _swapped(about: Occasion) -> dict[str, Any]:
-    volumes = {"old_volume_id": about.params.device.volume_id, "new_volume_id": about.params.new}
-    return _fault(about) | volumes
+def _swapped(source: Occasion) -> dict[str, Any]:
+    volumes = {"old_volume_id": source.params.device.volume_id, "new_volume_id": source.params.new}
+    return _fault(source) | volumes
 
 
-def _of_share(about: Occasion) -> dict[str, Any]:
-    return _fault(about) | {"share_id": about.params.share.share_id}
+def _of_share(source: Occasion) -> dict[str, Any]:
+    return _fault(source) | {"share_id": source.params.share.share_id}
 
 
-def _audit_period(about: Occasion) -> dict[str, Any]:
-    assert about.period is not None
-    start, end = (clock.iso_z(moment) for moment in about.period)
+def _audit_period(source: Occasion) -> dict[str, Any]:
+    assert source.period is not None
+    start, end = (clock.iso_z(moment) for moment in source.period)
     fields = {"audit_period_beginning": start, "audit_period_ending": end}
     return {"audit_period": versioned("AuditPeriodPayload", "1.0", fields)}
 
 
 @dataclass(frozen=True, slots=True)
 class ServerNotification:
-    """A kind of notification: `instance.<name>`, and `compute.instance.<name>` in the unversioned format.
+    """A notification type: `instance.<name>`, or `compute.instance.<name>` in the unversioned format.
 
-    payload, version: of the versioned format. details: its fields besides those that describe the server. errors:
-    whether a failure is notified. The others have a start and no end then. unversioned: whether the unversioned format
-    has it as well; "end" only after a success, and then without a phase in its name. within: the name of another
-    notification that is sent between its start and its end, if the server is on a host. part_of: it covers only the
-    last steps of its workflow. The first of these sends its start, and a failure is notified under this other name.
-    old_name: its name in the unversioned format, where that differs. source: the service of Nova that publishes it.
-    reports_usage: `exists` is sent before its start, because the server is about to cost something else.
+    payload, version: the versioned payload's name and version. details: builds its fields other than the common server
+    fields. errors: whether a failure is notified; if not, a failed action has a start and no end. unversioned: whether
+    it is also sent in the unversioned format; "end" means only on success, without a phase in its name.
+
+    within: another notification that is sent between its start and its end, if the server is on a host. part_of: set if
+    it covers only the last steps of its workflow; the first of those steps sends its start, and a failure is notified
+    under this other name. old_name: its name in the unversioned format, if different. source: the Nova service that
+    publishes it. reports_usage: `exists` is sent before its start, because the server's billable usage is about to
+    change.
     """
 
     name: str
@@ -150,7 +152,7 @@ class ServerNotification:
     reports_usage: bool = False
 
     def sent(self, phase: str, *, in_versions: bool) -> bool:
-        """Return whether one of the two formats has the notification in a phase."""
+        """Return whether the notification is sent in this phase. in_versions: in the versioned format."""
         return in_versions or self.unversioned == "always" or self.unversioned == phase
 
 
@@ -211,40 +213,40 @@ NOTIFICATIONS: Final = {
 }
 
 
-def made(row: ServerNotification, about: Occasion, *, in_versions: bool) -> Notification:
-    """Return the notification in one of the two formats. in_versions: the versioned one."""
-    host = about.host or about.server.host or ""
-    event = ".".join(filter(None, ("instance", row.name, about.phase)))
-    context = about.ctx.to_message()
-    error = about.phase == "error"
+def made(row: ServerNotification, source: Occasion, *, in_versions: bool) -> Notification:
+    """Build a server notification in the versioned format if `in_versions` is set, else in the legacy format."""
+    host = source.host or source.server.host or ""
+    event = ".".join(filter(None, ("instance", row.name, source.phase)))
+    context = source.ctx.to_message()
+    error = source.phase == "error"
     if in_versions:
-        payload = versioned(row.payload, row.version, server_fields(about) | row.details(about))
+        payload = versioned(row.payload, row.version, server_fields(source) | row.details(source))
         return Notification(event, f"nova-{row.source}:{host}", payload, True, context, error)
     event = event.replace(row.name, row.old_name or row.name)
     if row.unversioned == "end":
         event = f"instance.{row.name.replace('_', '.')}"
-    return Notification(f"compute.{event}", f"compute.{host}", unversioned_payload(about), False, context, error)
+    return Notification(f"compute.{event}", f"compute.{host}", unversioned_payload(source), False, context, error)
 
 
-def send(notifications: Notifications, row: ServerNotification, about: Occasion) -> None:
-    """Queue the notification in the formats that are wanted. Does not block or raise."""
+def send(notifications: Notifications, row: ServerNotification, source: Occasion) -> None:
+    """Queue a server notification in each configured format. Does not block or raise."""
     for in_versions in (False, True):
-        if notifications.wants(versioned=in_versions) and row.sent(about.phase, in_versions=in_versions):
-            notifications.add(partial(made, row, about, in_versions=in_versions))
+        if notifications.wants(versioned=in_versions) and row.sent(source.phase, in_versions=in_versions):
+            notifications.add(partial(made, row, source, in_versions=in_versions))
 
 
-def server_fields(about: Occasion) -> dict[str, Any]:
-    """Return the fields of every versioned payload about a server.
+def server_fields(source: Occasion) -> dict[str, Any]:
+    """Return the server fields common to all versioned payloads.
 
-    Block devices and shares are left out, Nova's default.
+    Block devices and shares are omitted, as by default in Nova.
     """
-    server = about.server
-    same = ("uuid", "user_id", "reservation_id", "display_name", "display_description", "host", "node", "os_type",
+    server = source.server
+    copied = ("uuid", "user_id", "reservation_id", "display_name", "display_description", "host", "node", "os_type",
             "architecture", "availability_zone", "key_name", "kernel_id", "ramdisk_id", "task_state", "progress",
             "metadata", "locked_reason")  # fmt: skip
     times = ("created_at", "launched_at", "terminated_at", "deleted_at", "updated_at")
     return (
-        {name: getattr(server, name) for name in same}
+        {name: getattr(server, name) for name in copied}
         | {name: clock.iso_z(getattr(server, name)) for name in times}
         | {
             "tenant_id": server.project_id,
@@ -258,9 +260,9 @@ def server_fields(about: Occasion) -> dict[str, Any]:
             "shares": None,
             "locked": server.locked_by is not None,
             "auto_disk_config": "AUTO" if server.auto_disk_config else "MANUAL",
-            "request_id": about.ctx.request_id,
-            "action_initiator_user": about.ctx.user_id,
-            "action_initiator_project": about.ctx.project_id,
+            "request_id": source.ctx.request_id,
+            "action_initiator_user": source.ctx.user_id,
+            "action_initiator_project": source.ctx.project_id,
         }
     )
 
@@ -285,15 +287,15 @@ def _addresses(server: Server) -> list[dict[str, Any]]:
     ]
 
 
-def unversioned_payload(about: Occasion) -> dict[str, Any]:
-    """Return the payload in the older format. Times that are not set are empty texts there."""
-    server, flavor = about.server, _flavor(about.server)
-    same = ("user_id", "display_name", "reservation_id", "hostname", "instance_type_id", "architecture", "memory_mb",
+def unversioned_payload(source: Occasion) -> dict[str, Any]:
+    """Build the legacy notification payload, in which unset times are empty strings."""
+    server, flavor = source.server, _flavor(source.server)
+    copied = ("user_id", "display_name", "reservation_id", "hostname", "instance_type_id", "architecture", "memory_mb",
             "vcpus", "root_gb", "ephemeral_gb", "host", "node", "availability_zone", "os_type", "kernel_id",
             "ramdisk_id", "metadata")  # fmt: skip
     times = ("launched_at", "terminated_at", "deleted_at")
     return (
-        {name: getattr(server, name) for name in same}
+        {name: getattr(server, name) for name in copied}
         | {name: clock.raw(getattr(server, name)) or "" for name in times}
         | {
             "tenant_id": server.project_id,
@@ -311,15 +313,15 @@ def unversioned_payload(about: Occasion) -> dict[str, Any]:
             "access_ip_v6": server.access_ip_v6,
             "image_meta": server.image_properties,
         }
-        | _unversioned_details(about)
+        | _unversioned_details(source)
     )
 
 
-def _unversioned_details(about: Occasion) -> dict[str, Any]:
-    if about.period is not None:
-        start, end = about.period
+def _unversioned_details(source: Occasion) -> dict[str, Any]:
+    if source.period is not None:
+        start, end = source.period
         return {"audit_period_beginning": str(start), "audit_period_ending": str(end)}
-    if about.failure is not None:
-        return {"exception": about.failure.text, "message": about.failure.code, "code": about.failure.status}
-    device = getattr(about.params, "device", None)
+    if source.failure is not None:
+        return {"exception": source.failure.text, "message": source.failure.code, "code": source.failure.status}
+    device = getattr(source.params, "device", None)
     return {} if device is None else {"volume_id": device.volume_id}

@@ -1,6 +1,6 @@
-"""Encrypts the administrators' passwords of new servers, and users' tokens, while the journal stores them.
+"""Encryption of administrator passwords and user tokens that are stored in the workflow journal.
 
-The keys are never in a database, so that a copy of a database, or deleted pages in an SQLite file, reveal neither.
+The keys are never stored in a database, so neither a database copy nor deleted SQLite pages reveal the secrets.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from kilonova.core.errors import Invalid, KilonovaError, Unsupported
 
 
 class KeyUnusable(Invalid):
-    """A configured key has a wrong form. The message does not contain it."""
+    """A configured encryption key is malformed. The message does not contain the key."""
 
     code = "password_key_unusable"
     message = (
@@ -24,14 +24,14 @@ class KeyUnusable(Invalid):
 
 
 class PasswordsUnsupported(Unsupported):
-    """No key is configured, so the password would be readable in the database."""
+    """No encryption key is configured, so the password would be readable in the database."""
 
     code = "passwords_unsupported"
     message = "This deployment gives servers no administrator password: [DEFAULT] password_keys is not set."
 
 
 class PasswordUnreadable(KilonovaError):
-    """None of the configured keys has encrypted the password."""
+    """None of the configured keys can decrypt the password."""
 
     code = "password_unreadable"
     message = (
@@ -41,9 +41,10 @@ class PasswordUnreadable(KilonovaError):
 
 
 class PasswordSeal:
-    """Encrypts with the first key and decrypts with any. Without keys, new servers get no password.
+    """A cipher for passwords and tokens, which encrypts with the first key and decrypts with any key.
 
-    keys: 32 random bytes each, in standard or URL-safe base64. Raises KeyUnusable.
+    Without keys, new servers get no password. keys: 32 random bytes each, in standard or URL-safe base64. Raises
+    KeyUnusable.
     """
 
     def __init__(self, keys: Sequence[str] = ()) -> None:
@@ -59,7 +60,7 @@ class PasswordSeal:
         return self._ciphers[0].encrypt(password.encode()).decode()
 
     def seal_token(self, token: str | None) -> str | None:
-        """Encrypt a user's token. None without a token or a key."""
+        """Encrypt a user's token. Returns None if there is no token or no key."""
         return self.seal(token) if token and self._ciphers else None
 
     def open(self, sealed: str) -> str:

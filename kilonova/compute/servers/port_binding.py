@@ -1,9 +1,9 @@
-"""Binds ports to a server on its host, and describes them for the server's row.
+"""Binding of Neutron ports to a server and its host, and the vifs that record them in the server's row.
 
 The row's `network_info` is a list of vifs. A vif is a dictionary with the keys id (of the port), network, mac,
 fixed_ips, floating_ips, vnic_type, vif_type, details, profile, tag, ours (created for the server), active (see
 `is_ready`), and resources (held on the host for the port, see `port_claims`). A port of another project has the key
-project too (`ports.voucher`), and one that is being detached the key detaching.
+`project` (`ports.get_owner_fields`), and a port that is being detached has the key `detaching`.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ BINDING_FAILED: Final = "binding_failed"
 
 
 class NetworkWithGuarantees(Invalid):
-    """The QoS policy of a network guarantees something to its ports. It must be claimed before the port is created."""
+    """The network's QoS policy guarantees resources, which must be claimed before a port is created."""
 
     code = "network_with_guarantees"
     message = (
@@ -61,18 +61,18 @@ def new_port(server: Server, entry: dict[str, Any], groups: Sequence[str]) -> di
 
 
 def create_ports(api: ApiContext, server: Server, bodies: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Create ports from the bodies of `new_port`.
+    """Create Neutron ports from request bodies built by `build_port_body`.
 
-    Raises NetworkWithGuarantees, and leaves no port, if one of them needs resources that nobody has claimed.
+    If any port needs unclaimed resources, deletes them all and raises NetworkWithGuarantees.
     """
     if not bodies:
         return []
     ports = [api.network.create_port(bodies[0])] if len(bodies) == 1 else api.network.create_ports(list(bodies))
-    needy = next((port for port in ports if port.get("resource_request")), None)
-    if needy is not None:
+    port_with_request = next((port for port in ports if port.get("resource_request")), None)
+    if port_with_request is not None:
         for port in ports:
             api.network.delete_port(port["id"])
-        raise NetworkWithGuarantees(server=server.uuid, network=needy["network_id"])
+        raise NetworkWithGuarantees(server=server.uuid, network=port_with_request["network_id"])
     return ports
 
 
@@ -90,10 +90,10 @@ def bind(api: ApiContext, server: Server, port: str, entry: dict[str, Any]) -> d
 
 
 def move(api: ApiContext, server: Server, port: dict[str, Any], allocation: Any) -> dict[str, Any]:
-    """Bind a port of the server to its host, or to none, unless it is bound so. Returns the port. Raises PortNotFound.
+    """Rebind a port to the server's current host, or unbind it from any host, and return the port.
 
-    allocation: the providers of the port's resources there; None if it needs none. Neutron repeats a binding that has
-    failed, and forgets the destination of a live migration.
+    Does nothing if the binding is already correct. allocation: the providers of the port's resources on that host; None
+    if it needs none. The update also retries a failed binding and clears `migrating_to`. Raises PortNotFound.
     """
     profile = _without(port.get("binding:profile"), "allocation", MIGRATING_TO)
     body = {
@@ -111,7 +111,7 @@ def move(api: ApiContext, server: Server, port: dict[str, Any], allocation: Any)
 
 
 def _delete_inactive_bindings(api: ApiContext, port: dict[str, Any]) -> None:
-    """Those that a failed live migration has left: Neutron cannot move a port to their hosts."""
+    """Delete inactive bindings left by a failed live migration; they block moving the port to those hosts."""
     if port.get("device_owner", "").startswith("compute:"):
         for binding in api.network.list_bindings(port["id"]):
             if binding["status"] == "INACTIVE":
@@ -119,7 +119,7 @@ def _delete_inactive_bindings(api: ApiContext, port: dict[str, Any]) -> None:
 
 
 def announce_migration(api: ApiContext, port: dict[str, Any], destination: str) -> None:
-    """Name the destination of a live migration in the port, until `move` removes it. Raises PortNotFound."""
+    """Set `migrating_to` in a port's binding profile; `move` clears it. Raises PortNotFound."""
     profile = port.get("binding:profile") or {}
     if profile.get(MIGRATING_TO) != destination:
         api.network.update_port(port["id"], {"binding:profile": profile | {MIGRATING_TO: destination}})
@@ -130,12 +130,12 @@ def align_bindings(api: ApiContext, server: Server, port: str) -> None:
 
     Raises PortNotFound.
     """
-    found = {binding["host"]: binding["status"] for binding in api.network.list_bindings(port)}
-    own = found.pop(server.host, None)
-    if own == "INACTIVE":
+    status_by_host = {binding["host"]: binding["status"] for binding in api.network.list_bindings(port)}
+    own_status = status_by_host.pop(server.host, None)
+    if own_status == "INACTIVE":
         api.network.activate_binding(port, server.host or "")
-    for host, status in found.items():
-        if own or status == "INACTIVE":  # Neutron cannot update a port that has no binding at all
+    for host, status in status_by_host.items():
+        if own_status or status == "INACTIVE":  # Neutron cannot update a port that has no binding at all
             api.network.delete_binding(port, host)
 
 
@@ -144,11 +144,11 @@ def _without(profile: dict[str, Any] | None, *keys: str) -> dict[str, Any]:
 
 
 def unbind(api: ApiContext, port: dict[str, Any]) -> None:
-    """Remove the device, the host and the server's name from a user's port. A deleted port is ignored."""
+    """Clear the device, host and DNS name of a user-provided port. A deleted port is ignored."""
     body = {"device_id": "", "device_owner": "", "binding:host_id": None} | port_names.at_unbinding(port)
     profile = port.get("binding:profile") or {}
-    if (kept := _without(profile, "allocation", MIGRATING_TO, port_names.NAMED)) != profile:
-        body["binding:profile"] = kept
+    if (cleaned := _without(profile, "allocation", MIGRATING_TO, port_names.NAMED)) != profile:
+        body["binding:profile"] = cleaned
     try:
         _delete_inactive_bindings(api, port)
         api.network.update_port(port["id"], body)
@@ -161,7 +161,7 @@ def _owner(server: Server) -> str:
 
 
 def vif_of(port: dict[str, Any], entry: dict[str, Any]) -> Vif:
-    """Return the vif of a port. port: from the network service. entry: the requested interface."""
+    """Build the vif for a Neutron port. entry: the requested interface."""
     project = {"project": entry["project"]} if "project" in entry else {}
     return project | {
         "id": port["id"],
@@ -185,22 +185,22 @@ def vif_of(port: dict[str, Any], entry: dict[str, Any]) -> Vif:
 
 
 def network_of(network: dict[str, Any]) -> dict[str, Any]:
-    """Return the key `network` of a vif. network: from the network service."""
+    """Convert a Neutron network to the `network` entry of a vif."""
     return {"id": network["id"], "label": network.get("name") or "", "mtu": network.get("mtu")}
 
 
 def with_current_networks(api: ApiContext, vifs: Sequence[Vif]) -> list[Vif]:
-    """Return the vifs with the names and MTUs that their networks have now.
+    """Return the vifs with their networks' current names and MTUs.
 
-    Only a guest that starts can take another MTU.
+    A guest can only take a new MTU when it starts.
     """
-    listed = api.network.list_networks(ids=[vif["network"]["id"] for vif in vifs], fields=["id", "name", "mtu"])
-    networks = {network["id"]: network_of(network) for network in listed}
+    current = api.network.list_networks(ids=[vif["network"]["id"] for vif in vifs], fields=["id", "name", "mtu"])
+    networks = {network["id"]: network_of(network) for network in current}
     return [vif | {"network": networks.get(vif["network"]["id"], vif["network"])} for vif in vifs]
 
 
 def binding_of(port: dict[str, Any]) -> dict[str, Any]:
-    """Return the keys of a vif that say how the port is connected on its host."""
+    """Return a Neutron port's binding attributes as vif entries."""
     return {
         "vnic_type": port.get("binding:vnic_type", "normal"),
         "vif_type": port.get("binding:vif_type"),
@@ -210,14 +210,15 @@ def binding_of(port: dict[str, Any]) -> dict[str, Any]:
 
 
 def is_ready(port: dict[str, Any]) -> bool:
-    """Return whether a guest need not wait for the port: it works, or its owner has disabled it."""
+    """Return whether a port is active or administratively down, so that a guest need not wait for it."""
     return port.get("status") == "ACTIVE" or port.get("admin_state_up") is False
 
 
 def updated(vif: Vif, port: dict[str, Any] | None) -> Vif:
-    """Return the vif with the binding and the status of its port.
+    """Return the vif updated with its port's binding and status.
 
-    port: None if the network service does not show it. The guest keeps such an interface, and nobody waits for it.
+    port: None if Neutron does not return it. The guest then keeps the interface, which is marked active so that nothing
+    waits for it.
     """
     if port is None:
         return vif | {"active": True}
@@ -225,18 +226,18 @@ def updated(vif: Vif, port: dict[str, Any] | None) -> Vif:
 
 
 def is_detaching(vif: Vif) -> bool:
-    """Return whether a workflow detaches the interface."""
+    """Return whether the interface is being detached."""
     return "detaching" in vif
 
 
 def change_vifs(connection: Connection, server: str, change: Callable[[list[Vif]], list[Vif]]) -> None:
     """Replace a server's interfaces by `change(interfaces)`. Does nothing if the server is deleted."""
     servers.lock(connection, server)
-    found = servers.read(connection, server)
-    if found is not None:
-        servers.change(connection, server, {"network_info": change(found.network_info)})
+    row = servers.read(connection, server)
+    if row is not None:
+        servers.change(connection, server, {"network_info": change(row.network_info)})
 
 
 def without(vifs: list[Vif], port: str | None) -> list[Vif]:
-    """Return the interfaces but that of the port."""
+    """Return the vifs without the vif of the given port."""
     return [vif for vif in vifs if vif["id"] != port]

@@ -1,7 +1,7 @@
-"""Claims resources, such as guaranteed bandwidth, for ports that a server gets or loses after its creation.
+"""Placement allocations, such as guaranteed bandwidth, for ports attached or detached after server creation.
 
-The server's row is the record: the key `resources` of each vif says what its port holds. `settle` makes the server's
-allocations in Placement agree with the row. So it can be repeated, and simultaneous changes of several ports add up.
+The server's row is the source of truth: each vif's `resources` key lists the resources of its port. `sync_allocations`
+makes the allocations in Placement match the row, so it is idempotent and concurrent changes to several ports add up.
 """
 
 from __future__ import annotations
@@ -21,29 +21,29 @@ from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.sql.engine import Database
 
-_TRIES: Final = 4  # while others change the server's allocations
+_TRIES: Final = 4  # on concurrent changes of the server's allocations
 
 
 class HostLacksResources(Invalid):
-    """The server's host cannot give what the port needs."""
+    """The server's host does not have the resources that the port requests."""
 
     code = "host_lacks_resources"
     message = "The host of instance {server} cannot give port {port} what its QoS policy guarantees: {wanted}."
 
 
 def with_provider(api: ApiContext, server: Server, entry: dict[str, Any]) -> dict[str, Any]:
-    """Return the interface with an `allocation` of providers with room on the server's host.
+    """Return the interface with an `allocation` naming providers with capacity on the server's host.
 
     Raises HostLacksResources.
     """
-    found = api.placement.allocation_candidates(_query(server, entry))
-    if found is None or not found.allocation_requests:
+    candidates = api.placement.allocation_candidates(_query(server, entry))
+    if candidates is None or not candidates.allocation_requests:
         raise lacking(server, entry)
-    return with_allocation(entry, msgspec.json.decode(found.allocation_requests[0])["mappings"])
+    return with_allocation(entry, msgspec.json.decode(candidates.allocation_requests[0])["mappings"])
 
 
 def lacking(server: Server, entry: dict[str, Any]) -> HostLacksResources:
-    """Return the error for an interface whose resources the server's host does not have."""
+    """Build the error for an interface whose resources the server's host does not have."""
     amounts = [f"{amount} {name}" for group in groups_of(entry) for name, amount in group.resources.items()]
     return HostLacksResources(server=server.uuid, port=entry["port"], wanted=", ".join(amounts))
 
@@ -62,7 +62,7 @@ def _query(server: Server, entry: dict[str, Any]) -> str:
 
 
 def release(api: ApiContext, database: Database, server: str, vif: Vif) -> None:
-    """Give back what the port of a vif holds. Raises the errors of `settle`."""
+    """Release the Placement resources of a vif's port. Raises the errors of `sync_allocations`."""
     held = _held_by(api, vif)
     if not held:
         return
@@ -70,31 +70,31 @@ def release(api: ApiContext, database: Database, server: str, vif: Vif) -> None:
         change_vifs(
             connection,
             server,
-            lambda vifs: [one | {"resources": {}} if one["id"] == vif["id"] else one for one in vifs],
+            lambda vifs: [other | {"resources": {}} if other["id"] == vif["id"] else other for other in vifs],
         )
     settle(api, database, server, held)
 
 
 def settle(api: ApiContext, database: Database, server: str, changed: Resources) -> None:
-    """Make the server's allocations agree with its row, for the providers and resource classes in `changed`.
+    """Make the server's allocations match its vifs, for the providers and resource classes in `changed`.
 
-    Raises AllocationRefused if a provider has no room, and ConsumerConflict if others keep changing the allocations.
-    A server without allocations, which is being deleted, is left alone.
+    Raises AllocationRefused if a provider lacks capacity, and ConsumerConflict after repeated concurrent changes. Does
+    nothing for a server without allocations, which is being deleted.
     """
-    for left in reversed(range(_TRIES)):
-        found = api.placement.allocations(server)
-        before = {provider: dict(row["resources"]) for provider, row in found["allocations"].items()}
+    for retries_left in reversed(range(_TRIES)):
+        consumer = api.placement.allocations(server)
+        before = {provider: dict(row["resources"]) for provider, row in consumer["allocations"].items()}
         after = _changed(before, changed, _held_by_ports(api, database, server))
         if not before or after == before:
             return
         body = {provider: {"resources": amounts} for provider, amounts in after.items()}
         try:
             api.placement.put_allocations(
-                server, body, found["project_id"], found["user_id"], generation=found["consumer_generation"]
+                server, body, consumer["project_id"], consumer["user_id"], generation=consumer["consumer_generation"]
             )
             return
         except ConsumerConflict:
-            if not left:
+            if not retries_left:
                 raise
 
 
@@ -109,7 +109,7 @@ def _changed(before: Resources, changed: Resources, held: Resources) -> Resource
 
 
 def _held_by_ports(api: ApiContext, database: Database, server: str) -> Resources:
-    """What all ports of a server hold together."""
+    """Return the total resources held by all ports of a server."""
     row, total = servers.get(database, server), Resources()
     for vif in row.network_info if row is not None else ():
         for provider, amounts in _held_by(api, vif).items():
@@ -118,12 +118,12 @@ def _held_by_ports(api: ApiContext, database: Database, server: str) -> Resource
 
 
 def _held_by(api: ApiContext, vif: Vif) -> Resources:
-    """What the port of a vif holds. Vifs of release 0.1.0 do not say it, but their ports do."""
+    """Return the resources held by a vif's port. For vifs of release 0.1.0 they are read from Neutron."""
     allocation = vif["profile"].get("allocation")
     if "resources" in vif or not allocation:
         return dict(vif.get("resources", {}))
     try:
-        asked = api.network.show_port(vif["id"]).get("resource_request")
+        resource_request = api.network.show_port(vif["id"]).get("resource_request")
     except PortNotFound:
         return {}
-    return held_by({"port": vif["id"], "resource_request": asked, "allocation": allocation})
+    return held_by({"port": vif["id"], "resource_request": resource_request, "allocation": allocation})

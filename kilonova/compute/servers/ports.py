@@ -1,7 +1,7 @@
-"""Decides which ports belong to a server.
+"""Verification that a Neutron port belongs to a server.
 
-A port's `device_id` proves nothing: the owner of a port may write any server's id into it. The proof is `network_info`
-in the server's row, which names the ports of the server.
+A port's `device_id` is not proof, because the port's owner can set it to any server's id. The authority is
+`network_info` in the server's row, which lists the server's ports.
 """
 
 from __future__ import annotations
@@ -19,10 +19,7 @@ may write binding profiles."""
 
 
 def made_for(port: Port, server: str) -> bool:
-    """Return whether the port has the mark that Kilonova created it for the server.
-
-    Such a port is deleted with the server.
-    """
+    """Return whether Kilonova created the port for this server. Such a port is deleted with the server."""
     return bool((port.get("binding:profile") or {}).get(MADE_FOR) == server)
 
 
@@ -32,16 +29,16 @@ def attached(port: Port, server: Server) -> bool:
 
 
 def may_identify(port: Port, server: Server) -> bool:
-    """Return whether a request from the port's address identifies the server's guest.
+    """Return whether a metadata request from the port's address can be trusted to come from the server.
 
-    The owner of a port chooses its address. So the port must belong to the server's project, or to a project of which
-    an administrator or a service has given the server a port (see `voucher`).
+    A port's owner chooses its address. So the port must belong to the server's project, or have been attached by an
+    administrator or a service (see `get_owner_fields`).
     """
     vif = next((vif for vif in server.network_info if vif["id"] == port["id"]), None)
     return vif is not None and attached(port, server) and port["project_id"] == vif.get("project", server.project_id)
 
 
 def voucher(port: Port, ctx: Context) -> dict[str, str]:
-    """`{"project": …}` if an administrator or a service gives a server a port of another project; else nothing."""
+    """Return `{"project": id}` if an administrator or service attaches another project's port, else {}."""
     trusted = ctx.is_admin or "service" in (ctx.roles or ())
     return {"project": port["project_id"]} if trusted and port["project_id"] != ctx.project_id else {}

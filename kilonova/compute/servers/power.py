@@ -1,4 +1,4 @@
-"""Locks and resets of servers: actions that change rows and need no workflow."""
+"""The lock, unlock and reset-state actions, which only update the database and need no workflow."""
 
 from __future__ import annotations
 
@@ -18,17 +18,14 @@ from kilonova.db.queries import requests, servers
 
 
 class UnlockForbidden(Forbidden):
-    """An administrator or another project has locked the server."""
+    """The caller may not unlock a server that an administrator or another project locked."""
 
     code = "unlock_forbidden"
     message = "Policy doesn't allow os_compute_api:os-lock-server:unlock:unlock_override to be performed."
 
 
 def _scheduled(found: FoundServer) -> tuple[Server, str]:
-    """Return the server with its cell.
-
-    The API answers 404 for these actions while the server has none: no 409 is declared.
-    """
+    """Return the server and its cell. Raises ServerNotFound without a cell, as these actions declare no 409."""
     if found.cell is None:
         raise ServerNotFound(server=found.server.uuid)
     return found.server, found.cell
@@ -55,8 +52,8 @@ def unlock(api: ApiContext, ctx: Context, found: FoundServer, *, may_override: b
 def reset(api: ApiContext, ctx: Context, found: FoundServer, state: str) -> None:
     """Set vm_state to active or error, clear task_state, and cancel the workflow that held it.
 
-    A soft-deleted server counts against quotas again. An offloaded one keeps its vm_state: in any other it could only
-    be deleted.
+    A soft-deleted server counts against quotas again. An offloaded server keeps its vm_state, because in any other
+    state it could only be deleted.
     """
     server, cell = _scheduled(found)
     vm_state = states.ACTIVE if state == "active" else states.ERROR
@@ -82,5 +79,5 @@ def _set(api: ApiContext, ctx: Context, cell: str, server: Server, action: str, 
         records.finished(connection, server.uuid, action, ctx)
         records.open_event(connection, server.uuid, action, ctx.request_id, row.event, host)
         records.close_events(connection, server.uuid, action, ctx.request_id, traceback=None, details=None)
-    about = notifications.Occasion(msgspec.structs.replace(server, **values), ctx, host=host)
-    notifications.send(api.notifications, notifications.NOTIFICATIONS[row.notification], about)
+    notification_context = notifications.Occasion(msgspec.structs.replace(server, **values), ctx, host=host)
+    notifications.send(api.notifications, notifications.NOTIFICATIONS[row.notification], notification_context)

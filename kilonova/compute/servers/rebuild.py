@@ -1,7 +1,7 @@
 """Rebuild: a server gets a new root disk from an image, and keeps its id, host, addresses and volumes.
 
-Its name, metadata and other attributes change with the request. What depends on the image (`image_values`) changes
-when the old disk is gone: `workflows.rebuild` stores it.
+Its name, metadata and other attributes are updated during the request. The image-dependent columns
+(`get_image_columns`) are updated by `workflows.rebuild` once the old disk is gone.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from kilonova.sql.connection import Connection
 
 
 class VolumeKeepsImage(Invalid):
-    """The root disk is a volume, which gets another image only from microversion 2.93 on."""
+    """Rebuilding a volume-backed server with a different image requires microversion 2.93."""
 
     code = "volume_keeps_image"
     message = (
@@ -40,14 +40,14 @@ class VolumeKeepsImage(Invalid):
 
 
 class RootVolumeShared(Invalid):
-    """The volume service does not replace the content of a volume that another server uses."""
+    """The root volume cannot be reimaged because it is also attached to another server."""
 
     code = "root_volume_shared"
     message = "Instance {server} cannot be rebuilt while its root volume {volume} is attached to another server."
 
 
 class NumaChanged(Invalid):
-    """The new image asks for other NUMA cells, which only another claim on the host could give."""
+    """The new image requires a different NUMA topology, which would need a new claim on the host."""
 
     code = "numa_changed"
     message = "Image {image} asks for another NUMA topology than instance {server} has. A rebuild cannot change it."
@@ -56,8 +56,8 @@ class NumaChanged(Invalid):
 class Rebuild(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflows `rebuild` and `rebuild_volume`.
 
-    other_image: the root disk was not made from this image, so the host has to accept it. stopped: the server is
-    stopped, and shall be so afterwards. sealed_password: the new administrator's password, encrypted.
+    other_image: the image differs from the root disk's current image, so the host must be checked against it. stopped:
+    the server is stopped and stays stopped. sealed_password: the new administrator password, encrypted.
     """
 
     image: ImageSpec
@@ -71,34 +71,34 @@ def rebuild(
     api: ApiContext,
     ctx: Context,
     found: FoundServer,
-    asked: Mapping[str, Any],
+    body: Mapping[str, Any],
     *,
     reimage_allowed: bool,
 ) -> tuple[FoundServer, str | None]:
-    """Start to rebuild a server. Returns it as it will be, and its administrator's password if it gets one.
+    """Start a rebuild, and return the server as it will be and its new administrator password, if any.
 
-    asked: the members of the request. reimage_allowed: a root volume gets the content of the image, also of the one
-    that it was made from. Raises the errors of images, flavors, key pairs, quotas, names and `begin`.
+    body: the request's fields. reimage_allowed: reimage a root volume, even if the image is unchanged. Raises image,
+    flavor, key pair, quota and name errors, and the errors of `start_action`.
     """
     server, _ = in_cell(found)
     actions.check(api, actions.ROWS["rebuild"], server, ctx)
-    attributes, extra = _attributes(api, ctx, server, asked)
-    check_limits(api, ctx, asked.get("metadata") or {}, asked.get("personality") or [])
-    image = images.for_boot(api, ctx, asked["imageRef"])
+    attributes, extra = _attributes(api, ctx, server, body)
+    check_limits(api, ctx, body.get("metadata") or {}, body.get("personality") or [])
+    image = images.for_boot(api, ctx, body["imageRef"])
     devices = lookup.devices_of(api, found)
     other = _other_image(api, ctx, server, image, devices, reimage_allowed=reimage_allowed)
-    _check_image(api, server, image, devices, asked, other=other)
+    _check_image(api, server, image, devices, body, other=other)
     volume_status.check_in_use(api, ctx, server, devices, "rebuilt")
-    if asked.get("OS-DCF:diskConfig") is None:
+    if body.get("OS-DCF:diskConfig") is None:
         attributes["auto_disk_config"] = images.auto_disk_config(image.properties) is not False
-    password = asked.get("adminPass")
+    password = body.get("adminPass")
     if password is None and api.passwords:
         password = ids.new_server_password(api.settings.password_length)
     params = Rebuild(
         image,
         other,
         stopped=server.vm_state == states.STOPPED,
-        preserve_ephemeral=bool(asked.get("preserve_ephemeral")),
+        preserve_ephemeral=bool(body.get("preserve_ephemeral")),
         sealed_password=None if password is None else api.passwords.seal(password),
     )
 
@@ -108,18 +108,18 @@ def rebuild(
         return params
 
     action = "rebuild-volume" if reimage_allowed and boots_from_volume(devices) else "rebuild"
-    with ExitStack() as naming:
+    with ExitStack() as name_lock:
         name = attributes.get("display_name")
-        naming.enter_context(unique_names.renaming(api, server.project_id, server.uuid, name))
-        begin(api, ctx, found, action, change, before_wake=naming.close)
+        name_lock.enter_context(unique_names.renaming(api, server.project_id, server.uuid, name))
+        begin(api, ctx, found, action, change, before_wake=name_lock.close)
     changed = attributes | image_values(server, image) | {"task_state": "rebuilding", "updated_at": clock.utcnow()}
     return FoundServer(msgspec.structs.replace(server, **changed), found.cell), password
 
 
 def image_values(server: Server, image: ImageSpec) -> dict[str, Any]:
-    """Return the columns of a server that follow from its image. One that boots from a volume has no image_ref."""
+    """Return the server columns that derive from its image. A volume-backed server has no image_ref."""
     properties = image.properties
-    kept = {key: value for key, value in server.system_metadata.items() if not key.startswith("image_")}
+    non_image_metadata = {key: value for key, value in server.system_metadata.items() if not key.startswith("image_")}
     return {
         "image_ref": image.id if server.image_ref else "",
         "kernel_id": str(properties.get("kernel_id", "")),
@@ -127,26 +127,26 @@ def image_values(server: Server, image: ImageSpec) -> dict[str, Any]:
         "os_type": properties.get("os_type"),
         "architecture": properties.get("hw_architecture"),
         "config_drive": server.config_drive or properties.get("img_config_drive") == "mandatory",
-        "system_metadata": kept | images.system_metadata(image),
+        "system_metadata": non_image_metadata | images.system_metadata(image),
     }
 
 
 def _attributes(
-    api: ApiContext, ctx: Context, server: Server, asked: Mapping[str, Any]
+    api: ApiContext, ctx: Context, server: Server, body: Mapping[str, Any]
 ) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Return the columns of the server, and those of its extra data, that change whatever becomes of the rebuild."""
-    values = update.values_of(asked) | {"progress": 0}
-    if "metadata" in asked:
-        values["metadata"] = asked["metadata"]
-    extra: dict[str, Any] = {"personality": asked.get("personality") or []}
-    if "key_name" in asked:
-        key = key_for_boot(api, ctx, asked["key_name"])
-        values |= {"key_name": asked["key_name"], "key_data": key.public_key if key else None}
+    """Return the server and extra columns that the request updates whether or not the rebuild succeeds."""
+    values = update.values_of(body) | {"progress": 0}
+    if "metadata" in body:
+        values["metadata"] = body["metadata"]
+    extra: dict[str, Any] = {"personality": body.get("personality") or []}
+    if "key_name" in body:
+        key = key_for_boot(api, ctx, body["key_name"])
+        values |= {"key_name": body["key_name"], "key_data": key.public_key if key else None}
         extra["keypairs"] = [{"name": key.name, "type": key.type, "public_key": key.public_key}] if key else []
-    if "user_data" in asked:
-        extra["user_data"] = asked["user_data"]
-    if "trusted_image_certificates" in asked:
-        extra["trusted_certs"] = asked["trusted_image_certificates"]
+    if "user_data" in body:
+        extra["user_data"] = body["user_data"]
+    if "trusted_image_certificates" in body:
+        extra["trusted_certs"] = body["trusted_image_certificates"]
     return values, extra
 
 
@@ -159,7 +159,7 @@ def _other_image(
     *,
     reimage_allowed: bool,
 ) -> bool:
-    """Return whether the root disk was made from another image. Raises VolumeKeepsImage and RootVolumeShared."""
+    """Return whether the image differs from the root disk's. Raises ReimageUnsupported and RootVolumeShared."""
     if not boots_from_volume(devices):
         return image.id != server.image_ref
     root = _root(devices)
@@ -167,7 +167,7 @@ def _other_image(
     other = (volume.get("volume_image_metadata") or {}).get("image_id") != image.id
     if other and not reimage_allowed:
         raise VolumeKeepsImage(image=image.id, server=server.uuid)
-    if reimage_allowed and any(one["server_id"] != server.uuid for one in volume["attachments"]):
+    if reimage_allowed and any(attachment["server_id"] != server.uuid for attachment in volume["attachments"]):
         raise RootVolumeShared(volume=volume["id"], server=server.uuid)
     return other
 
@@ -181,15 +181,15 @@ def _check_image(
     server: Server,
     image: ImageSpec,
     devices: list[BlockDevice],
-    asked: Mapping[str, Any],
+    body: Mapping[str, Any],
     *,
     other: bool,
 ) -> None:
     is_bfv = boots_from_volume(devices)
-    if is_bfv and asked.get("trusted_image_certificates"):
+    if is_bfv and body.get("trusted_image_certificates"):
         raise CertificatesNeedImage
     flavor = msgspec.convert(server.flavor, FlavorSpec)
-    images.check_use(image, is_bfv=is_bfv, resized=asked.get("OS-DCF:diskConfig") == "AUTO")
+    images.check_use(image, is_bfv=is_bfv, resized=body.get("OS-DCF:diskConfig") == "AUTO")
     images.check_fits(image, flavor, root_gb=_root(devices).volume_size if is_bfv else flavor.root_gb)
     guest_rules.check(flavor, image, api.settings.pci_aliases)
     if other:

@@ -1,7 +1,7 @@
-"""Opens consoles of servers: a user gets an address with a token, and the console proxy finds the console by the token.
+"""Remote consoles: a user gets a URL with a token, which the console proxy resolves to the console.
 
-The cell's database has the SHA-256 of the token and its expiry. The proxy asks the host again for each connection, so a
-token never leads to the console of another server that got the same port later.
+The cell's database stores the token's SHA-256 and expiry. The proxy queries the host for each connection, so a token
+never leads to the console of another server that later got the same port.
 """
 
 from __future__ import annotations
@@ -26,20 +26,20 @@ from kilonova.db.queries.console_tokens import ConsoleToken
 
 
 class ConsoleTypeInvalid(Invalid):
-    """The protocol does not have this type."""
+    """The console type does not belong to the requested protocol."""
 
     code, message = "console_type_invalid", "Invalid console type {type}"
 
 
 class TokenUnknown(NotFound):
-    """The token never was one, has expired, or its server is deleted."""
+    """The console token does not exist or has expired, or its server is deleted."""
 
     code, message = "console_token_unknown", "Token not found"
 
 
 @dataclass(frozen=True, slots=True)
 class FoundConsole:
-    """A token, the project of its server, and where the console listens now."""
+    """A console token, its server's project, and the console's current address."""
 
     token: ConsoleToken
     project_id: str
@@ -47,18 +47,18 @@ class FoundConsole:
 
 
 def open_console(api: ApiContext, ctx: Context, found: FoundServer, protocol: str, console_type: str) -> str:
-    """Return the address at which the user can open a console of the server until the token expires.
+    """Create a console token for a server and return the console URL, valid until the token expires.
 
-    Raises ConsoleTypeInvalid, WrongState, the errors of `actions.check` and `host_agent.ask`, and those of the driver.
+    Raises ConsoleTypeInvalid, WrongState, and the errors of `actions.check`, `host_agent.call_agent` and the driver.
     """
     if CONSOLE_TYPES.get(console_type) != protocol:
         raise ConsoleTypeInvalid(type=console_type)
     server, cell = in_cell(found)
     row = actions.ROWS["console"]
     actions.check(api, row, server, ctx)
-    question = ConsoleOf(server.host or "", server.uuid, console_type)
+    request = ConsoleOf(server.host or "", server.uuid, console_type)
     try:
-        console = host_agent.ask(api, ctx, server, console_address, question)
+        console = host_agent.ask(api, ctx, server, console_address, request)
     except NotFound:
         if server.vm_state != states.BUILDING:
             raise
@@ -66,7 +66,7 @@ def open_console(api: ApiContext, ctx: Context, found: FoundServer, protocol: st
             action=row.action, server=server.uuid, what="vm_state", value=server.vm_state
         ) from None
     token = ids.new_secret_uuid()
-    made = ConsoleToken(
+    record = ConsoleToken(
         token_hash=_hash(token),
         console_type=console_type,
         host=console.address.host,
@@ -78,14 +78,15 @@ def open_console(api: ApiContext, ctx: Context, found: FoundServer, protocol: st
         expires=_now() + api.settings.console_token_ttl,
     )
     with api.cells.database(cell).write() as connection:
-        console_tokens.insert(connection, made)
+        console_tokens.insert(connection, record)
     return address_with(console.proxy_url, console_type, token)
 
 
 def address_with(proxy_url: str, console_type: str, token: str) -> str:
-    """Return the address of a proxy with a token.
+    """Build the console URL from the proxy's URL and a token.
 
-    noVNC connects to the argument `path`, which is relative to the root of the proxy's host. Others get `token`.
+    noVNC gets the token in the argument `path`, which is relative to the root of the proxy's host. Other types get
+    `token`.
     """
     parts = urlsplit(proxy_url)
     arguments = dict(parse_qsl(parts.query))
@@ -98,26 +99,26 @@ def address_with(proxy_url: str, console_type: str, token: str) -> str:
 
 
 def find_token(api: ApiContext, token: str) -> ConsoleToken:
-    """What a token is for. Raises TokenUnknown."""
+    """Return the stored record of a console token. Raises ConsoleTokenNotFound."""
     return _find(api, token)[1]
 
 
 def find_console(api: ApiContext, token: str) -> FoundConsole:
-    """Return the console of a token. For the console proxy.
+    """Resolve a token to the console's current address, for the console proxy.
 
-    Raises TokenUnknown, and the errors of `host_agent.ask` and of the driver.
+    Raises ConsoleTokenNotFound, and the errors of `host_agent.call_agent` and the driver.
     """
-    cell, found = _find(api, token)
-    server = servers.get(cell.database, found.instance_uuid)
+    cell, record = _find(api, token)
+    server = servers.get(cell.database, record.instance_uuid)
     if server is None:
         raise TokenUnknown
-    question = ConsoleOf(server.host or "", server.uuid, found.console_type)
+    request = ConsoleOf(server.host or "", server.uuid, record.console_type)
     ctx = service_context(overwrite=False)
-    return FoundConsole(found, server.project_id, host_agent.ask(api, ctx, server, console_address, question).address)
+    return FoundConsole(record, server.project_id, host_agent.ask(api, ctx, server, console_address, request).address)
 
 
 def any_expired(api: ApiContext) -> bool:
-    """Return whether a cell has a token that has expired."""
+    """Return whether any cell has an expired console token."""
     for cell in api.cells:
         with cell.database.read() as connection:
             if console_tokens.any_expired(connection, _now()):
@@ -126,7 +127,7 @@ def any_expired(api: ApiContext) -> bool:
 
 
 def delete_expired(api: ApiContext) -> bool:
-    """Delete the tokens of all cells that have expired; returns whether there were any."""
+    """Delete the expired console tokens in all cells, and return whether there were any."""
     deleted = 0
     for cell in api.cells:
         with cell.database.write() as connection:
@@ -135,9 +136,9 @@ def delete_expired(api: ApiContext) -> bool:
 
 
 def _find(api: ApiContext, token: str) -> tuple[Cell, ConsoleToken]:
-    for cell, found in read_each(api, lambda connection: console_tokens.find(connection, _hash(token), _now())):
-        if found is not None:
-            return cell, found
+    for cell, record in read_each(api, lambda connection: console_tokens.find(connection, _hash(token), _now())):
+        if record is not None:
+            return cell, record
     raise TokenUnknown
 
 

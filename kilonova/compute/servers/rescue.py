@@ -31,8 +31,8 @@ class RescueInvalid(Invalid):
 class Rescue(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflow `rescue`.
 
-    image: id of the image to start from. device, bus: how it is attached, if its properties say so. sealed_password:
-    the rescue system's administrator password, encrypted.
+    image: the id of the rescue image. device, bus: the image's hw_rescue_device and hw_rescue_bus, if set.
+    sealed_password: the rescue system's administrator password, encrypted.
     """
 
     image: str
@@ -51,10 +51,10 @@ def rescue(
     *,
     volume_backed_allowed: bool,
 ) -> str | None:
-    """Start a server from a rescue image: the given one, else the one that it was created from.
+    """Start rescuing a server from the given image, by default the image it was created from.
 
-    Returns the administrator's password of the rescue system; None where passwords cannot be stored and none was given.
-    Raises RescueInvalid, VolumeBusy, and the errors of `begin`.
+    Returns the rescue system's administrator password; None if none was given and passwords cannot be stored. Raises
+    RescueInvalid, VolumeBusy, and the errors of `start_action`.
     """
     server = found.server
     actions.check(api, actions.ROWS["rescue"], server, ctx)
@@ -73,23 +73,26 @@ def rescue(
 
 
 def _image(api: ApiContext, ctx: Context, server: Server, image: str | None) -> dict[str, Any]:
-    wanted = image or server.system_metadata.get("image_base_image_ref") or server.image_ref
-    if not wanted:
+    image_id = image or server.system_metadata.get("image_base_image_ref") or server.image_ref
+    if not image_id:
         raise RescueInvalid(server=server.uuid, why="it was not created from an image, so name one")
     try:
-        record = images.record(api, ctx, wanted)
+        record = images.record(api, ctx, image_id)
     except (ImageNotFound, Forbidden):
-        raise RescueInvalid(server=server.uuid, why=f"image {wanted} could not be found") from None
+        raise RescueInvalid(server=server.uuid, why=f"image {image_id} could not be found") from None
     if record.get("status") != "active":
-        raise RescueInvalid(server=server.uuid, why=f"image {wanted} is {record.get('status')}, not active")
+        raise RescueInvalid(server=server.uuid, why=f"image {image_id} is {record.get('status')}, not active")
     if record.get("block_device_mapping") or record.get("img_block_device_mapping"):
-        raise RescueInvalid(server=server.uuid, why=f"image {wanted} is a snapshot of volumes")
+        raise RescueInvalid(server=server.uuid, why=f"image {image_id} is a snapshot of volumes")
     images.check_boot_images(api, ctx, record)
     return record
 
 
 def _check_volume_backed(api: ApiContext, server: Server, *, allowed: bool) -> None:
-    """allowed: by the microversion, and by the image's properties."""
+    """Raise RescueInvalid unless this volume-backed server can be rescued.
+
+    allowed: the microversion and the image's properties permit it.
+    """
     if not allowed:
         why = "its root disk is a volume, which needs 2.87 and an image with hw_rescue_device and hw_rescue_bus"
         raise RescueInvalid(server=server.uuid, why=why)

@@ -28,7 +28,7 @@ from kilonova.sql.connection import Connection
 
 
 class ResizeInvalid(Invalid):
-    """The server cannot get this flavor."""
+    """The server cannot be resized to this flavor."""
 
     code, message = "resize_invalid", "Instance {server} cannot be resized to flavor {flavor}: {why}."
 
@@ -40,7 +40,7 @@ class NotResized(Invalid):
 
 
 class SourceDown(Conflict):
-    """The host that has the server's original guest is down."""
+    """The source host of the resize is down."""
 
     code, message = "source_down", "The compute service on the host that instance {server} comes from is down"
 
@@ -54,9 +54,10 @@ def resize(
     *,
     cross_cell: bool = False,
 ) -> None:
-    """Start to give a server another flavor. Raises ResizeInvalid, and the errors of flavors, quotas and `begin`.
+    """Start resizing a server. Raises ResizeInvalid, flavor and quota errors, and those of `start_action`.
 
-    cross_cell: it may go to another cell, unless it has shares, whose users each cell counts by itself.
+    cross_cell: allow a move to another cell, unless the server has shares, since each cell tracks share usage
+    separately.
     """
     server, _ = in_cell(found)
     actions.check(api, actions.ROWS["resize"], server, ctx)
@@ -92,19 +93,25 @@ def _check_flavor(server: Server, spec: RequestSpec, flavor: FlavorSpec) -> None
 
 
 def _count_growth(api: ApiContext, server: Server, flavor: FlavorSpec) -> None:
-    """Count the server with the larger of its size and the flavor's. Raises ServersOverQuota and LimitExceeded."""
+    """Charge quota for the larger of the server's size and the flavor's.
+
+    Raises ServersOverQuota and LimitExceeded.
+    """
     old = moves.stored_spec(api, server)
     owner = Context(user_id=server.user_id, project_id=server.project_id, overwrite=False)
     fit = quotas.server_fitter(api, owner, msgspec.structs.replace(old, flavor=flavor), replaced=old)
     with api.cells.api.write() as connection:
-        requests.lock_mapping(connection, server.uuid)  # before the project's usage, as a deletion locks them
+        requests.lock_mapping(connection, server.uuid)  # before the project's usage: same order as delete
         fit(connection, 1, 1)
         size = (max(server.vcpus, flavor.vcpus), max(server.memory_mb, flavor.memory_mb))
         requests.set_size(connection, server.uuid, *size)
 
 
 def migrate(api: ApiContext, ctx: Context, found: FoundServer, host: str | None) -> str:
-    """Start a cold migration, and return its uuid. Raises HostNotFound, SameHost, and the errors of `begin`."""
+    """Start a cold migration and return its UUID.
+
+    Raises HostNotFound, SameHostInvalid, and the errors of `start_action`.
+    """
     server, _ = in_cell(found)
     actions.check(api, actions.ROWS["migrate"], server, ctx)
     moves.check_destination(api, server, host)
@@ -114,7 +121,10 @@ def migrate(api: ApiContext, ctx: Context, found: FoundServer, host: str | None)
 
 
 def confirm(api: ApiContext, ctx: Context, found: FoundServer, action: str = "confirmResize") -> None:
-    """Start to delete the original guest of a resized server. Raises NotResized, SourceDown, and those of `begin`."""
+    """Start confirming a resize, which deletes the original guest.
+
+    Raises NotResized, SourceHostDown, and the errors of `start_action`.
+    """
     migration = _waiting(api, ctx, found, action)
 
     def decide(connection: Connection) -> NoParams:
@@ -125,7 +135,10 @@ def confirm(api: ApiContext, ctx: Context, found: FoundServer, action: str = "co
 
 
 def confirm_if_healthy(api: ApiContext, ctx: Context, found: FoundServer, action: str = "confirmResize") -> None:
-    """`confirm`, when no user has looked at the new guest. Raises HostDown and WrongState if it may not work."""
+    """Confirm a resize automatically, unless the new guest may be broken.
+
+    Raises HostDown if its host is down, and WrongState if the guest is paused.
+    """
     server = found.server
     agent = hosts.agent_now(api, server.host or "")
     if agent is None or not agent.up:
@@ -136,7 +149,7 @@ def confirm_if_healthy(api: ApiContext, ctx: Context, found: FoundServer, action
 
 
 def revert(api: ApiContext, ctx: Context, found: FoundServer) -> None:
-    """Start to take a resized server back. Raises NotResized, SourceDown, and the errors of quotas and `begin`."""
+    """Start reverting a resize. Raises NotResized, SourceHostDown, quota errors and those of `start_action`."""
     migration = _waiting(api, ctx, found, "revertResize")
     move = msgspec.convert(migration.revert, Move)
     assert move.destination is not None
@@ -146,24 +159,24 @@ def revert(api: ApiContext, ctx: Context, found: FoundServer) -> None:
         _decide(connection, migration, "revertResize", "reverting")
         return move
 
-    def undecide(connection: Connection) -> None:
+    def roll_back(connection: Connection) -> None:
         migrations.change(connection, migration.uuid, {"status": "finished"})
 
     call = begin_call(api, ctx, found, "revertResize", decide)
-    with call.made(refused=undecide):
+    with call.made(refused=roll_back):
         _count_growth(api, found.server, flavor)
     call.go_on(move)
 
 
 def _waiting(api: ApiContext, ctx: Context, found: FoundServer, action: str) -> Migration:
-    """Return the migration that waits for the user's decision."""
+    """Return the migration that awaits confirmation or revert, after checking that the action is allowed."""
     server, cell = in_cell(found)
     actions.check(api, actions.ROWS[action], server, ctx)
     with api.cells.database(cell).read() as connection:
         migration = migrations.unconfirmed(connection, server.uuid)
-        now = servers.read(connection, server.uuid) if migration is None else None
+        current = servers.read(connection, server.uuid) if migration is None else None
     if migration is None:
-        actions.check(api, actions.ROWS[action], now or server, ctx)  # another request may have been faster
+        actions.check(api, actions.ROWS[action], current or server, ctx)  # a concurrent request may have won
         raise NotResized(server=server.uuid)
     agent = hosts.agent_now(api, migration.source_compute or "")
     if action != "confirm-after-reset" and (agent is None or not agent.up):
@@ -172,9 +185,14 @@ def _waiting(api: ApiContext, ctx: Context, found: FoundServer, action: str) -> 
 
 
 def _decide(connection: Connection, migration: Migration, action: str, status: str) -> None:
-    """A confirmation sets no task_state, so the status of the migration lets only one of two decisions pass."""
+    """Set the migration's status to confirming or reverting; raise WrongState if a concurrent request won.
+
+    A confirmation sets no task_state, so the migration's status is what serializes the two requests.
+    """
     servers.lock(connection, migration.instance_uuid)
     if not migrations.change(connection, migration.uuid, {"status": status}, statuses=("finished",)):
-        now = migrations.by_uuid(connection, migration.uuid) or migration
-        called = actions.ROWS[action].action
-        raise actions.WrongState(action=called, server=now.instance_uuid, what="migration status", value=now.status)
+        current = migrations.by_uuid(connection, migration.uuid) or migration
+        action_name = actions.ROWS[action].action
+        raise actions.WrongState(
+            action=action_name, server=current.instance_uuid, what="migration status", value=current.status
+        )

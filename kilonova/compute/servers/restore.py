@@ -1,4 +1,4 @@
-"""Restores a server that was deleted a short time ago, if `[DEFAULT] reclaim_instance_interval` keeps such servers."""
+"""Restoring soft-deleted servers, which exist if `[DEFAULT] reclaim_instance_interval` is set."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from kilonova.db.queries.new_workflow import NO_PARAMS
 
 
 def restore(api: ApiContext, ctx: Context, found: FoundServer) -> None:
-    """Start the server again. Raises ServersOverQuota, LimitExceeded, and the errors of `begin`.
+    """Start restoring a soft-deleted server.
 
-    The API database counts servers for quotas. It is another one than the server's, so it is changed like another
-    service: if this process dies, the workflow takes the server out of the count again.
+    Quota usage is in the API database, not the server's, so it is updated as a journaled call: if this process dies,
+    the workflow releases the quota again. Raises ServersOverQuota, LimitExceeded, and the errors of `start_action`.
     """
     call = begin_call(api, ctx, found, "restore", lambda _connection: NO_PARAMS)
     with call.made():
@@ -25,7 +25,7 @@ def restore(api: ApiContext, ctx: Context, found: FoundServer) -> None:
 
 
 def _count(api: ApiContext, server: Server) -> None:
-    """Count the server for the quotas of its project and user again, if it fits them."""
+    """Charge the server to its project's and user's quotas again, if it fits."""
     owner = Context(user_id=server.user_id, project_id=server.project_id, overwrite=False)
     spec = requests.specs(api.cells.api, [server.uuid])[server.uuid]
     fit = quotas.server_fitter(api, owner, spec)

@@ -1,4 +1,4 @@
-"""The security groups of a server. They belong to its ports, so they are read and changed at the network service."""
+"""The security groups of a server, which are read and changed on its Neutron ports."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from kilonova.core.server import Server
 
 
 class GroupNotFound(NotFound):
-    """No security group of the caller's project, or shared with it, has this name, and the caller sees no such id."""
+    """No security group with this name or id is available to the caller's project."""
 
     code, message = "security_group_not_found", "Security group {name} not found for project {project}."
 
@@ -29,7 +29,7 @@ class GroupNotOnServer(NotFound):
 
 
 class ServerHasNoPorts(NotFound):
-    """Only ports can have security groups."""
+    """The server has no ports to which a security group could be applied."""
 
     code, message = "server_has_no_ports", "Instance {server} has no port, so it cannot have security groups."
 
@@ -41,13 +41,13 @@ class GroupAmbiguous(Conflict):
 
 
 class GroupUnusable(Invalid):
-    """The network service does not accept the security group for a port of the server."""
+    """Neutron rejected the security group for a port of the server."""
 
     code, message = "security_group_unusable", "Security group {name} cannot be applied to port {port}: {reason}"
 
 
 def of(api: ApiContext, ctx: Context, found: FoundServer) -> SecurityGroups:
-    """Return the security groups of the server's ports, as far as the caller may see them."""
+    """Return the security groups of the server's ports that the caller can see."""
     used = sorted({group for port in _ports(api, found.server) for group in port.get("security_groups") or ()})
     if not used:
         return SecurityGroups([], {})
@@ -56,7 +56,7 @@ def of(api: ApiContext, ctx: Context, found: FoundServer) -> SecurityGroups:
 
 
 def add(api: ApiContext, ctx: Context, found: FoundServer, name: str) -> None:
-    """Give a security group to each port of a server. name: a name or an id.
+    """Add a security group, given by name or id, to each port of a server.
 
     Ports without addresses, or without port security, cannot have security groups and are left out.
     """
@@ -64,17 +64,17 @@ def add(api: ApiContext, ctx: Context, found: FoundServer, name: str) -> None:
     ports = _ports(api, found.server)
     if not ports:
         raise ServerHasNoPorts(server=found.uuid)
-    able = [port for port in ports if port.get("port_security_enabled", True) and port.get("fixed_ips")]
-    _change(api, ctx, name, able, lambda groups: groups if group in groups else [*groups, group])
+    eligible = [port for port in ports if port.get("port_security_enabled", True) and port.get("fixed_ips")]
+    _change(api, ctx, name, eligible, lambda groups: groups if group in groups else [*groups, group])
 
 
 def remove(api: ApiContext, ctx: Context, found: FoundServer, name: str) -> None:
-    """Take a security group from each port of a server. name: a name or an id."""
+    """Remove a security group, given by name or id, from each port of a server."""
     group = _find(api, ctx, name)
-    having = [port for port in _ports(api, found.server) if group in (port.get("security_groups") or ())]
-    if not having:
+    ports = [port for port in _ports(api, found.server) if group in (port.get("security_groups") or ())]
+    if not ports:
         raise GroupNotOnServer(name=name, server=found.uuid)
-    _change(api, ctx, name, having, lambda groups: [other for other in groups if other != group])
+    _change(api, ctx, name, ports, lambda groups: [other for other in groups if other != group])
 
 
 def _ports(api: ApiContext, server: Server) -> list[Port]:
@@ -86,20 +86,20 @@ def _ports(api: ApiContext, server: Server) -> list[Port]:
 def _find(api: ApiContext, ctx: Context, name: str) -> str:
     """Return the id of a security group."""
     network = api.network.as_user(ctx)
-    found = network.list_security_groups(id=name) if ids.is_uuid_like(name) else []
-    found = found or network.list_security_groups(ctx.project_id, name=name)
-    found = found or [group for group in shared_groups(api, ctx) if group["name"] == name]
-    if not found:
+    matches = network.list_security_groups(id=name) if ids.is_uuid_like(name) else []
+    matches = matches or network.list_security_groups(ctx.project_id, name=name)
+    matches = matches or [group for group in shared_groups(api, ctx) if group["name"] == name]
+    if not matches:
         raise GroupNotFound(name=name, project=ctx.project_id)
-    if len(found) > 1:
+    if len(matches) > 1:
         raise GroupAmbiguous(name=name)
-    return str(found[0]["id"])
+    return str(matches[0]["id"])
 
 
 def _change(
     api: ApiContext, ctx: Context, name: str, ports: list[Port], changed: Callable[[list[str]], list[str]]
 ) -> None:
-    """Store `changed(groups)` for each port. The user's own token decides whether this is allowed."""
+    """Set each port's security groups to `changed(groups)`, using the caller's token for authorization."""
     network = api.network.as_user(ctx)
     for port in ports:
         before = list(port.get("security_groups") or ())

@@ -1,6 +1,6 @@
-"""Attaches shares of the shared file system service to servers, and detaches them.
+"""Attaching and detaching Manila shares.
 
-`workflows.shares` does the part that takes time. A share is mounted when its server is started (`workflows.power`).
+The slow part runs in `workflows.shares`. A share is mounted when its server is started (`workflows.power`).
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ STATUSES: Final = (ATTACHING, INACTIVE, ACTIVE, DETACHING, ERROR)
 
 VIRTIO_FS: Final = "COMPUTE_STORAGE_VIRTIO_FS"
 FILE_BACKED: Final = "COMPUTE_MEM_BACKING_FILE"
-"""Traits of hosts that can give shares to guests. A guest with huge pages does not need the second."""
+"""Traits that a host needs for shares. A guest with huge pages does not need FILE_BACKED."""
 
 ACCESS_TYPES: Final = {"NFS": "ip", "CEPHFS": "cephx"}
 """The protocols of shares that hosts can mount, and the type of the access rule that this needs."""
@@ -77,21 +77,24 @@ def one(api: ApiContext, found: FoundServer, share: str) -> ServerShare:
 
 
 def attach(api: ApiContext, ctx: Context, found: FoundServer, share: str, tag: str | None) -> ServerShare:
-    """Start to attach a share to a server that is off. tag: its name in the guest, by default the id of the share.
+    """Start attaching a share to a stopped server. tag: its name in the guest; by default the share's id.
 
-    Raises ShareUnusable, ShareNotFound, NoShareService, and the errors of `begin`.
+    Raises ShareUnusable, ShareNotFound, ShareServiceNotFound, and the errors of `start_action`.
     """
     server, _ = in_cell(found)
     actions.check(api, actions.ROWS["attach-share"], server, ctx)
     _check_host(api, server, share)
     protocol, export = _export_of(api, ctx, server, share)
-    wanted = ServerShare(ids.new_uuid(), server.uuid, share, ATTACHING, tag or share, export, protocol)
-    begin(api, ctx, found, "attach-share", lambda connection: OfShare(_add(connection, wanted)))
-    return wanted
+    attachment = ServerShare(ids.new_uuid(), server.uuid, share, ATTACHING, tag or share, export, protocol)
+    begin(api, ctx, found, "attach-share", lambda connection: OfShare(_add(connection, attachment)))
+    return attachment
 
 
 def detach(api: ApiContext, ctx: Context, found: FoundServer, share: str) -> None:
-    """Start to detach a share from a server that is off or in ERROR. Raises ShareNotAttached, and those of `begin`."""
+    """Start detaching a share from a stopped or ERROR server.
+
+    Raises ShareNotAttached and the errors of `start_action`.
+    """
     _, cell = in_cell(found)
     attached = one(api, found, share)
 
@@ -116,30 +119,30 @@ def _check_host(api: ApiContext, server: Server, share: str) -> None:
 
 
 def _export_of(api: ApiContext, ctx: Context, server: Server, share: str) -> tuple[str, str]:
-    """Return the protocol of a share that the user may use, and the address to mount."""
+    """Return a share's protocol and preferred export path, fetched with the user's token."""
     try:
         client = api.shares.as_user(ctx)
-        found, exports = client.show(share), client.exports(share)
+        record, exports = client.show(share), client.exports(share)
     except EndpointNotFound:
         raise NoShareService from None
-    if found["status"] != "available":
-        raise ShareUnusable(share=share, server=server.uuid, why=f"it is {found['status']}, not available")
-    if found["share_proto"] not in ACCESS_TYPES:
-        why = f"its protocol is {found['share_proto']}, not {' or '.join(ACCESS_TYPES)}"
+    if record["status"] != "available":
+        raise ShareUnusable(share=share, server=server.uuid, why=f"it is {record['status']}, not available")
+    if record["share_proto"] not in ACCESS_TYPES:
+        why = f"its protocol is {record['share_proto']}, not {' or '.join(ACCESS_TYPES)}"
         raise ShareUnusable(share=share, server=server.uuid, why=why)
     if not exports:
         raise ShareUnusable(share=share, server=server.uuid, why="it has no export location")
     best = next((export for export in exports if export.get("preferred")), exports[0])
-    return found["share_proto"], best["path"]
+    return record["share_proto"], best["path"]
 
 
-def _add(connection: Connection, wanted: ServerShare) -> ServerShare:
-    for other in rows.read(connection, wanted.instance_uuid):
-        if other.share_id == wanted.share_id:
+def _add(connection: Connection, attachment: ServerShare) -> ServerShare:
+    for other in rows.read(connection, attachment.instance_uuid):
+        if other.share_id == attachment.share_id:
             why = "it is attached already"
-            raise ShareUnusable(share=wanted.share_id, server=wanted.instance_uuid, why=why)
-        if other.tag == wanted.tag:
-            why = f"share {other.share_id} has the tag {wanted.tag}"
-            raise ShareUnusable(share=wanted.share_id, server=wanted.instance_uuid, why=why)
-    rows.insert(connection, wanted)
-    return wanted
+            raise ShareUnusable(share=attachment.share_id, server=attachment.instance_uuid, why=why)
+        if other.tag == attachment.tag:
+            why = f"share {other.share_id} has the tag {attachment.tag}"
+            raise ShareUnusable(share=attachment.share_id, server=attachment.instance_uuid, why=why)
+    rows.insert(connection, attachment)
+    return attachment

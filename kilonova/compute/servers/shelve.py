@@ -1,4 +1,4 @@
-"""Shelving: a server is switched off and its root disk kept as an image, so that it can leave its host."""
+"""Shelving: a server is powered off and its root disk saved as an image, so that it can leave its host."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Shelve(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def shelve(api: ApiContext, ctx: Context, found: FoundServer) -> None:
-    """Start to shelve a server. Raises ResizeUnconfirmed and the errors of `begin`."""
+    """Start shelving a server. Raises ResizeUnconfirmed and the errors of `start_action`."""
     image = None if boots_from_volume(lookup.devices_of(api, found)) else ids.new_uuid()
 
     def params(connection: Connection) -> Shelve:
@@ -51,31 +51,31 @@ def shelve(api: ApiContext, ctx: Context, found: FoundServer) -> None:
 
 
 def offloading(server: Server) -> Move:
-    """Return the parameters of the workflow `offload`: a move to no host."""
+    """Return the parameters of the workflow `offload`: a Move without a destination host."""
     return Move(destination=Location(msgspec.convert(server.flavor, FlavorSpec)))
 
 
 def offload(api: ApiContext, ctx: Context, found: FoundServer) -> None:
-    """Start to take a shelved server off its host. Raises the errors of `begin`."""
+    """Start offloading a shelved server from its host. Raises the errors of `start_action`."""
     begin(api, ctx, found, "shelveOffload", offloading(found.server))
 
 
-def unshelve(api: ApiContext, ctx: Context, found: FoundServer, asked: Mapping[str, str | None]) -> None:
-    """Start a shelved server: on its host if it still has one, else on one that the scheduler chooses.
+def unshelve(api: ApiContext, ctx: Context, found: FoundServer, body: Mapping[str, str | None]) -> None:
+    """Start unshelving a server: on its host if it still has one, otherwise on a newly scheduled host.
 
-    asked: the members of the request. An `availability_zone` of None unpins the server. Raises UnshelveConflict,
-    ZoneInvalid, VolumeInOtherZone, HostNotFound, LimitExceeded, and the errors of `begin`.
+    body: the request's fields. An `availability_zone` of None unpins the server. Raises UnshelveConflict, ZoneInvalid,
+    VolumeInOtherZone, HostNotFound, LimitExceeded, and the errors of `start_action`.
     """
     server, _ = in_cell(found)
     action = "unshelve-on-host" if server.vm_state == states.SHELVED else "unshelve"
     actions.check(api, actions.ROWS[action], server, ctx)
     if server.vm_state == states.SHELVED:
-        if asked:
+        if body:
             raise UnshelveConflict(server=server.uuid, why="a zone or a host needs the status SHELVED_OFFLOADED")
         return begin(api, ctx, found, action)
     spec = moves.stored_spec(api, server)
-    zone, host = asked.get("availability_zone", spec.availability_zone), asked.get("host")
-    if zone is not None and "availability_zone" in asked:
+    zone, host = body.get("availability_zone", spec.availability_zone), body.get("host")
+    if zone is not None and "availability_zone" in body:
         _check_zone(api, ctx, found, zone)
     if host is not None:
         hosts.cell_of(api, host)

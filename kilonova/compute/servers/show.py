@@ -1,4 +1,4 @@
-"""Reads everything that the API shows of servers, with one query per kind of data for a whole list."""
+"""Loading of the related data shown in server details, with one query per kind of data for a whole list."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class Shown:
     """A server with its related data. Parts that were not requested are None or empty.
 
     security_groups: names, one per port and group; None when the server's ports have none. partial: the server's cell
-    does not answer.
+    is unreachable.
     """
 
     server: Server
@@ -42,18 +42,18 @@ class Shown:
 
     @property
     def project_id(self) -> str:
-        """For policy rules."""
+        """The server's project id, for use as a policy target."""
         return self.server.project_id
 
     @property
     def user_id(self) -> str:
-        """For policy rules."""
+        """The server's user id, for use as a policy target."""
         return self.server.user_id
 
 
 @dataclass(frozen=True, slots=True)
 class Wants:
-    """The parts that a representation has at the request's microversion. Others are not read."""
+    """The related data to load for servers, depending on the request's microversion."""
 
     tags: bool = False
     extra: bool = False
@@ -63,29 +63,29 @@ class Wants:
     security_groups: bool = True
 
 
-def one(api: ApiContext, ctx: Context, found: FoundServer, wants: Wants) -> Shown:
-    """Return one server with its related data."""
+def one(api: ApiContext, ctx: Context, found: FoundServer, expected: Wants) -> Shown:
+    """Load one server's related data, such as its fault, tags and server groups."""
     groups: list[str] = []
-    if wants.groups:
+    if expected.groups:
         group = server_groups.group_of(api.cells.api, found.server.uuid)
         groups = [group] if group else []
-    shown = several(api, ctx, [found], wants)[0]
+    detail = several(api, ctx, [found], expected)[0]
     return Shown(
-        shown.server,
-        shown.scheduled,
-        shown.fault,
-        shown.tags,
-        shown.extra,
-        shown.host_status,
+        detail.server,
+        detail.scheduled,
+        detail.fault,
+        detail.tags,
+        detail.extra,
+        detail.host_status,
         groups,
-        shown.spec,
-        shown.security_groups,
+        detail.spec,
+        detail.security_groups,
         found.partial,
     )
 
 
-def several(api: ApiContext, ctx: Context, found: Sequence[FoundServer], wants: Wants) -> list[Shown]:
-    """Servers with their related data. Makes one query per part and cell."""
+def several(api: ApiContext, ctx: Context, found: Sequence[FoundServer], expected: Wants) -> list[Shown]:
+    """Load the related data of several servers, with one query per kind of data and cell."""
     by_cell: dict[str, list[str]] = {}
     for item in found:
         if item.cell is not None and not item.partial:
@@ -93,19 +93,21 @@ def several(api: ApiContext, ctx: Context, found: Sequence[FoundServer], wants: 
     faults: dict[str, Fault] = {}
     tags: dict[str, list[str]] = {}
     extras: dict[str, ServerExtra] = {}
-    bad = {item.server.uuid for item in found if item.server.vm_state in ("error", "deleted") or item.server.deleted}
+    faulted = {
+        item.server.uuid for item in found if item.server.vm_state in ("error", "deleted") or item.server.deleted
+    }
     for cell, uuids in by_cell.items():
         database = api.cells.database(cell)
-        failing = [uuid for uuid in uuids if uuid in bad]
+        failing = [uuid for uuid in uuids if uuid in faulted]
         if failing:
             faults |= servers.faults_of(database, failing)
-        if wants.tags:
+        if expected.tags:
             tags |= servers.tags_of(database, uuids)
-        if wants.extra:
+        if expected.extra:
             extras |= servers.extras(database, uuids)
-    specs = requests.specs(api.cells.api, [item.server.uuid for item in found]) if wants.spec else {}
-    statuses = _host_statuses(api, found) if wants.host_status else {}
-    groups = _security_groups(api, ctx, [item.server for item in found]) if wants.security_groups else {}
+    specs = requests.specs(api.cells.api, [item.server.uuid for item in found]) if expected.spec else {}
+    statuses = _host_statuses(api, found) if expected.host_status else {}
+    groups = _security_groups(api, ctx, [item.server for item in found]) if expected.security_groups else {}
     return [
         Shown(
             item.server,
@@ -130,26 +132,26 @@ def _asked_groups(server: Server) -> list[str] | None:
     return server.security_groups or ["default"]
 
 
-def _security_groups(api: ApiContext, ctx: Context, listed: Sequence[Server]) -> dict[str, list[str]]:
-    with_ports = [server for server in listed if server.network_info]
+def _security_groups(api: ApiContext, ctx: Context, server_list: Sequence[Server]) -> dict[str, list[str]]:
+    with_ports = [server for server in server_list if server.network_info]
     if not with_ports:
         return {}
     try:
         ports = _ports_of(api, with_ports)
         ids = sorted({group for port in ports for group in port.get("security_groups") or ()})
         groups = api.network.list_security_groups(id=ids, fields=["id", "name"])
-    except KilonovaError:  # a list must not fail with the network service
+    except KilonovaError:  # a Neutron failure must not fail the server list
         return {}
     names = {group["id"]: group.get("name") or group["id"] for group in groups}
-    found: dict[str, list[str]] = {}
+    names_by_server: dict[str, list[str]] = {}
     for port in ports:
         for group in port.get("security_groups") or ():
-            found.setdefault(port["device_id"], []).append(names.get(group, group))
-    return found
+            names_by_server.setdefault(port["device_id"], []).append(names.get(group, group))
+    return names_by_server
 
 
-def _ports_of(api: ApiContext, listed: Sequence[Server]) -> list[dict[str, Any]]:
-    by_uuid = {server.uuid: server for server in listed}
+def _ports_of(api: ApiContext, server_list: Sequence[Server]) -> list[dict[str, Any]]:
+    by_uuid = {server.uuid: server for server in server_list}
     ports = api.network.list_ports(device_id=list(by_uuid), fields=["id", "device_id", "security_groups"])
     return [port for port in ports if port["device_id"] in by_uuid and attached(port, by_uuid[port["device_id"]])]
 
@@ -158,13 +160,13 @@ def _host_statuses(api: ApiContext, found: Sequence[FoundServer]) -> dict[str, s
     hosts = sorted({item.server.host for item in found if item.server.host})
     if not hosts:
         return {}
-    known: dict[str, Service] = {}
+    services_by_host: dict[str, Service] = {}
     for _, services_of_cell in read_each(api, lambda connection: services.services_of(connection, hosts)):
-        known |= services_of_cell or {}
+        services_by_host |= services_of_cell or {}
     now, down_time = clock.utcnow(), api.settings.service_down_time
     return {
         host: liveness.host_status(
             up=service.up(now, down_time), disabled=service.disabled, forced_down=service.forced_down
         )
-        for host, service in known.items()
+        for host, service in services_by_host.items()
     }

@@ -1,7 +1,7 @@
-"""Snapshots and backups of servers whose root disk is on their host.
+"""Snapshots and backups of servers with a local root disk.
 
-The request creates the image's record with the user's token, so that the image service applies its policies and quotas.
-The workflow `snapshot` fills it. `volume_image` is for servers whose root disk is a volume.
+The request creates the Glance image record with the user's token, so that Glance applies its policies and quotas. The
+workflow `snapshot` uploads the data. Volume-backed servers are handled by `volume_backed_snapshot`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ LOG = logging.getLogger(__name__)
 
 
 class BackupOfVolume(Invalid):
-    """The volume service makes the backups of volumes."""
+    """Backups of volume-backed servers are not supported; Cinder backs up volumes."""
 
     code, message = "backup_of_volume", "Backup is not supported for volume-backed instances."
 
@@ -48,20 +48,23 @@ def is_volume_backed(api: ApiContext, found: FoundServer) -> bool:
 
 
 def take(api: ApiContext, ctx: Context, found: FoundServer, name: str, metadata: Mapping[str, str]) -> str:
-    """Begin a snapshot, and return its image's id. Raises the errors of `actions.check` and of the image service."""
+    """Start a snapshot and return the image's id. Raises the errors of `actions.check` and of Glance."""
     return _begin(api, ctx, found, "createImage", Snapshot(ids.new_uuid(), str(ctx.project_id)), name, metadata)
 
 
 def back_up(
     api: ApiContext, ctx: Context, found: FoundServer, name: str, metadata: Mapping[str, str], kind: str, rotation: int
 ) -> str:
-    """Like `take`; afterwards only the newest `rotation` backups of this kind are kept. Raises BackupOfVolume too."""
+    """Start a backup and return the image's id; only the newest `rotation` backups of this kind are retained.
+
+    Raises VolumeBackupUnsupported, and the errors of `actions.check` and of Glance.
+    """
     actions.check(api, actions.ROWS["createBackup"], found.server, ctx)
     if is_volume_backed(api, found):
         raise BackupOfVolume
     params = Snapshot(ids.new_uuid(), str(ctx.project_id), kind, rotation)
-    marks = {"image_type": "backup", "backup_type": kind, "instance_uuid": found.server.uuid}
-    return _begin(api, ctx, found, "createBackup", params, name, {**metadata, **marks})
+    backup_properties = {"image_type": "backup", "backup_type": kind, "instance_uuid": found.server.uuid}
+    return _begin(api, ctx, found, "createBackup", params, name, {**metadata, **backup_properties})
 
 
 def _begin(
@@ -73,7 +76,10 @@ def _begin(
     name: str,
     properties: Mapping[str, str],
 ) -> str:
-    """Return the image belongs to the caller's project. If the server's is another one, it is shared with that."""
+    """Create the image record, start the workflow, and return the image's id.
+
+    The image belongs to the caller's project, and is shared with the server's project if that differs.
+    """
     foreign = params.owner != found.server.project_id
     record = record_of(api, found.server, params.image, name, properties)
     call = begin_call(api, ctx, found, action, lambda _connection: params)
@@ -91,4 +97,4 @@ def _share(api: ApiContext, ctx: Context, image: str, project: str) -> None:
     except Unavailable:
         raise
     except KilonovaError as error:
-        LOG.warning("Image %s is not shared with project %s: %s", image, project, error.text)
+        LOG.warning("Failed to share image %s with project %s: %s", image, project, error.text)

@@ -1,4 +1,4 @@
-"""The NUMA topology of a server: as its host has assigned it, and before that as flavor and image request it."""
+"""The NUMA topology of a server: as assigned by its host or, before that, as requested by flavor and image."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from kilonova.core.numa.wire import read_guest
 
 
 def of_server(api: ApiContext, found: FoundServer) -> GuestTopology | None:
-    """Return the topology; None if the server has none."""
+    """Return a server's NUMA topology, or None if it has none."""
     text = extra_of(api, found).numa_topology
     if text is not None:
         return read_guest(text)
@@ -18,5 +18,5 @@ def of_server(api: ApiContext, found: FoundServer) -> GuestTopology | None:
     try:
         extra_specs = server.flavor.get("extra_specs") or {}
         return guest_topology(server.vcpus, server.memory_mb, extra_specs, server.image_properties)
-    except TopologyInvalid:  # the server is older than this check
+    except TopologyInvalid:  # the server was created before topologies were validated
         return None

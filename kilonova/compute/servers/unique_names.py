@@ -1,7 +1,7 @@
-"""Refuses names that another server has, where `osapi_compute_unique_server_name_scope` says that names are unique.
+"""Enforcement of unique server names, if `osapi_compute_unique_server_name_scope` is set.
 
-A name is checked and stored under a lock in the API database, so that of several requests for one name only one
-succeeds. Where names need not be unique, nothing is locked and nothing is read.
+A name is checked and stored under a lock in the API database, so that only one of several concurrent requests for a
+name succeeds. If the option is not set, nothing is locked or read.
 """
 
 from __future__ import annotations
@@ -25,31 +25,31 @@ class NameTaken(Conflict):
 
 
 def lock(api: ApiContext, connection: Connection, project_id: str) -> None:
-    """Let no other request use a new name until the transaction ends. It must not have locked anything before."""
+    """Lock the server name scope until the transaction ends. This must be the transaction's first lock."""
     if api.settings.unique_server_name_scope:
         server_names.lock(connection, _within(api, project_id))
 
 
 def check(api: ApiContext, connection: Connection, project_id: str, names: Sequence[str], own: str = "") -> None:
-    """Raise NameTaken if another server than `own` has one of these names. Needs `lock` in the same transaction."""
+    """Raise NameTaken if a server other than `own` has one of these names. Call `lock` first, in this transaction."""
     if not api.settings.unique_server_name_scope:
         return
     within = _within(api, project_id)
-    found = server_names.waiting(connection, names, within)  # first, because servers move from here to the cells
+    conflicts = server_names.waiting(connection, names, within)  # first, because servers move from here to the cells
     for cell in api.cells.every():
-        with cell.database.read() as reading:
-            found |= server_names.in_cell(reading, names, within)
-    found.pop(own, None)
-    if found:
+        with cell.database.read() as cell_connection:
+            conflicts |= server_names.in_cell(cell_connection, names, within)
+    conflicts.pop(own, None)
+    if conflicts:
         where = "this cloud" if within is None else "this project"
-        raise NameTaken(name=next(iter(found.values())), where=where)
+        raise NameTaken(name=next(iter(conflicts.values())), where=where)
 
 
 @contextmanager
 def renaming(api: ApiContext, project_id: str, server: str, name: str | None) -> Iterator[None]:
-    """Keep a new name for a server while the caller stores it in the server's cell. None: the name stays as it is.
+    """Reserve a server's new name while the caller stores it in the cell. Raises NameTaken.
 
-    Raises NameTaken.
+    name: None if the name does not change.
     """
     if name is None or not api.settings.unique_server_name_scope:
         yield

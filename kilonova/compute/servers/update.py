@@ -1,4 +1,4 @@
-"""Changes the name, description and other attributes of a server that do not concern its host."""
+"""Updates of a server's name, description and other attributes that do not involve its host."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ _COLUMNS = {
 
 
 class ZonePinned(Conflict):
-    """A server can only be pinned to its current zone, and only if it is not pinned yet."""
+    """The server cannot be pinned to this zone: it is pinned to, or located in, another zone."""
 
     code, message = "zone_pinned", "Server {server} cannot be pinned to {zone}: {why}."
 
 
 def update(api: ApiContext, ctx: Context, found: FoundServer, changes: dict[str, Any]) -> FoundServer:
-    """Apply the changes of a PUT. Returns the changed server. Raises ZonePinned and NameTaken."""
+    """Apply a server update request and return the updated server. Raises ZonePinConflict and NameTaken."""
     if "pinned_availability_zone" in changes:
         _pin(api, found, changes["pinned_availability_zone"])
     values = values_of(changes)
@@ -40,7 +40,7 @@ def update(api: ApiContext, ctx: Context, found: FoundServer, changes: dict[str,
 
 
 def values_of(changes: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the columns of a server for those members of a request that are plain attributes."""
+    """Convert the plain attributes in an update or rebuild request to server columns."""
     values: dict[str, Any] = {column: changes[key] for key, column in _COLUMNS.items() if key in changes}
     if "display_name" in values:
         values["display_name"] = values["display_name"].strip()

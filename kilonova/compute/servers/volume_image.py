@@ -1,7 +1,8 @@
-"""The image of a server whose root disk is a volume: it has no data, and names a snapshot of each volume.
+"""Snapshots of volume-backed servers: an image without data that refers to a snapshot of each volume.
 
-The request does all of it, because the snapshots must belong to the user, and clients read the image as soon as they
-have the answer. After a failure or a crash the workflow `volume_image` thaws the guest and removes what was made.
+The request does all the work, because the snapshots must belong to the user and clients read the image as soon as they
+get the response. After a failure or crash, the workflow `volume_image` thaws the guest and deletes the image and
+snapshots.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ _NOT_IN_IMAGES: Final = ("uuid", "attachment_id", "connection_info")
 
 
 class NotQuiesced(Conflict):
-    """The server's image has the property `os_require_quiesce`."""
+    """The guest could not be quiesced, although its image sets `os_require_quiesce`."""
 
     code = "not_quiesced"
     message = "The image of instance {server} requires that its file systems are frozen for a snapshot: {reason}"
@@ -52,9 +53,9 @@ class VolumeImage(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def take(api: ApiContext, ctx: Context, found: FoundServer, name: str, metadata: Mapping[str, str]) -> str:
-    """Make the image, and return its id.
+    """Snapshot a volume-backed server and return the new image's id.
 
-    Raises NotQuiesced, and the errors of `actions.check`, of the volume service and of the image service.
+    Raises QuiesceFailed, and the errors of `actions.check`, of the volume service and of the image service.
     """
     minimums(metadata)  # refuses bad values before volumes get snapshots
     server, devices = found.server, lookup.devices_of(api, found)
@@ -66,7 +67,7 @@ def take(api: ApiContext, ctx: Context, found: FoundServer, name: str, metadata:
         try:
             properties = {**metadata, **_mapping(devices, _snapshots(api, ctx, server, params, name))}
             _store(api, ctx, record_of(api, server, params.image, name, properties))
-        except KilonovaError as error:  # also after a refusal there may be snapshots to remove
+        except KilonovaError as error:  # even a rejection may leave snapshots to remove
             failure = error
     result = msgspec.structs.replace(params, error=failure.text if failure else "")
     call.go_on(result, remove=lambda: discard(api, params))
@@ -76,7 +77,7 @@ def take(api: ApiContext, ctx: Context, found: FoundServer, name: str, metadata:
 
 
 def _snapshots(api: ApiContext, ctx: Context, server: Server, params: VolumeImage, name: str) -> dict[str, Any]:
-    """Return a new snapshot of each volume, by the volume's id."""
+    """Snapshot each volume, with the guest frozen if requested, and return the snapshots by volume id."""
     fields: dict[str, Any] = {"name": f"snapshot for {name}"[:255], "metadata": {OUR_KEY: params.image}}
     frozen = params.quiesce and _freeze(api, ctx, server)
     try:
@@ -90,7 +91,7 @@ def _snapshots(api: ApiContext, ctx: Context, server: Server, params: VolumeImag
 
 
 def _wait_until_taken(api: ApiContext, ctx: Context, snapshots: Sequence[str]) -> None:
-    """The volume service answers before it has taken a snapshot, and the guest should stay frozen until it has."""
+    """Wait for Cinder to finish the snapshots, which it takes asynchronously, so the guest stays frozen."""
     deadline = clock.monotonic() + _LONGEST_FREEZE
     for snapshot in snapshots:
         while api.volumes.show_snapshot(ctx, snapshot)["status"] == "creating" and clock.monotonic() < deadline:
@@ -98,11 +99,11 @@ def _wait_until_taken(api: ApiContext, ctx: Context, snapshots: Sequence[str]) -
 
 
 def _freeze(api: ApiContext, ctx: Context, server: Server) -> bool:
-    """Return whether the guest has frozen its file systems."""
+    """Ask the guest to freeze its file systems, and return whether it did."""
     try:
         host_agent.ask(api, ctx, server, guest_quiesce, Quiesce(server.host or "", server.uuid, on=True))
     except Unavailable:
-        raise  # it may have done so
+        raise  # the guest may be frozen
     except KilonovaError as error:
         if str(server.image_properties.get("os_require_quiesce")).strip().lower() in ("yes", "true", "1", "on"):
             raise NotQuiesced(server=server.uuid, reason=error.text) from error
@@ -112,13 +113,13 @@ def _freeze(api: ApiContext, ctx: Context, server: Server) -> bool:
 
 
 def thaw(api: ApiContext, ctx: Context, server: Server) -> None:
-    """Have the guest thaw its file systems, if they are frozen. Raises HostSilent and Unavailable."""
+    """Thaw the guest's file systems if they are frozen. Raises HostUnreachable and Unavailable."""
     with suppress(NotFound, Unsupported):
         host_agent.ask(api, ctx, server, guest_quiesce, Quiesce(server.host or "", server.uuid, on=False))
 
 
 def _mapping(devices: Sequence[BlockDevice], snapshots: Mapping[str, Any]) -> dict[str, str]:
-    """Return the properties by which an image names its devices (see `device_syntax`)."""
+    """Build the image's block device mapping properties (parsed by `block_device_mapping`)."""
     entries = []
     for device in devices:
         entry = {key: value for key, value in msgspec.structs.asdict(device).items() if key not in _NOT_IN_IMAGES}
@@ -132,14 +133,14 @@ def _mapping(devices: Sequence[BlockDevice], snapshots: Mapping[str, Any]) -> di
 
 
 def _store(api: ApiContext, ctx: Context, record: dict[str, Any]) -> None:
-    """An image becomes active by an upload, also of nothing. The size of the disk is that of its snapshot."""
+    """Create the image and activate it with an empty upload. min_disk is 0, as the snapshot sets the size."""
     images = api.images.as_user(ctx)
     images.create(record | {"owner": ctx.project_id, "disk_format": "raw", "container_format": "bare", "min_disk": 0})
     images.upload(record["id"], b"")
 
 
 def discard(api: ApiContext, params: VolumeImage) -> None:
-    """Delete the image and its snapshots, as far as they were made. Raises the errors of the two services."""
+    """Delete the image and its volume snapshots, if they exist. Raises Glance and Cinder errors."""
     try:
         api.images.delete(params.image)
     finally:

@@ -1,4 +1,4 @@
-"""Whether the volumes of a server can be connected again, as a new start of its guest from other disks needs."""
+"""The check that a server's volumes are `in-use`, so that they can be reconnected in a rebuild or rescue."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from kilonova.core.server import BlockDevice, Server
 
 
 class VolumeBusy(Conflict):
-    """Something is being done to a volume of the server."""
+    """A volume of the server is not `in-use`, because another operation on it is in progress."""
 
     code, message = "volume_busy", "Instance {server} cannot be {done}: volume {volume} is {status}, not in-use"
 
 
 def check_in_use(api: ApiContext, ctx: Context, server: Server, devices: Iterable[BlockDevice], done: str) -> None:
-    """Raise VolumeBusy unless all volumes are in use. done: what is to be done to the server, for the message."""
+    """Raise VolumeBusy unless all volumes are `in-use`. done: the action for the message, such as "rebuilt"."""
     for device in devices:
         if device.volume_id:
             status = api.volumes.show(ctx, device.volume_id)["status"]

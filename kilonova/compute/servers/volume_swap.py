@@ -1,7 +1,7 @@
-"""Replaces a volume of a server by another one, to which the guest's data are copied.
+"""Volume swap: replacing a server's volume with another, to which the guest's data is copied.
 
-The volume service asks for it when it migrates a volume that is in use. Nobody else can, because the volume has to be
-migrating. `workflows.swap_volume` does the part that takes time.
+Cinder requests it when it migrates an in-use volume. No other caller can, because the volume must be migrating. The
+slow part runs in `workflows.swap_volume`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _NOT_MIGRATING: Final = (None, "", "success", "error")
 
 
 class NotMigrating(Conflict):
-    """The volume service does not migrate the volume, so its data must not move."""
+    """The volume cannot be swapped because Cinder is not migrating it."""
 
     code = "volume_not_migrating"
     message = "Volume {volume} is not being migrated. Only the volume service swaps volumes, to migrate them."
@@ -40,8 +40,8 @@ class SwapInvalid(Invalid):
 class SwapVolume(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflow `swap_volume`.
 
-    device: the block device of the old volume. new: the new volume's id. attachment: of the new volume, once it is
-    reserved.
+    device: the block device of the old volume. new: the new volume's id. attachment: the new volume's attachment id,
+    once it is reserved.
     """
 
     device: BlockDevice
@@ -52,28 +52,39 @@ class SwapVolume(msgspec.Struct, frozen=True, omit_defaults=True):
 def swap(api: ApiContext, ctx: Context, found: FoundServer, old: str, new: str) -> None:
     """Start to replace volume `old` by `new`.
 
-    Raises VolumeNotFound, NotAttached, NotMigrating, SwapInvalid and the errors of `actions.check`.
+    Raises VolumeNotFound, VolumeAttachmentNotFound, VolumeNotMigrating, SwapInvalid and the errors of `actions.check`.
     """
     server, _ = in_cell(found)
-    before = api.volumes.show(None, old)
+    old_volume = api.volumes.show(None, old)
     device = attachments.one(api, found, old)
-    if before.get("migration_status") in _NOT_MIGRATING:
+    if old_volume.get("migration_status") in _NOT_MIGRATING:
         raise NotMigrating(volume=old)
-    after = _new(api, old, new)
-    _check(before, after, api.volumes.list_attachments(None, volume_id=after["id"], all_tenants=True))
-    if len([one for one in api.volumes.list_attachments(None, volume_id=old, all_tenants=True) if _writes(one)]) > 1:
+    new_volume = _new(api, old, new)
+    _check(old_volume, new_volume, api.volumes.list_attachments(None, volume_id=new_volume["id"], all_tenants=True))
+    if (
+        len(
+            [
+                attachment
+                for attachment in api.volumes.list_attachments(None, volume_id=old, all_tenants=True)
+                if _writes(attachment)
+            ]
+        )
+        > 1
+    ):
         raise SwapInvalid(new=new, volume=old, why="several servers write to the old volume")
     if not api.settings.cross_az_attach:
         zone = zone_of_host(api, server.host) or server.availability_zone
-        volume_zones.check(zone, after["availability_zone"])
-    new = after["id"]  # as it is stored, however the request spells it
+        volume_zones.check(zone, new_volume["availability_zone"])
+    new = new_volume["id"]  # the canonical form of the id
     call = begin_call(api, ctx, found, "swap-volume", lambda _connection: SwapVolume(device, new))
     try:
         with call.made():
-            reserved: str = api.volumes.create_attachment(None, new, server.uuid)["id"]
+            attachment_id: str = api.volumes.create_attachment(None, new, server.uuid)["id"]
     except VolumeUnusable as error:
         raise SwapInvalid(new=new, volume=old, why=error.text) from None
-    call.go_on(SwapVolume(device, new, reserved), remove=lambda: api.volumes.delete_attachment(None, reserved))
+    call.go_on(
+        SwapVolume(device, new, attachment_id), remove=lambda: api.volumes.delete_attachment(None, attachment_id)
+    )
 
 
 def _new(api: ApiContext, old: str, new: str) -> dict[str, Any]:
@@ -83,14 +94,14 @@ def _new(api: ApiContext, old: str, new: str) -> dict[str, Any]:
         raise SwapInvalid(new=new, volume=old, why=error.text) from None
 
 
-def _check(before: dict[str, Any], after: dict[str, Any], attached: list[dict[str, Any]]) -> None:
+def _check(old_volume: dict[str, Any], new_volume: dict[str, Any], attached: list[dict[str, Any]]) -> None:
     why = ""
     if attached:
         why = "it is attached"
-    elif int(after["size"]) < int(before["size"]):
-        why = f"its {after['size']} GB are less than {before['size']} GB"
+    elif int(new_volume["size"]) < int(old_volume["size"]):
+        why = f"its {new_volume['size']} GB are less than {old_volume['size']} GB"
     if why:
-        raise SwapInvalid(new=after["id"], volume=before["id"], why=why)
+        raise SwapInvalid(new=new_volume["id"], volume=old_volume["id"], why=why)
 
 
 def _writes(attachment: dict[str, Any]) -> bool:

@@ -1,4 +1,4 @@
-"""Keeps servers and their volumes in one availability zone, where `[cinder] cross_az_attach` is off."""
+"""Checks that servers and their volumes share an availability zone, if `[cinder] cross_az_attach` is off."""
 
 from __future__ import annotations
 
@@ -17,23 +17,23 @@ class VolumeInOtherZone(Invalid):
 
 
 def zone_with(settings: ComputeSettings, zone: str | None, volumes: Iterable[dict[str, Any]]) -> str | None:
-    """Return the zone for a new server that gets these volumes: the requested one, or else that of the volumes.
+    """Return the availability zone for a new server: the requested zone, or else its volumes' zone.
 
     Volumes in the default zone do not restrict the server to it. Raises VolumeInOtherZone.
     """
-    found = [] if settings.cross_az_attach else sorted({str(volume["availability_zone"]) for volume in volumes})
-    if not found:
+    volume_zones = [] if settings.cross_az_attach else sorted({str(volume["availability_zone"]) for volume in volumes})
+    if not volume_zones:
         return zone
-    if len(found) > 1:
-        raise VolumeInOtherZone(why=f"the volumes are in {' and '.join(found)}")
-    (theirs,) = found
+    if len(volume_zones) > 1:
+        raise VolumeInOtherZone(why=f"the volumes are in {' and '.join(volume_zones)}")
+    (volume_zone,) = volume_zones
     if zone is None:
-        return None if theirs == settings.default_availability_zone else theirs
-    check(zone, theirs)
+        return None if volume_zone == settings.default_availability_zone else volume_zone
+    check(zone, volume_zone)
     return zone
 
 
 def check(server_zone: str | None, volume_zone: str) -> None:
-    """Raise VolumeInOtherZone if the zones differ."""
+    """Raise VolumeInOtherZone if the server's and the volume's availability zones differ."""
     if server_zone != volume_zone:
         raise VolumeInOtherZone(why=f"the server is in {server_zone}, the volume in {volume_zone}")
