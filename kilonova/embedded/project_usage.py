@@ -1,6 +1,7 @@
-"""The resources that each project has, as sums in a table of the service, so that no request counts them.
+"""Per-project quota usage, stored as counters so that requests need not count rows.
 
-`Rows` changes the sums in the transaction that inserts or deletes a row. So one query can prove that both agree.
+`Rows` updates the counters in the transaction that inserts or deletes a row, so a single query can verify that they
+agree with the rows.
 """
 
 from __future__ import annotations
@@ -15,12 +16,12 @@ import sqlalchemy as sa
 from kilonova.sql.connection import Connection
 
 ONE: Final = ""
-"""Stands for a column: each row counts as one."""
+"""Used in place of a column name when each row counts as one unit."""
 _PROJECT = sa.bindparam("project", type_=sa.String)
 
 
 class Difference(NamedTuple):
-    """A sum that does not agree with the rows. missing: what must be added to it."""
+    """A usage counter that disagrees with the actual rows; `missing` is the amount to add to correct it."""
 
     project_id: str
     resource: str
@@ -28,7 +29,7 @@ class Difference(NamedTuple):
 
 
 def usage_table(metadata: sa.MetaData) -> sa.Table:
-    """Return the table with the sums."""
+    """Define the `quota_usages` table, which has one counter per project and resource."""
     return sa.Table(
         "quota_usages",
         metadata,
@@ -40,28 +41,28 @@ def usage_table(metadata: sa.MetaData) -> sa.Table:
 
 @dataclass(frozen=True, eq=False)
 class ProjectUsage:
-    """The sums of a service.
+    """The per-project quota usage counters of one service.
 
-    counted: for each table, the resources of which its rows are a part, with the column that says how many (or ONE).
-    Rows without a project belong to the service itself. They are not counted, because no quota limits them.
+    counted: for each table, the quota resources that its rows consume, each with the column that holds the amount (or
+    ONE). Rows without a project belong to the service itself and are not counted, because no quota applies to them.
     """
 
     table: sa.Table
     counted: Mapping[sa.Table, Mapping[str, str]]
 
     def add(self, c: Connection, table: sa.Table, rows: Iterable[Mapping[str, Any]], sign: int = 1) -> None:
-        """Count new rows of a table. sign: -1 for deleted ones."""
+        """Add new rows of a table to the usage counters, or subtract deleted rows with `sign=-1`."""
         for row in rows:
             for resource, column in self.counted.get(table, {}).items():
                 self.grow(c, row["project_id"], resource, sign * (1 if column == ONE else row[column]))
 
     def grow(self, c: Connection, project: str, resource: str, amount: int) -> None:
-        """Add to the sum of one resource, for a row whose amount changes."""
+        """Add `amount`, which may be negative, to one usage counter of a project."""
         if project:
             c.add(self.table, (project, resource), amount)
 
     def of(self, c: Connection, project: str) -> dict[str, int]:
-        """Return the usage of a project, with the changes of this transaction."""
+        """Return a project's usage by resource, including this transaction's pending changes."""
         used = dict.fromkeys((name for names in self.counted.values() for name in names), 0)
         used |= {resource: int(amount) for resource, amount in c.execute(self._used, {"project": project})}
         for (table, key), amount in c.added.items():
@@ -70,7 +71,7 @@ class ProjectUsage:
         return used
 
     def differences(self, c: Connection, project: str | None = None) -> list[Difference]:
-        """Return the sums that do not agree with the rows, of one project or all."""
+        """Return the usage counters that disagree with the actual rows, for one project or for all."""
         if project is None:
             return [_difference(row) for row in c.execute(self._wrong)]
         return [_difference(row) for row in c.execute(self._wrong_of_project, {"project": project})]
@@ -87,17 +88,19 @@ class ProjectUsage:
     def _wrong_of_project(self) -> sa.Select[Any]:
         return self._differences(lambda project: project == _PROJECT)
 
-    def _differences(self, chosen: Any) -> sa.Select[Any]:
-        """Compares all sums with the rows. One statement sees both as they were at one moment."""
+    def _differences(self, project_filter: Any) -> sa.Select[Any]:
+        """Build a query that compares the counters with the rows; being one statement, it sees one snapshot."""
         counted = [
             sa.select(table.c.project_id, _text(name), _total(table, column))
-            .where(chosen(table.c.project_id))
+            .where(project_filter(table.c.project_id))
             .group_by(table.c.project_id)
             for table, names in self.counted.items()
             for name, column in names.items()
         ]
-        kept = self.table.c
-        recorded = sa.select(kept.project_id, kept.resource, (-kept.used).label("used")).where(chosen(kept.project_id))
+        counters = self.table.c
+        recorded = sa.select(counters.project_id, counters.resource, (-counters.used).label("used")).where(
+            project_filter(counters.project_id)
+        )
         both = sa.union_all(recorded, *counted).subquery().c
         missing = sa.func.sum(both.used)
         key = (both.project_id, both.resource)

@@ -1,1 +1,1 @@
-"""The resource kit: what is the same for every kind of resource of the embedded services."""
+"""A declarative framework for the REST resources of the embedded services: definitions, CRUD and lists."""

@@ -1,7 +1,7 @@
-"""Parts of OpenStack's APIs that an embedded service does not have.
+"""Stubs for the parts of OpenStack's APIs that an embedded service does not implement.
 
-Clients such as Horizon list some of these resources without asking whether the service has them. Their lists are
-served, and empty; everything else about them is refused.
+Clients such as Horizon list some of these resources without checking that the service supports them. Such list requests
+return an empty list; all other requests are rejected.
 """
 
 from __future__ import annotations
@@ -18,10 +18,11 @@ from kilonova.http.op import AnyOp, AnyRequest, Op
 
 @dataclass(frozen=True, slots=True)
 class Absent:
-    """A path that is not served, or an action, and why. The rest is for resources whose list is served.
+    """An unimplemented API path or action, with the reason.
 
-    key: the list's name in the answer. below: paths below this one with the same list, such as `/detail`. policy and
-    target are those of the list. more: further members of the answer.
+    The other fields apply if an empty list is served. key: the list's key in the response. below: subpaths that serve
+    the same list, such as `/detail`. policy, target: the list's policy rule and target. more: additional keys of the
+    response.
     """
 
     path: str
@@ -38,13 +39,16 @@ def _document(req: AnyRequest, key: str) -> Row:
 
 
 def empty_lists(rows: Iterable[Absent], document: Callable[[AnyRequest, str], Row] = _document) -> tuple[AnyOp, ...]:
-    """Return the operations that list absent resources. document: the answer with an empty list of this name."""
+    """Return the GET operations that serve an empty list for unimplemented resources.
 
-    def answer(row: Absent) -> Handler:
+    document: builds the response body for a list key.
+    """
+
+    def build_handler(row: Absent) -> Handler:
         return lambda req: document(req, row.key) | dict(row.more or {})
 
     return tuple(
-        Op("GET", row.path + below, answer(row), policy=row.policy, target=row.target)
+        Op("GET", row.path + below, build_handler(row), policy=row.policy, target=row.target)
         for row in rows
         if row.key
         for below in ("", *row.below)
@@ -52,7 +56,7 @@ def empty_lists(rows: Iterable[Absent], document: Callable[[AnyRequest, str], Ro
 
 
 def refusal(row: Absent, error: type[KilonovaError]) -> Handler:
-    """Refuse an operation on what is absent. error: its message has the `path` and `why`."""
+    """Return a handler that rejects an unimplemented operation by raising `error` with `path` and `why`."""
 
     def handler(req: AnyRequest) -> Any:
         raise error(path=row.path, why=row.why)
@@ -61,5 +65,5 @@ def refusal(row: Absent, error: type[KilonovaError]) -> Handler:
 
 
 def refused_creates(rows: Iterable[Absent], error: type[KilonovaError]) -> tuple[AnyOp, ...]:
-    """Return the operations that would create resources whose list is served."""
+    """Return the POST operations that reject the creation of unimplemented resources with a stub list."""
     return tuple(Op("POST", row.path, refusal(row, error)) for row in rows if row.key)

@@ -1,7 +1,4 @@
-"""Create, change and delete a resource in one transaction each, by the rules of its declaration.
-
-Knows no resource by name, and nothing of requests and answers.
-"""
+"""Generic create, show, update and delete for any `Resource`, one transaction each, independent of HTTP."""
 
 from __future__ import annotations
 
@@ -19,7 +16,7 @@ _NONE: Row = {}
 
 
 def fetch(c: Connection, caller: Caller, resource: Resource, key: str, *, lock: bool = False) -> Row:
-    """Return the row, if the caller sees it. Raises the resource's NotFound."""
+    """Return a resource's row by id. Raises its NotFound error if it is missing or hidden from the caller."""
     row = list_queries.one(c, resource.rows.table, caller.sees(resource), key, lock=lock)
     if row is None:
         raise resource.missing(id=key)
@@ -27,7 +24,7 @@ def fetch(c: Connection, caller: Caller, resource: Resource, key: str, *, lock: 
 
 
 def commit(caller: Caller, work: Callable[[Connection], T]) -> T:
-    """The result of `work`, run in a write transaction; the events that it caused go out when that is committed."""
+    """Run `work` in a write transaction, emit its events after the commit, and return its result."""
 
     def attempt(c: Connection) -> T:
         caller.events.clear()
@@ -40,18 +37,18 @@ def commit(caller: Caller, work: Callable[[Connection], T]) -> T:
 
 
 def new_row(resource: Resource, values: Row) -> Row:
-    """Return a complete row: the defaults, the values, and the id and times that the service gives.
+    """Build a complete row for a new resource from its defaults, `values`, a new id and timestamps.
 
-    Where the table lets `updated_at` be null, it stays so until the first change.
+    If `updated_at` is nullable, it stays null until the first update.
     """
     now, table = clock.utcnow(), resource.rows.table
     changed = None if "updated_at" in resource.columns and table.c.updated_at.nullable else now
-    given = {"id": resource.conventions.new_id(), "created_at": now, "updated_at": changed, "revision_number": 0}
-    return resource.defaults | values | given
+    generated = {"id": resource.conventions.new_id(), "created_at": now, "updated_at": changed, "revision_number": 0}
+    return resource.defaults | values | generated
 
 
 def make(c: Connection, caller: Caller, resource: Resource, body: Row) -> Row:
-    """Return a new resource that the service makes by itself, inside a transaction and outside every quota."""
+    """Create a resource on the service's own behalf, in the caller's transaction and without a quota check."""
     row = new_row(resource, resource.conventions.accept(resource, caller, body, "create"))
     _store(c, caller, resource, row)
     return row
@@ -65,43 +62,44 @@ def _store(c: Connection, caller: Caller, resource: Resource, row: Row) -> None:
 
 
 def create(caller: Caller, resource: Resource, bodies: Sequence[Any], given: Row = _NONE) -> list[Row]:
-    """New resources, all or none; answers their rows. Raises what the resource's rules and the quota refuse.
+    """Atomically create one resource per body and return the rows.
 
-    given: values that the service adds to those of the bodies, such as results of what must not run in a transaction.
+    Raises any validation or quota error of the resource. given: extra column values computed by the service, such as
+    results of work that must not run in a transaction.
     """
     conventions = resource.conventions
-    wanted = [conventions.accept(resource, caller, body, "create") | given for body in bodies]
+    requested = [conventions.accept(resource, caller, body, "create") | given for body in bodies]
 
     def work(c: Connection) -> list[Row]:
-        made = [new_row(resource, values) for values in wanted]
-        for row in made:
+        created = [new_row(resource, values) for values in requested]
+        for row in created:
             conventions.claim(c, resource, row)
             _store(c, caller, resource, row)
-        resource.derive(c, made)
-        return made
+        resource.derive(c, created)
+        return created
 
     try:
         return commit(caller, work)
     except Duplicate as error:
-        raise _named(caller, resource, wanted) from error
+        raise _named(caller, resource, requested) from error
 
 
-def _named(caller: Caller, resource: Resource, wanted: Sequence[Row], key: str | None = None) -> Duplicate:
-    """Return the error that names the unique values which another resource has.
+def _named(caller: Caller, resource: Resource, requested: Sequence[Row], key: str | None = None) -> Duplicate:
+    """Build a Duplicate error that names the unique values already used by another resource.
 
-    key: of the resource that was to have them.
+    key: the id of the resource being updated, which is ignored in the search.
     """
     with caller.api.database.read() as c:
-        for row in wanted:
+        for row in requested:
             for names in resource.unique:
                 values = {name: row.get(name) for name in names}
-                if None not in values.values() and any(found["id"] != key for found in resource.rows.find(c, values)):
+                if None not in values.values() and any(other["id"] != key for other in resource.rows.find(c, values)):
                     return Duplicate(_exists(resource.name, values))
-    return Duplicate()  # it was deleted a moment ago
+    return Duplicate()  # the conflicting resource has since been deleted
 
 
 def _exists(kind: str, values: Row) -> str:
-    """The sentence about a resource with these unique values, such as "The user ci already exists in the domain x."."""
+    """Format a conflict message such as "The user ci already exists in the domain x."."""
     own, places = [], []
     for name, value in values.items():
         if name.endswith("_id"):
@@ -113,7 +111,7 @@ def _exists(kind: str, values: Row) -> str:
 
 
 def show(caller: Caller, resource: Resource, key: str) -> Row:
-    """Return one row with its computed attributes. Raises the resource's NotFound."""
+    """Return a resource's row with its computed attributes. Raises the resource's NotFound error."""
     with caller.api.database.read() as c:
         row = fetch(c, caller, resource, key)
         resource.derive(c, [row])
@@ -121,21 +119,22 @@ def show(caller: Caller, resource: Resource, key: str) -> Row:
 
 
 def update(caller: Caller, resource: Resource, key: str, body: Any, given: Row = _NONE) -> Row:
-    """Change attributes; answers the new row. Raises NotFound, Forbidden and what the resource's rules refuse.
+    """Update a resource from a request body and return the new row.
 
-    given: as in `create`.
+    given: extra column values computed by the service. Raises NotFound, Forbidden or any validation error of the
+    resource.
     """
     conventions = resource.conventions
-    wanted: Row = {}
+    requested: Row = {}
 
     def work(c: Connection) -> Row:
         row = fetch(c, caller, resource, key, lock=True)
         conventions.may_change(caller, resource, row)
         changes = conventions.accept(resource, caller, body, "update") | given
-        if "extra" in resource.columns:  # what the request does not name stays
+        if "extra" in resource.columns:  # preserve keys that the request omits
             changes["extra"] = row["extra"] | changes["extra"]
         resource.update(c, caller, row, changes)
-        wanted.update(row | changes)
+        requested.update(row | changes)
         changes |= {"updated_at": clock.utcnow(), "revision_number": row.get("revision_number", 0) + 1}
         resource.rows.update(c, key, resource.only_columns(changes))
         row |= changes
@@ -145,11 +144,11 @@ def update(caller: Caller, resource: Resource, key: str, body: Any, given: Row =
     try:
         return commit(caller, work)
     except Duplicate as error:
-        raise _named(caller, resource, [wanted], key) from error
+        raise _named(caller, resource, [requested], key) from error
 
 
 def delete(caller: Caller, resource: Resource, key: str) -> None:
-    """Remove the resource. Raises NotFound, Forbidden and what the resource's rules refuse."""
+    """Delete a resource. Raises NotFound, Forbidden or any error of the resource's delete hook."""
 
     def work(c: Connection) -> None:
         row = fetch(c, caller, resource, key, lock=True)

@@ -1,7 +1,7 @@
-"""The declaration of a kind of resource: its table, its attributes, who sees and changes it, and the rules of its own.
+"""Types for declaring a REST resource: its table, attributes, access rules and hooks.
 
-From the declaration follow the checks of request bodies, the view, the filters and sort keys of lists, and the handlers
-in `handlers`. Knows no resource and no service.
+Request validation, the API representation, list filters, sort keys and the handlers in `handlers` are all derived from
+the declaration.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from kilonova.sql.paging import Keys
 
 When = Literal["create", "update"]
 REQUIRED: Final = object()
-"""The default of an attribute that a create must have."""
+"""A sentinel default that marks an attribute as required in create requests."""
 
 WRITERS: Final = frozenset(("member", "manager", "admin"))
 """Roles whose accounts may change the resources of their project."""
@@ -35,10 +35,10 @@ WRITERS: Final = frozenset(("member", "manager", "admin"))
 
 @dataclass(frozen=True)
 class Caller:
-    """The account that asks, and the events that the request causes; they go out when its transaction is committed.
+    """The identity of a request's caller, and the events to emit when its transaction commits.
 
-    api: the context that the service was built with. roles: those of the token, in lower case. service: a service asks,
-    for itself or with the token of a user too.
+    api: the service's context object. roles: the token's roles in lower case. service: the request comes from a
+    service, on its own behalf or with a user's token.
     """
 
     api: Any
@@ -50,21 +50,24 @@ class Caller:
 
     @property
     def privileged(self) -> bool:
-        """Whether it is an administrator."""
+        """Whether the caller has the admin role."""
         return "admin" in self.roles
 
     def sees_all(self, resource: Resource) -> bool:
-        """Return whether it sees the resources of every project."""
+        """Return whether the caller may see resources of this type in all projects."""
         return self.privileged or (resource.services is not None and "service" in self.roles)
 
     def sees(self, resource: Resource, *, everywhere: bool = True) -> Conditions:
-        """Return the condition for the rows that it sees. everywhere: those of every project, if it may see them."""
+        """Return the query conditions that select the rows visible to the caller.
+
+        everywhere: include all projects if the caller may see them.
+        """
         if everywhere and self.sees_all(resource):
             return EVERYTHING
         return resource.visible & Conditions(values={"me": self.project_id})
 
     def manages_all(self, resource: Resource) -> bool:
-        """Return whether it may change the resources of every project."""
+        """Return whether the caller may change resources of this type in all projects."""
         return self.privileged or (resource.services == "manage" and "service" in self.roles)
 
 
@@ -72,7 +75,7 @@ Handler = Callable[[AnyRequest], Any]
 
 
 def caller_of(req: AnyRequest) -> Caller:
-    """The caller with the roles of its token."""
+    """Build the Caller for a request from its context."""
     roles = frozenset(str(role).lower() for role in req.ctx.roles or ())
     service = "service" in roles or "service" in (req.ctx.service_roles or ())
     return Caller(req.api, req.ctx.project_id, roles, service, req.ctx.user_id)
@@ -80,13 +83,13 @@ def caller_of(req: AnyRequest) -> Caller:
 
 @dataclass(frozen=True, slots=True)
 class Attribute:
-    """One attribute of a resource.
+    """The declaration of one API attribute of a resource.
 
-    type: what clients may send; None for an attribute that only the service sets. default: the value of a create that
-    does not name it. set: the requests that may name it. set_by: the policy rule for sending another value than the
-    default; seen_by: the rule for seeing it. column: where it is stored (default: its name), "" for one that is not.
-    get: how it is shown, for one that is not shown as it is stored. since: the first microversion that shows it.
-    at: the shapes that show it, with their versions (see `http.views`); {} for an attribute that is never shown.
+    type: the accepted field type; None for a read-only attribute. default: the value if a create request omits it. set:
+    the requests that may set it. set_by: the policy rule for setting a non-default value. seen_by: the policy rule for
+    seeing it. column: the column that stores it (default: its name), or "" if it is not stored. get: computes the value
+    to show, if it differs from the stored value. since: the first microversion that shows it. at: the response shapes
+    that show it, with their versions (see `http.views`); {} if it is never shown.
     """
 
     name: str
@@ -102,31 +105,31 @@ class Attribute:
 
     @property
     def stored(self) -> str:
-        """The column's name; "" when there is none."""
+        """The name of the column that stores the attribute, or "" if it is not stored."""
         return self.name if self.column is None else self.column
 
     def settable(self, when: When) -> bool:
-        """Return whether a request of this kind may name it."""
+        """Return whether a create or update request (`when`) may set the attribute."""
         return self.type is not None and self.set in ("both", when)
 
     def out(self) -> Out:
-        """Its row in the view."""
+        """Return the attribute's output field for the resource's response view."""
         key, default = self.stored or self.name, None if self.default is REQUIRED else self.default
         get = self.get or (lambda row, req: row.get(key, default))
         return Out(self.name, get, since=self.since, at=self.at, gate=self.seen_by, type=self.type or TEXT)
 
 
 def _nothing(*_: Any) -> None:
-    """The rule of resources and services that have none of their own."""
+    """Do nothing; the default for optional hooks."""
 
 
 @dataclass(frozen=True)
 class Search:
-    """A list as a query asks for it.
+    """The filters, sort order and pagination of a list request.
 
-    everywhere: callers who may see all projects do. size: rows of a page; None for all. skip: rows left out at its
-    beginning. marker: the id before the page. counted: also count the matches on all pages. fields: attributes to show;
-    empty for all.
+    everywhere: include all projects if the caller may see them. size: the page size; None for all rows. skip: the
+    offset. marker: the id of the previous page's last row. counted: also count all matches. fields: the attributes to
+    show; empty for all.
     """
 
     conditions: Conditions = EVERYTHING
@@ -141,7 +144,7 @@ class Search:
 
 @dataclass(frozen=True)
 class Page:
-    """The rows of a page, whether more follow, and how many match on all pages if the search counted them."""
+    """One page of a list: its rows, whether more follow, and the total count if the search requested it."""
 
     rows: list[Row]
     more: bool
@@ -150,12 +153,11 @@ class Page:
 
 @dataclass(frozen=True)
 class Conventions:
-    """Functions that all resources of a service have in common.
+    """The API conventions that all resources of one service share, as a set of functions.
 
-    accept: the columns and values of a request's body. search: the list that a query asks for. document: the body of an
-    answer with a list, from the resources' representations. may_change, may_delete: raise Forbidden for a caller who
-    sees the row and may not do this. claim: raises when the project's quota has no room for the new row. new_id: the id
-    of a new resource.
+    accept: converts a request body to column values. search: parses a list request. document: builds a list response
+    from the rendered resources. may_change, may_delete: raise Forbidden if a caller who can see the row may not do
+    this. claim: raises an error if a new row would exceed the project's quota. new_id: generates a resource id.
     """
 
     accept: Callable[[Resource, Caller, Any, When], Row]
@@ -169,16 +171,17 @@ class Conventions:
 
 @dataclass(frozen=True, eq=False)
 class Resource:
-    """A kind of resource.
+    """The declaration of a REST resource type, such as a port or a volume.
 
-    name, plural: the keys of one and of many in documents. missing: makes the error for an `id` that is not there.
-    services: what services, which are no administrators, may do with the resources of every project.
-    owned: resources belong to projects, and other projects do not see them. shared: columns by which others do all the
-    same; each must be True, or in a select (`ME` is the caller's project). filters: conditions for query arguments that
-    are no column.
+    name, plural: the JSON keys for one resource and for a list. missing: builds the NotFound error for an `id`.
+    services: the access that non-admin service users have to all projects' resources. owned: resources belong to a
+    project and are hidden from others. shared: columns that make a resource visible to other projects; each must be
+    True, or be in a SELECT (`CALLER_PROJECT` is the caller's project). filters: conditions for query parameters that
+    are not columns.
 
-    The rules run in the transaction, and may refuse. create: stores the row; by default as it is. update: may add to
-    the changes. delete: removes the row and all that depends on it. derive: adds computed attributes to rows to show.
+    The hooks run in the transaction and may raise. create: stores the row (default: a plain insert). update: may add to
+    the changes. delete: removes the row and its dependents. derive: adds computed attributes to rows before they are
+    shown.
     """
 
     name: str
@@ -208,13 +211,15 @@ class Resource:
 
     @cached_property
     def unique(self) -> list[tuple[str, ...]]:
-        """The sets of columns whose values no two resources have in common."""
-        constraints = (one for one in self.rows.table.constraints if isinstance(one, sa.UniqueConstraint))
-        return sorted(tuple(sorted(one.columns.keys(), reverse=True)) for one in constraints)
+        """The column sets of the table's unique constraints."""
+        constraints = (
+            constraint for constraint in self.rows.table.constraints if isinstance(constraint, sa.UniqueConstraint)
+        )
+        return sorted(tuple(sorted(constraint.columns.keys(), reverse=True)) for constraint in constraints)
 
     @cached_property
     def defaults(self) -> Row:
-        """The columns of a new resource that the request says nothing about."""
+        """The default column values of a new resource."""
         return {a.stored: a.default for a in self.attributes if a.stored in self.columns and a.default is not REQUIRED}
 
     @cached_property
@@ -222,29 +227,32 @@ class Resource:
         return {a.name: Body(Obj(Field(a.name, a.type)), None) for a in self.attributes if a.type is not None}
 
     def read(self, name: str, value: Any) -> Any:
-        """Return an attribute's value as it is stored.
+        """Validate an attribute's request value and convert it to its stored form.
 
-        Raises BodyInvalid, and ValueError for what only reading it shows.
+        Raises BodyInvalid if it violates the schema, or ValueError if the conversion fails.
         """
         return self._checks[name].read({name: value})[name]
 
     @cached_property
     def view(self) -> View:
-        """The representation."""
+        """The view that renders the resource in API responses."""
         return View(self.name, *(attribute.out() for attribute in self.attributes))
 
     @cached_property
     def visible(self) -> Conditions:
-        """The condition for the rows that an ordinary caller sees, without its parameter `me`."""
+        """The conditions for the rows visible to an unprivileged caller, with the parameter `me` still unbound."""
         seen = (*self.shared.items(), *((("project_id", ME),) if self.owned else ()))
         return condition("seen", seen) if seen else EVERYTHING
 
     def computes(self, fields: frozenset[str]) -> bool:
-        """Return whether showing these attributes (all, if there are none) takes more than the stored row."""
+        """Return whether any of the requested fields (all, if empty) may be computed rather than stored."""
         return not fields or any(a.name in fields and a.stored not in self.columns for a in self.attributes)
 
     def members(self, when: When, *, open: bool = False, min: int | None = None) -> Obj:
-        """Return the attributes that a create or update may have. open: others too; min: how many it must have."""
+        """Return the schema of the attributes that a create or update request may set.
+
+        open: allow unknown attributes. min: the minimum number of attributes.
+        """
         members = (
             Field(a.name, a.type, required=when == "create" and a.default is REQUIRED)
             for a in self.attributes
@@ -253,13 +261,13 @@ class Resource:
         return Obj(*members, open=open, min=min)
 
     def body(self, when: When, *, open: bool = False, min: int | None = None) -> Obj:
-        """Return the body of a create or update, `{name: {attributes}}`, for services that check it as a whole."""
+        """Return the schema of a whole create or update request body, `{name: {attributes}}`."""
         return Obj(Field(self.name, self.members(when, open=open, min=min), required=True))
 
     def insert(self, c: Connection, row: Row) -> None:
-        """Store the members of the row that are columns."""
+        """Insert a row into the resource's table, ignoring keys that are not columns."""
         self.rows.insert(c, self.only_columns(row))
 
     def only_columns(self, values: Row) -> Row:
-        """Return the values without those that are computed."""
+        """Return only those entries of `values` that are columns of the table."""
         return {name: value for name, value in values.items() if name in self.columns}

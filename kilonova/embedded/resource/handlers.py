@@ -1,6 +1,6 @@
-"""The handlers of a resource's operations, made from its declaration.
+"""Factories for the list, show, create, update and delete handlers of a declared resource.
 
-Each answers a document with the resource under its name, as OpenStack's services do.
+Responses wrap the resource in a key with its name, as in OpenStack's services.
 """
 
 from __future__ import annotations
@@ -15,18 +15,22 @@ from kilonova.http.views import View
 
 
 def fields_of(req: AnyRequest) -> frozenset[str]:
-    """The attributes that the query asks for (`fields=id&fields=name`, or `fields=id,name`); none means all."""
+    """Return the attributes requested with `fields=id&fields=name` or `fields=id,name`; empty means all."""
     return frozenset(name for value in req.query.get("fields", ()) for name in value.split(",") if name)
 
 
 def documents(req: AnyRequest, resource: Resource, rows: list[Row], shape: str = "show") -> list[Row]:
-    """The resources as the caller may see them, with what their creators sent beyond the attributes (`extra`)."""
-    shown = resource.view.many(rows, req, shape)
-    return [row["extra"] | one for row, one in zip(rows, shown, strict=True)] if "extra" in resource.columns else shown
+    """Render rows as API objects for the caller, including any client-supplied `extra` attributes."""
+    rendered = resource.view.many(rows, req, shape)
+    return (
+        [row["extra"] | document for row, document in zip(rows, rendered, strict=True)]
+        if "extra" in resource.columns
+        else rendered
+    )
 
 
 def shown(req: AnyRequest, resource: Resource, row: Row, shape: str = "show") -> Row:
-    """`{name: resource}`, as the caller may see it."""
+    """Render one row as the response body `{name: resource}`, limited to the requested `fields`."""
     return {resource.name: _only(documents(req, resource, [row], shape)[0], fields_of(req))}
 
 
@@ -35,37 +39,40 @@ def _only(document: Row, fields: frozenset[str]) -> Row:
 
 
 def listing(resource: Resource, brief: View | None = None, shape: str = "show") -> Handler:
-    """Show a page of the resources that the caller sees. brief: another view, of stored attributes only."""
+    """Return a handler that lists one page of the resources visible to the caller.
+
+    brief: an alternative view that uses stored attributes only.
+    """
 
     def handler(req: AnyRequest) -> Row:
         caller, conventions = caller_of(req), resource.conventions
         search = conventions.search(req, caller, resource)
         with req.api.database.read() as c:
-            found = lists.find(c, caller, resource, search)
+            page = lists.find(c, caller, resource, search)
             if brief is None and resource.computes(search.fields):
-                resource.derive(c, found.rows)
-        shown = brief.many(found.rows, req) if brief else documents(req, resource, found.rows, shape)
-        return conventions.document(req, resource, [_only(one, search.fields) for one in shown], found)
+                resource.derive(c, page.rows)
+        rendered = brief.many(page.rows, req) if brief else documents(req, resource, page.rows, shape)
+        return conventions.document(req, resource, [_only(document, search.fields) for document in rendered], page)
 
     return handler
 
 
 Given = Callable[[AnyRequest], Row]
-"""Finds values that the service adds to a body, before the transaction begins."""
+"""A function that computes extra column values from a request, before the transaction begins."""
 
 
 def nothing(req: AnyRequest) -> Row:
-    """No values."""
+    """Return no extra column values; the default for the `given` parameter of the handler factories."""
     return {}
 
 
 def showing(resource: Resource) -> Handler:
-    """Show the resource of the path."""
+    """Return a handler that shows the resource whose id is in the URL path."""
     return lambda req: shown(req, resource, changes.show(caller_of(req), resource, req.path["id"]))
 
 
 def creating(resource: Resource, given: Given = nothing) -> Handler:
-    """Create the resource of the body; the shape of its view is `create`."""
+    """Return a handler that creates a resource from the request body and renders it in the `create` shape."""
 
     def handler(req: AnyRequest) -> Row:
         (row,) = changes.create(caller_of(req), resource, [req.body[resource.name]], given(req))
@@ -75,7 +82,7 @@ def creating(resource: Resource, given: Given = nothing) -> Handler:
 
 
 def updating(resource: Resource, given: Given = nothing) -> Handler:
-    """Changes the resource of the path."""
+    """Return a handler that updates the resource whose id is in the URL path."""
 
     def handler(req: AnyRequest) -> Row:
         row = changes.update(caller_of(req), resource, req.path["id"], req.body[resource.name], given(req))
@@ -85,5 +92,5 @@ def updating(resource: Resource, given: Given = nothing) -> Handler:
 
 
 def deleting(resource: Resource) -> Handler:
-    """Delete the resource of the path."""
+    """Return a handler that deletes the resource whose id is in the URL path."""
     return lambda req: changes.delete(caller_of(req), resource, req.path["id"])

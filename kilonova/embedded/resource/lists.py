@@ -1,4 +1,4 @@
-"""Lists of any resource: one page of the rows that a query asks for and the caller sees. Knows no resource by name."""
+"""Generic pagination for resource lists: page queries, query parameter parsing and `next` links."""
 
 from __future__ import annotations
 
@@ -17,34 +17,37 @@ _COUNT = re.compile(r"^[0-9]{1,9}$", re.ASCII)
 
 
 def find(c: Connection, caller: Caller, resource: Resource, search: Search) -> Page:
-    """Return the page that a search asks for. Raises MarkerNotFound."""
-    table, wanted = resource.rows.table, search.conditions & caller.sees(resource, everywhere=search.everywhere)
+    """Return one page of the rows that match a search and are visible to the caller. Raises MarkerNotFound."""
+    table, conditions = resource.rows.table, search.conditions & caller.sees(resource, everywhere=search.everywhere)
     end = None if search.size is None else search.skip + search.size
-    rows = list_queries.page(c, table, wanted, search.order, None if end is None else end + 1, search.marker)
-    number = list_queries.count(c, table, wanted) if search.counted else None
-    return Page(rows[search.skip : end], end is not None and len(rows) > end, number)
+    rows = list_queries.page(c, table, conditions, search.order, None if end is None else end + 1, search.marker)
+    total = list_queries.count(c, table, conditions) if search.counted else None
+    return Page(rows[search.skip : end], end is not None and len(rows) > end, total)
 
 
 def last(req: AnyRequest, name: str, default: str = "") -> str:
-    """The last value of a query argument."""
+    """Return the last value of a query parameter, or `default` if it is absent."""
     values = req.query.get(name)
     return str(values[-1]) if values else default
 
 
 def number(req: AnyRequest, name: str, refusal: type[Invalid]) -> int | None:
-    """A query argument as a number; None where it is missing or empty."""
+    """Parse a query parameter as a non-negative integer; return None if it is absent or empty.
+
+    refusal: the error class to raise for an invalid value.
+    """
     text = last(req, name)
     if text and not _COUNT.match(text):
         raise refusal(f"{name} must be a whole number of at most nine digits.")
     return int(text) if text else None
 
 
-def document(req: AnyRequest, resource: Resource, shown: list[Row], found: Page) -> Row:
-    """The body of an answer with a page, and the link to the next page where there is one."""
-    answer: Row = {resource.plural: shown}
-    if found.more and found.rows:
-        answer[f"{resource.plural}_links"] = _next(req, found.rows[-1]["id"])
-    return answer
+def document(req: AnyRequest, resource: Resource, documents: list[Row], page: Page) -> Row:
+    """Return the response body for one page of a list, with a link to the next page if there is one."""
+    body: Row = {resource.plural: documents}
+    if page.more and page.rows:
+        body[f"{resource.plural}_links"] = _next(req, page.rows[-1]["id"])
+    return body
 
 
 def _next(req: AnyRequest, marker: str) -> list[dict[str, str]]:

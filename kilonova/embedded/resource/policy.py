@@ -1,4 +1,4 @@
-"""Access rules of services whose policy asks for roles alone: one of the rule's roles is enough, in any project."""
+"""A role-only policy: a caller passes a rule with any one of its roles, in any project."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from kilonova.core.errors import Forbidden
 
 @dataclass(frozen=True)
 class RolePolicy:
-    """The rules with their roles, as `http.app` asks for them. refusal: its message names the rule as `action`."""
+    """A policy enforcer for `http.app` that maps each rule to its permitted roles.
+
+    refusal: the error class to raise, which receives the rule's name as `action`.
+    """
 
     rules: Mapping[str, frozenset[str]]
     refusal: type[Forbidden]
@@ -22,6 +25,6 @@ class RolePolicy:
         return not self.rules[rule].isdisjoint(str(role).lower() for role in ctx.roles or ())
 
     def authorize(self, rule: str, ctx: Context, target: dict[str, Any]) -> None:
-        """Raises the refusal when the caller has none of them."""
+        """Raise the `refusal` error unless the caller has one of the rule's roles."""
         if not self.allowed(rule, ctx, target):
             raise self.refusal(action=rule)

@@ -1,4 +1,4 @@
-"""Limits of projects: a service's defaults, and the numbers that an administrator gave to a project or to all."""
+"""Quota limits of projects: the service's defaults, overridden by quota classes and per-project values."""
 
 from __future__ import annotations
 
@@ -21,9 +21,10 @@ EVERYBODY = "default"
 
 @dataclass(frozen=True)
 class ProjectLimits:
-    """rows: a table with the columns `project_id` and `limits` (a map), and a row for each project that was checked.
+    """The stored quota limits of one service's projects.
 
-    classes: a table with the columns `name` and `limits`, for services with quota classes.
+    rows: a table with the columns `project_id` and `limits` (a map), and a row for each project whose quota has been
+    checked. classes: a table with the columns `name` and `limits`, for services with quota classes.
     """
 
     rows: Rows
@@ -32,15 +33,18 @@ class ProjectLimits:
     classes: Rows | None = None
 
     def of_class(self, c: Connection, name: str = EVERYBODY) -> dict[str, int]:
-        """Return the limits of a quota class; those of `default` hold for projects that have none of their own."""
+        """Return the limits of a quota class; the class `default` applies to projects without their own limits."""
         row = self.classes.get(c, name) if self.classes else None
         return {**self.defaults, **(row["limits"] if row else {})}
 
-    def change_class(self, c: Connection, name: str, given: Mapping[str, int]) -> dict[str, int]:
-        """Set some limits of a quota class; answers all. Raises Duplicate when another request was the first."""
+    def change_class(self, c: Connection, name: str, updates: Mapping[str, int]) -> dict[str, int]:
+        """Update some limits of a quota class and return all of its limits.
+
+        Raises Duplicate if a concurrent request created the class first.
+        """
         assert self.classes is not None, "the service has no quota classes"
         row = self.classes.get(c, name, lock=True)
-        limits = {**(row["limits"] if row else {}), **given}
+        limits = {**(row["limits"] if row else {}), **updates}
         if row is None:
             self.classes.insert(c, {"name": name, "limits": limits})
         else:
@@ -48,24 +52,27 @@ class ProjectLimits:
         return {**self.defaults, **limits}
 
     def of(self, c: Connection, project: str) -> dict[str, int]:
-        """Return the limits of a project."""
+        """Return a project's effective quota limits."""
         row = self.rows.get(c, project)
         return {**self.of_class(c), **(row["limits"] if row else {})}
 
     def claim(self, c: Connection, project: str) -> dict[str, int]:
-        """The limits, for a check of what is used: until the transaction ends, no other gets those of this project.
+        """Lock a project's quota row until the transaction ends, and return its effective limits.
 
-        Raises Duplicate when another request was the first of the project (see `store.transact`).
+        Raises Duplicate if a concurrent request created the row first; `store.transact` then retries.
         """
         row = self.rows.get(c, project, lock=True)
         if row is None:
             self.rows.insert(c, {"project_id": project, "limits": {}})
         return {**self.of_class(c), **(row["limits"] if row else {})}
 
-    def change(self, c: Connection, project: str, given: Mapping[str, int]) -> dict[str, int]:
-        """Set some limits; answers all of the project's. Raises Duplicate as `claim` does."""
+    def change(self, c: Connection, project: str, updates: Mapping[str, int]) -> dict[str, int]:
+        """Update some of a project's quota limits and return all of its limits.
+
+        Raises Duplicate if a concurrent request created the project's row first.
+        """
         row = self.rows.get(c, project)
-        limits = {**(row["limits"] if row else {}), **given}
+        limits = {**(row["limits"] if row else {}), **updates}
         if row is None:
             self.rows.insert(c, {"project_id": project, "limits": limits})
         else:
@@ -73,20 +80,20 @@ class ProjectLimits:
         return {**self.of_class(c), **limits}
 
     def correct_usage(self, database: Database) -> int:
-        """Make the stored usage agree with the resources; returns the number of corrected projects.
+        """Correct the usage counters from the actual resources, and return the number of corrected projects.
 
-        The service changes both in one transaction. They differ if something else has changed the database, or while
-        processes of an older release work on it, too.
+        The service changes both in one transaction, so they differ only if something else has changed the database, or
+        while processes of an older release also use it.
         """
         with database.read() as c:
-            projects = sorted({wrong.project_id for wrong in self.usage.differences(c)})
+            projects = sorted({mismatch.project_id for mismatch in self.usage.differences(c)})
         return sum(transact(database, partial(self._correct, project)) for project in projects)
 
     def _correct(self, project: str, c: Connection) -> bool:
         self.claim(c, project)  # another process may be correcting it
-        found = self.usage.differences(c, project)
-        for wrong in found:
-            self.usage.grow(c, project, wrong.resource, wrong.missing)
-        if found:
+        mismatches = self.usage.differences(c, project)
+        for mismatch in mismatches:
+            self.usage.grow(c, project, mismatch.resource, mismatch.missing)
+        if mismatches:
             LOG.warning("Project %s uses %s, not what was recorded", project, self.usage.of(c, project))
-        return bool(found)
+        return bool(mismatches)

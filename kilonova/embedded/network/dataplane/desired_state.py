@@ -1,4 +1,4 @@
-"""Computes the topology that should exist from the rows of the network service."""
+"""Computation of the data plane's desired topology from the network service's database rows."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from kilonova.sql.engine import Database
 
 @dataclass(frozen=True)
 class Tables:
-    """All rows of these tables, oldest first."""
+    """A snapshot of the network service's tables, each with its rows oldest first."""
 
     networks: list[Row]
     subnets: list[Row]
@@ -47,46 +47,46 @@ class Tables:
 
 
 def read(database: Database) -> Tables:
-    """Return the tables as of one moment."""
+    """Read a consistent snapshot of the network service's tables."""
     with database.write() as c:  # only writers have a transaction
-        found = [getattr(tables, table.name).find(c) for table in fields(Tables)]
-    return Tables(*(sorted(rows, key=lambda row: (row["created_at"], row["id"])) for rows in found))
+        all_rows = [getattr(tables, table.name).find(c) for table in fields(Tables)]
+    return Tables(*(sorted(rows, key=lambda row: (row["created_at"], row["id"])) for rows in all_rows))
 
 
 def topology(rows: Tables) -> Topology:
-    """Return the networks and routers that the rows describe."""
+    """Build the desired networks and routers from a snapshot of the tables."""
     groups = _groups(rows)
     subnets, ports = _by("network_id", rows.subnets), _by("network_id", rows.ports)
     routers = {row["id"]: row for row in rows.routers if row["admin_state_up"]}
     networks = tuple(_network(row, subnets[row["id"]], ports[row["id"]], groups, routers) for row in rows.networks)
-    legs = {leg.link: (leg, network) for network in networks for leg in network.legs}
-    of_servers = {port.id: port for network in networks for port in network.ports}
+    legs = {interface.link: (interface, network) for network in networks for interface in network.legs}
+    server_ports = {port.id: port for network in networks for port in network.ports}
     floating: dict[str, list[FloatingIP]] = defaultdict(list)
     for row in rows.floating_ips:
         if row["port_id"]:
             outer, inner = IPv4Address(row["floating_ip_address"]), IPv4Address(row["fixed_ip_address"])
-            floating[row["router_id"]].append(FloatingIP(outer, inner, of_servers.get(row["port_id"])))
+            floating[row["router_id"]].append(FloatingIP(outer, inner, server_ports.get(row["port_id"])))
     owned = _by("device_id", rows.ports)
     return Topology(networks, tuple(_router(row, owned[key], legs, floating[key]) for key, row in routers.items()))
 
 
 def _by(column: str, rows: Iterable[Row]) -> dict[str, list[Row]]:
-    found = defaultdict(list)
+    grouped = defaultdict(list)
     for row in rows:
-        found[row[column]].append(row)
-    return found
+        grouped[row[column]].append(row)
+    return grouped
 
 
 # -- security groups ---------------------------------------------------------------------------------------------
 
 
 def _groups(rows: Tables) -> dict[str, Group]:
-    found: dict[tuple[str, int], list[Prefix]] = defaultdict(list)
+    prefixes_by_group: dict[tuple[str, int], list[Prefix]] = defaultdict(list)
     for port in rows.ports:
         for _, prefix in _sources(port):
             for group in port["security_groups"]:
-                found[group, prefix.version].append(prefix)
-    members = {key: tuple(prefixes) for key, prefixes in found.items()}
+                prefixes_by_group[group, prefix.version].append(prefix)
+    members = {key: tuple(prefixes) for key, prefixes in prefixes_by_group.items()}
     rules = _by("security_group_id", rows.rules)
     return {
         row["id"]: Group(row["id"], row["stateful"], tuple(_rule(rule, members) for rule in rules[row["id"]]))
@@ -95,7 +95,7 @@ def _groups(rows: Tables) -> dict[str, Group]:
 
 
 def _rule(row: Row, members: dict[tuple[str, int], tuple[Prefix, ...]]) -> Rule:
-    """members: the addresses of groups, by id and IP version."""
+    """Convert a security group rule's row; `members` has the groups' addresses by (group id, IP version)."""
     version, remote = int(row["ethertype"][-1]), None
     if row["remote_group_id"]:
         remote = members.get((row["remote_group_id"], version), ())
@@ -117,7 +117,7 @@ def _network(
     reserved = {names.SERVICE_MAC, names.EDGE_MAC}
     used = [port for port in ports if port["device_id"] and _mac(port["mac_address"]) not in reserved]
     taken = reserved | {_mac(port["mac_address"]) for port in used}
-    of_servers = tuple(
+    server_ports = tuple(
         _port(port, row, groups, taken) for port in used if serves_server(port) and port["binding_host_id"]
     )
     legs = [
@@ -128,33 +128,40 @@ def _network(
     ]
     edge = _edge(row, subnets, used)
     legs += [edge] if edge else []
-    holders = {address: port.mac for port in of_servers for address in port.addresses}
-    holders |= {address.ip: leg.mac for leg in legs for address in leg.addresses}
-    made = tuple(_subnet(subnet, holders) for subnet in subnets)
-    return Network(row["id"], bridge_name(row["id"]), row["mtu"], made, of_servers, tuple(legs), edge)
+    holders = {address: port.mac for port in server_ports for address in port.addresses}
+    holders |= {address.ip: interface.mac for interface in legs for address in interface.addresses}
+    built_subnets = tuple(_subnet(subnet, holders) for subnet in subnets)
+    return Network(row["id"], bridge_name(row["id"]), row["mtu"], built_subnets, server_ports, tuple(legs), edge)
 
 
 def _edge(network: Row, subnets: list[Row], ports: list[Row]) -> Leg | None:
-    """Return the outer namespace is the gateway of external subnets, unless a port is."""
+    """Return the external gateway's interface on an enabled external network, or None for other networks.
+
+    It takes the gateway address of each subnet, unless a port has that address.
+    """
     if not (network["external"] and network["admin_state_up"]):
         return None
-    held = {address for port in ports for address in _fixed(port)}
+    assigned = {address for port in ports for address in _fixed(port)}
     gateways = [ip_address(subnet["gateway_ip"]) for subnet in subnets if subnet["gateway_ip"]]
-    free = tuple(address for address in gateways if address not in held)
+    free = tuple(address for address in gateways if address not in assigned)
     return _leg(names.edge_link(network["id"]), names.EDGE_MAC, free, network, subnets)
 
 
 def _router_leg(port: Row, network: Row, subnets: list[Row]) -> Leg:
     link, own = names.router_link(port["device_id"], port["id"]), _fixed(port)
     is_gateway = any(_address(subnet["gateway_ip"]) in own for subnet in subnets if subnet["gateway_ip"])
-    of_others = port["device_owner"] == ROUTER_INTERFACE and port["project_id"] != network["project_id"]
-    return replace(_leg(link, _mac(port["mac_address"]), own, network, subnets), foreign=of_others and not is_gateway)
+    other_project = port["device_owner"] == ROUTER_INTERFACE and port["project_id"] != network["project_id"]
+    return replace(
+        _leg(link, _mac(port["mac_address"]), own, network, subnets), foreign=other_project and not is_gateway
+    )
 
 
 def _leg(link: str, mac: str, own: tuple[Address, ...], network: Row, subnets: list[Row]) -> Leg:
     prefixes = [ip_network(subnet["cidr"]) for subnet in subnets]
-    found = tuple(ip_interface(f"{one}/{prefix.prefixlen}") for one in own for prefix in prefixes if one in prefix)
-    return Leg(link, bridge_name(network["id"]), mac, network["mtu"], found)
+    interfaces = tuple(
+        ip_interface(f"{address}/{prefix.prefixlen}") for address in own for prefix in prefixes if address in prefix
+    )
+    return Leg(link, bridge_name(network["id"]), mac, network["mtu"], interfaces)
 
 
 def _subnet(row: Row, holders: dict[Address, str]) -> Subnet:
@@ -167,15 +174,20 @@ def _subnet(row: Row, holders: dict[Address, str]) -> Subnet:
         gateway_mac=holders.get(gateway) if gateway else None,
         dhcp=row["enable_dhcp"],
         mode=row["ipv6_address_mode"],
-        name_servers=tuple(one for one in map(_address, row["dns_nameservers"]) if one.version == version),
+        name_servers=tuple(server for server in map(_address, row["dns_nameservers"]) if server.version == version),
         routes=tuple(route for route in _routes(row["host_routes"]) if route.nexthop.version == version),
     )
 
 
 def _port(row: Row, network: Row, groups: dict[str, Group], taken: set[str]) -> Port:
-    """taken: MAC addresses that an allowed address pair cannot have, because it would get the frames of their ports."""
+    """Convert a server port's row to its desired state.
+
+    taken: MAC addresses that allowed address pairs must not use, because they would receive other ports' frames.
+    """
     mac = _mac(row["mac_address"])
-    options = [one for one in row["extra_dhcp_opts"] if int(one.get("ip_version", 4)) == 4 and one.get("opt_value")]
+    options = [
+        entry for entry in row["extra_dhcp_opts"] if int(entry.get("ip_version", 4)) == 4 and entry.get("opt_value")
+    ]
     return Port(
         id=row["id"],
         server=row["device_id"],
@@ -184,19 +196,22 @@ def _port(row: Row, network: Row, groups: dict[str, Group], taken: set[str]) -> 
         mac=mac,
         addresses=_fixed(row),
         link_local=_link_local(mac),
-        sources=tuple((one, prefix) for one, prefix in _sources(row) if one == mac or one not in taken),
+        sources=tuple((entry, prefix) for entry, prefix in _sources(row) if entry == mac or entry not in taken),
         secured=row["port_security_enabled"],
         groups=tuple(groups[group] for group in row["security_groups"]),
-        dhcp_options=tuple((one["opt_name"], one["opt_value"]) for one in options),
+        dhcp_options=tuple((entry["opt_name"], entry["opt_value"]) for entry in options),
     )
 
 
 def _sources(port: Row) -> list[tuple[str, Prefix]]:
     mac = _mac(port["mac_address"])
-    found = [(mac, ip_network(address)) for address in _fixed(port)]
+    sources = [(mac, ip_network(address)) for address in _fixed(port)]
     for pair in port["allowed_address_pairs"]:
-        found.append((_mac(pair.get("mac_address") or mac), ip_network(pair["ip_address"], strict=False)))
-    return found + [(one, ip_network(_link_local(one))) for one in sorted({mac, *(one for one, _ in found)})]
+        sources.append((_mac(pair.get("mac_address") or mac), ip_network(pair["ip_address"], strict=False)))
+    return sources + [
+        (source_mac, ip_network(_link_local(source_mac)))
+        for source_mac in sorted({mac, *(source_mac for source_mac, _ in sources)})
+    ]
 
 
 # -- routers -----------------------------------------------------------------------------------------------------
@@ -210,11 +225,11 @@ def _router(row: Row, ports: list[Row], legs: dict[str, tuple[Leg, Network]], fl
         for subnet in (external.subnets if external else ())
         if subnet.gateway
     ]
-    held = [address for leg, _ in own.values() for address in leg.addresses]
-    routes = {route.destination: route for route in (*defaults, *_routes(row["routes"])) if _usable(route, held)}
+    assigned = [address for interface, _ in own.values() for address in interface.addresses]
+    routes = {route.destination: route for route in (*defaults, *_routes(row["routes"])) if _usable(route, assigned)}
     return Router(
         id=row["id"],
-        legs=tuple(leg for leg, _ in own.values()),
+        legs=tuple(interface for interface, _ in own.values()),
         gateway=gateway,
         snat=bool(gateway and row["external_gateway_info"]["enable_snat"]),
         routes=tuple(routes.values()),
@@ -222,19 +237,19 @@ def _router(row: Row, ports: list[Row], legs: dict[str, tuple[Leg, Network]], fl
     )
 
 
-def _usable(route: Route, held: list[Interface]) -> bool:
-    """Return whether the next hop is a neighbour of a router with these addresses, and the destination is not."""
-    if any(route.nexthop == own.ip or route.destination == own.network for own in held):
+def _usable(route: Route, assigned: list[Interface]) -> bool:
+    """Return whether a route's next hop is a directly connected neighbour and its destination is not local."""
+    if any(route.nexthop == own.ip or route.destination == own.network for own in assigned):
         return False
-    return any(route.nexthop in own.network for own in held)
+    return any(route.nexthop in own.network for own in assigned)
 
 
 # -- values ------------------------------------------------------------------------------------------------------
 
 
 def _routes(rows: list[Row]) -> list[Route]:
-    found = [Route(ip_network(row["destination"]), _address(row["nexthop"])) for row in rows]
-    return [route for route in found if route.destination.version == route.nexthop.version]
+    routes = [Route(ip_network(row["destination"]), _address(row["nexthop"])) for row in rows]
+    return [route for route in routes if route.destination.version == route.nexthop.version]
 
 
 def _fixed(port: Row) -> tuple[Address, ...]:
@@ -242,7 +257,7 @@ def _fixed(port: Row) -> tuple[Address, ...]:
 
 
 def _address(text: str) -> Address:
-    """Return the address without a zone, which may be any text."""
+    """Parse an IP address and drop its IPv6 zone id, which could be arbitrary text."""
     return ip_address(ip_address(text).packed)
 
 

@@ -1,7 +1,7 @@
-"""Security groups as chains of nftables, which accept the packets that a group allows.
+"""Translation of security groups into nftables chains that accept the packets a group allows.
 
-Each packet is checked, not only the first of a connection. A reply passes if a rule allows the opposite packet. So a
-connection ends in both directions as soon as its rule is deleted.
+Every packet is checked, not only the first of a connection. A reply passes if a rule allows the opposite packet, so a
+connection is cut in both directions as soon as its rule is deleted.
 """
 
 from __future__ import annotations
@@ -18,9 +18,12 @@ _ICMP_OF: Final = {4: ("icmp", 1), 6: ("icmpv6", 58)}
 
 
 def chains(ports: Iterable[Port], *, tracked: bool) -> list[nft.Chain]:
-    """Return the chains of the ports' groups. tracked: the table has connection tracking, so that replies are known."""
+    """Return the nftables chains for the security groups of the given ports.
+
+    tracked: whether the table has connection tracking, which is needed to recognize replies.
+    """
     groups = {group.id: group for port in ports for group in port.groups}
-    remote = {(one.remote_group, one.version): one for group in groups.values() for one in group.rules}
+    remote = {(rule.remote_group, rule.version): rule for group in groups.values() for rule in group.rules}
     members = [_members(rule, ingress) for rule in remote.values() if rule.remote_group for ingress in (True, False)]
     return members + [
         nft.chain(_name(group, ingress), *_rules(group, ingress, tracked and group.stateful))
@@ -30,7 +33,7 @@ def chains(ports: Iterable[Port], *, tracked: bool) -> list[nft.Chain]:
 
 
 def check(ports: Iterable[Port], *, ingress: bool) -> list[str]:
-    """Rules that accept what one of the ports may receive or send, and drop the rest."""
+    """Return nftables rules that jump to the ports' security group chains and drop all other packets."""
     return [*(f"jump {_name(group, ingress)}" for port in ports for group in port.groups), "drop"]
 
 
@@ -43,12 +46,15 @@ def _rules(group: Group, ingress: bool, stateful: bool) -> list[str]:
     if not stateful:
         return allowed
     replies = [f"ct direction reply {_accept(rule, ingress)}" for rule in group.rules if rule.ingress != ingress]
-    # A packet of another protocol that looks like a reply may as well begin an exchange of its own.
+    # A packet of another protocol that looks like a reply may also start a new exchange.
     return ["ct state related accept", *replies, "ct direction reply meta l4proto tcp return", *allowed]
 
 
 def _members(rule: Rule, ingress: bool) -> nft.Chain:
-    """Accepts the members of a remote group, for all rules that name it. Each part fits into a transaction."""
+    """Return the chain that accepts the members of a remote group, shared by all rules that refer to it.
+
+    The addresses are split over several rules, so that each rule fits into one nftables transaction.
+    """
     members = rule.remote or ()
     parts = (members[at : at + _MOST_RANGES] for at in range(0, len(members), _MOST_RANGES))
     return nft.chain(_members_name(rule, ingress), *(_accept_peers(rule.version, part, ingress) for part in parts))
@@ -63,7 +69,7 @@ def _accept_peers(version: int, peers: Iterable[Prefix], ingress: bool) -> str:
 
 
 def _accept(rule: Rule, ingress: bool) -> str:
-    """Accepts what the rule allows; in the direction opposite to the rule's, the replies to it."""
+    """Return the nftables rule for a security group rule; in the opposite direction it accepts the replies."""
     if rule.remote_group:
         verdict = f"jump {_members_name(rule, ingress)}"
     else:
@@ -77,8 +83,11 @@ def _transport(rule: Rule, reply: bool) -> list[str]:
         return []
     if rule.protocol in ICMP:  # as in Neutron, `icmp` in a rule for IPv6 means ICMPv6
         header, number = _ICMP_OF[rule.version]
-        given = {} if reply else {"type": rule.low, "code": rule.high}
-        return [f"meta l4proto {number}", *(f"{header} {key} {at:d}" for key, at in given.items() if at is not None)]
+        icmp_fields = {} if reply else {"type": rule.low, "code": rule.high}
+        return [
+            f"meta l4proto {number}",
+            *(f"{header} {key} {value:d}" for key, value in icmp_fields.items() if value is not None),
+        ]
     tests = [f"meta l4proto {rule.protocol:d}"]
     if rule.low is not None:
         ports = f"{rule.low:d}" if rule.low == rule.high else f"{rule.low:d}-{rule.high:d}"

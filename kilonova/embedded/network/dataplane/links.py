@@ -1,4 +1,4 @@
-"""Links, addresses and routes of a namespace, and the commands of `ip` that turn what is there into what should be."""
+"""The desired links, addresses and routes of a namespace, and the `ip` commands that converge to them."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from kilonova.embedded.network.dataplane.nft import Table
 Seen = dict[str, Any]
 """A link or a route as `ip -json` shows it."""
 BRIDGE: Final = "bridge ageing_time 0 mcast_snooping 0"
-"""A bridge that learns no addresses."""
+"""The `ip link add` type arguments of a bridge that does not learn MAC addresses."""
 PLAIN_BRIDGES: Final = {f"bridge/bridge-nf-call-{tables}": 0 for tables in ("iptables", "ip6tables", "arptables")}
-"""Sysctls that keep bridged frames from the rules for IP, also on a host that has loaded br_netfilter."""
+"""Sysctls that keep bridged frames out of the IP firewall rules, even on a host that has loaded br_netfilter."""
 ROUTING: Final = {
     "ipv4/ip_forward": 1,
     "ipv4/conf/*/rp_filter": 0,
@@ -29,9 +29,9 @@ _ADDRESS_FLAGS: Final = {4: "scope global", 6: "nodad"}  # the default scope in 
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """A link that is up.
+    """The desired state of a network link, which is always up.
 
-    kind: the arguments of `ip link add NAME type`; None for a link that comes with another one.
+    kind: the arguments of `ip link add NAME type`; None for a link that is created with another, such as a veth peer.
     """
 
     name: str
@@ -44,10 +44,11 @@ class Link:
 
 @dataclass(frozen=True, slots=True)
 class Namespace:
-    """A named network namespace.
+    """The desired state of a named network namespace.
 
-    cables: the veth links of the outer namespace whose peers are in it. sysctls: by their path below /proc/sys/net.
-    tables: of nftables, by family and name. marks: those of `mark_routes`, by IP version.
+    cables: the veth links of the outer namespace whose peers are in this one. sysctls: values by path under
+    /proc/sys/net. tables: nftables tables by family and name. marks: the firewall marks for `mark_routes`, by IP
+    version.
     """
 
     name: str
@@ -60,26 +61,29 @@ class Namespace:
 
 
 def veth(peer: str, namespace: str) -> str:
-    """Return the kind of a link whose peer is in a namespace."""
+    """Return the `ip link add` type arguments of a veth pair whose peer is in the given namespace."""
     return f"veth peer name {peer} netns {namespace}"
 
 
-def link_commands(wanted: Iterable[Link], seen: Mapping[str, Seen]) -> list[str]:
-    """Return the commands that make and configure links. seen: the existing ones, by name."""
-    return [command for link in wanted for command in _mend(link, seen.get(link.name, {}))]
+def link_commands(desired: Iterable[Link], seen: Mapping[str, Seen]) -> list[str]:
+    """Return the `ip` commands that create and configure the desired links.
+
+    seen: the existing links, by name.
+    """
+    return [command for link in desired for command in _mend(link, seen.get(link.name, {}))]
 
 
 def _mend(link: Link, seen: Seen) -> list[str]:
     commands = [f"link add {link.name} type {link.kind}"] if link.kind and not seen else []
     settings = {"mtu": link.mtu, "master": link.master, "address": link.mac}
-    wrong = [f"{key} {value}" for key, value in settings.items() if value is not None and seen.get(key) != value]
-    if wrong or "UP" not in seen.get("flags", ()):
-        commands.append(" ".join((f"link set {link.name}", *wrong, "up")))
-    held = [ip_interface(f"{one['local']}/{one['prefixlen']}") for one in seen.get("addr_info", ())]
-    stale = [one for one in held if one not in link.addresses and not _automatic(one)]
-    missing = [one for one in link.addresses if stale or one not in held]  # a deleted address takes secondaries along
-    commands += [f"address del {one} dev {link.name}" for one in reversed(stale)]
-    commands += [f"address replace {one} dev {link.name} {_ADDRESS_FLAGS[one.version]}" for one in missing]
+    updates = [f"{key} {value}" for key, value in settings.items() if value is not None and seen.get(key) != value]
+    if updates or "UP" not in seen.get("flags", ()):
+        commands.append(" ".join((f"link set {link.name}", *updates, "up")))
+    current = [ip_interface(f"{entry['local']}/{entry['prefixlen']}") for entry in seen.get("addr_info", ())]
+    stale = [entry for entry in current if entry not in link.addresses and not _automatic(entry)]
+    missing = [entry for entry in link.addresses if stale or entry not in current]  # deletion also drops secondaries
+    commands += [f"address del {entry} dev {link.name}" for entry in reversed(stale)]
+    commands += [f"address replace {entry} dev {link.name} {_ADDRESS_FLAGS[entry.version]}" for entry in missing]
     if missing and link.mac:  # with arp_notify, this makes the kernel announce the addresses
         commands.append(f"link set {link.name} address {link.mac}")
     return commands
@@ -89,12 +93,12 @@ def _automatic(address: Interface) -> bool:
     return address.version == 6 and address.is_link_local
 
 
-def route_commands(wanted: Sequence[Route], seen: Iterable[Seen]) -> tuple[list[str], list[str]]:
-    """Return the commands that delete routes, and those that add them."""
-    held = [_route(one) for one in seen if one.get("protocol") == "static" and "gateway" in one]
+def route_commands(desired: Sequence[Route], seen: Iterable[Seen]) -> tuple[list[str], list[str]]:
+    """Return two lists of `ip` commands: one deletes stale static routes, the other adds the desired routes."""
+    current = [_route(route) for route in seen if route.get("protocol") == "static" and "gateway" in route]
     return (
-        [f"route del {one.destination} via {one.nexthop}" for one in held if one not in wanted],
-        [f"route replace {one.destination} via {one.nexthop} proto static" for one in wanted],
+        [f"route del {route.destination} via {route.nexthop}" for route in current if route not in desired],
+        [f"route replace {route.destination} via {route.nexthop} proto static" for route in desired],
     )
 
 

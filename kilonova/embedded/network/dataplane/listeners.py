@@ -1,4 +1,4 @@
-"""Serves a changing set of listening sockets, with a thread for each connection and a limit for each client."""
+"""A TCP server for a changing set of listening sockets, with a thread per connection and client limits."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ _PAUSE: Final = 0.1  # seconds after a connection could not be accepted
 
 
 class Listeners(Generic[K]):
-    """Listening sockets by key.
+    """A set of listening sockets, identified by key and served by one accept thread.
 
-    serve: talks to a connection; gets the key, the connection and the peer's address. client: who is at an address;
-    None refuses the connection. most: connections of one client at a time.
+    serve: handles a connection, given the key, the socket and the peer's address. client: identifies the client at a
+    peer address; None rejects the connection. most: maximum concurrent connections per client.
     """
 
     def __init__(
@@ -40,7 +40,7 @@ class Listeners(Generic[K]):
         self._connections: dict[socket.socket, tuple[K, Hashable]] = {}
 
     def start(self) -> None:
-        """Begin to accept connections."""
+        """Start the thread that accepts connections."""
         self._selector = selectors.DefaultSelector()
         self._stopper, self._stopped = socket.socketpair()
         self._selector.register(self._stopped, selectors.EVENT_READ)
@@ -56,14 +56,14 @@ class Listeners(Generic[K]):
         self._stopped.close()
 
     def add(self, key: K, listener: socket.socket) -> None:
-        """Serve a socket, which belongs to this object from now on."""
+        """Start accepting connections on a listening socket, and take ownership of it."""
         listener.setblocking(False)
         with self._lock:
             self.sockets[key] = listener
             self._selector.register(listener, selectors.EVENT_READ, key)
 
     def remove(self, key: K) -> None:
-        """Close a socket, and end its connections."""
+        """Close the listening socket for `key` and shut down its connections."""
         with self._lock, self.sockets.pop(key) as listener:
             self._selector.unregister(listener)
             for connection, (owner, _) in self._connections.items():
@@ -86,7 +86,7 @@ class Listeners(Generic[K]):
     def _accept(self, key: K) -> None:
         connection, (peer, *_) = self.sockets[key].accept()
         client = self._client(key, peer)
-        if client is None or sum(one == client for _, one in self._connections.values()) >= self._most:
+        if client is None or sum(other == client for _, other in self._connections.values()) >= self._most:
             connection.close()
             return
         threads.start(f"{self._name}-connection", partial(self._talk, key, connection, peer))
@@ -104,6 +104,6 @@ class Listeners(Generic[K]):
 
 
 def hang_up(connection: socket.socket) -> None:
-    """End a connection, and wake the threads that wait for it."""
+    """Shut down a connection in both directions, waking any threads blocked on it."""
     with suppress(OSError):
         connection.shutdown(socket.SHUT_RDWR)

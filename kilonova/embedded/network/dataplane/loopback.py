@@ -1,6 +1,7 @@
-"""Offers floating IPs from 127.0.0.0/8 on the host's own loopback, at each single TCP port that their groups open.
+"""Port forwarding from the host's loopback to floating IPs in 127.0.0.0/8.
 
-A connection is passed on to the floating IP in the yard, so routers and security groups apply to it as to any other.
+Each single TCP port that a security group opens gets a listener. Connections are relayed to the floating IP in the
+rootless namespace, so routers and security groups apply as usual.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from kilonova.embedded.network.dataplane.listeners import Listeners, hang_up
 from kilonova.embedded.network.dataplane.model import LOOPBACK, Port, Topology
 from kilonova.rootless.client import Yard
 
-_STEP: Final = 20_000  # is added to a port that is privileged or taken
+_STEP: Final = 20_000  # offset added to a host port that is privileged or in use
 _MOST_LISTENERS: Final = 500
 _MOST_CONNECTIONS: Final = 128  # to one floating IP
 _CHUNK: Final = 128 * 1024
@@ -29,12 +30,12 @@ _KEEPALIVE_AFTER: Final = 60  # seconds
 
 
 def wanted(topology: Topology) -> list[Forward]:
-    """What should be offered. Projects take turns, since only the first are served.
+    """Return the desired port forwards in priority order; only a limited number get a listener.
 
-    High ports come first, so that 22 does not take the place of 20022.
+    Projects are interleaved for fairness. High ports come first, so that the fallback for port 22 does not take 20022.
     """
     by_project: dict[str, list[Forward]] = defaultdict(list)
-    for floating in (one for router in topology.routers for one in router.floating):
+    for floating in (floating_ip for router in topology.routers for floating_ip in router.floating):
         if (port := floating.port) and floating.address in LOOPBACK:
             numbers = sorted(_open_ports(port), reverse=True)
             by_project[port.project] += [Forward(str(floating.address), number, port.server) for number in numbers]
@@ -53,14 +54,17 @@ def _open_ports(port: Port) -> set[int]:
 
 
 class Loopback:
-    """The listening sockets on the host."""
+    """The forwarder that listens on the host's loopback and relays connections to floating IPs."""
 
     def __init__(self, yard: Yard) -> None:
         self._yard = yard
         self.listeners = Listeners[Forward]("floating-ips", self._relay, lambda to, _: to.address, _MOST_CONNECTIONS)
 
     def update(self, forwards: list[Forward]) -> None:
-        """Offer these and no others, and list them. Raises OSError if the list cannot be written."""
+        """Open and close listeners to match `forwards`, and write the port forwards file.
+
+        Raises OSError if the file cannot be written.
+        """
         sockets, served = self.listeners.sockets, forwards[:_MOST_LISTENERS]
         for forward in sockets.keys() - served:
             self.listeners.remove(forward)
@@ -68,7 +72,9 @@ class Loopback:
             if forward not in sockets and (listener := _listen(forward)):
                 self.listeners.add(forward, listener)
         ports = {forward: listener.getsockname()[1] for forward, listener in sockets.items()}
-        forward_list.write(self._yard.directory, [one._replace(host_port=ports.get(one)) for one in sorted(forwards)])
+        forward_list.write(
+            self._yard.directory, [entry._replace(host_port=ports.get(entry)) for entry in sorted(forwards)]
+        )
 
     def _relay(self, forward: Forward, client: socket.socket, _peer: str) -> None:
         with self._yard.connect((forward.address, forward.port)) as guest:
@@ -77,12 +83,12 @@ class Loopback:
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 end.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _KEEPALIVE_AFTER)
-            answers = threads.start("floating-ips-answers", partial(_copy, guest, client))
+            response_thread = threads.start("floating-ips-answers", partial(_copy, guest, client))
             _copy(client, guest)
             _await_end(client)
             with suppress(OSError):
-                guest.shutdown(socket.SHUT_RD)  # a guest that is cut off would never end its half
-            answers.join()
+                guest.shutdown(socket.SHUT_RD)  # an unreachable guest would never close its side
+            response_thread.join()
 
 
 def _listen(forward: Forward) -> socket.socket | None:
@@ -93,7 +99,7 @@ def _listen(forward: Forward) -> socket.socket | None:
 
 
 def _copy(source: socket.socket, target: socket.socket) -> None:
-    """Pass on one direction of a connection, and its end."""
+    """Copy one direction of a connection until EOF, then propagate the EOF."""
     try:
         while data := source.recv(_CHUNK):
             target.sendall(data)

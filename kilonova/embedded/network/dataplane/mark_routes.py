@@ -1,7 +1,7 @@
-"""Routes each packet to the MAC address that its mark stands for.
+"""Policy routing that delivers each packet to the MAC address identified by its firewall mark (fwmark).
 
-Newer kernels do not let a user's rules write into frames. So each mark has a routing table, whose only route leads to
-a made-up neighbour with that MAC address.
+Newer kernels do not let unprivileged nftables rules rewrite frames. So each mark has a routing table whose only route
+leads to a fake neighbour with that MAC address.
 """
 
 from __future__ import annotations
@@ -14,12 +14,15 @@ from kilonova.embedded.network.dataplane.links import Seen
 from kilonova.embedded.network.dataplane.names import SERVICE_DEVICE
 
 NEIGHBOURS: Final = {4: ip_network("240.0.0.0/4"), 6: ip_network("fe80::1:0:0/96")}
-"""The addresses of these neighbours, by IP version. They never appear in a packet."""
+"""The address ranges of the fake neighbours, by IP version. They never appear in a packet."""
 _FIRST: Final = 256  # lower numbers include the kernel's own tables
 
 
 def marks(macs: Iterable[str]) -> dict[str, int]:
-    """Return a mark for each MAC address. It stays when ports come and go, because packets may be on their way."""
+    """Return a unique firewall mark for each MAC address.
+
+    Marks are derived from the addresses, so they stay stable for packets in flight while ports come and go.
+    """
     owners: dict[int, str] = {}
     for mac in macs:
         mark = _FIRST + int(mac.replace(":", "")[-6:], 16)
@@ -28,16 +31,19 @@ def marks(macs: Iterable[str]) -> dict[str, int]:
     return {mac: mark for mark, mac in owners.items()}
 
 
-def commands(version: int, wanted: Mapping[str, int], rules: Iterable[Seen]) -> list[str]:
-    """Return the commands of `ip` for one IP version. rules: the routing rules that exist."""
-    held = {int(rule["fwmark"], 16) for rule in rules if "fwmark" in rule}
+def commands(version: int, desired: Mapping[str, int], rules: Iterable[Seen]) -> list[str]:
+    """Return the `ip` commands that set up the per-mark routing tables and rules for one IP version.
+
+    rules: the existing routing rules.
+    """
+    existing = {int(rule["fwmark"], 16) for rule in rules if "fwmark" in rule}
     device, hops = f"dev {SERVICE_DEVICE}", NEIGHBOURS[version]
-    found = [f"route replace default {device}"]  # for the namespace's own packets
-    for mark in held - set(wanted.values()):
-        found += [f"route del default table {mark}", f"neighbour del {hops[mark]} {device}", f"rule del fwmark {mark}"]
-    for mac, mark in wanted.items():
-        found.append(f"neighbour replace {hops[mark]} lladdr {mac} {device} nud permanent")
-        found.append(f"route replace default via {hops[mark]} {device} onlink table {mark}")
-        if mark not in held:
-            found.append(f"rule add priority 100 fwmark {mark} table {mark}")
-    return found
+    lines = [f"route replace default {device}"]  # for the namespace's own packets
+    for mark in existing - set(desired.values()):
+        lines += [f"route del default table {mark}", f"neighbour del {hops[mark]} {device}", f"rule del fwmark {mark}"]
+    for mac, mark in desired.items():
+        lines.append(f"neighbour replace {hops[mark]} lladdr {mac} {device} nud permanent")
+        lines.append(f"route replace default via {hops[mark]} {device} onlink table {mark}")
+        if mark not in existing:
+            lines.append(f"rule add priority 100 fwmark {mark} table {mark}")
+    return lines

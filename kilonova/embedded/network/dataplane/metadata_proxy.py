@@ -1,7 +1,7 @@
-"""Passes the requests of guests to 169.254.169.254 on to the metadata service, as Neutron's proxy does.
+"""A proxy that forwards guests' requests for 169.254.169.254 to the metadata service, like Neutron's.
 
-The guest is known by the network whose socket it has reached, and by its address, which the bridge has checked. Of its
-request only method, path and body are used. No header is.
+A guest is identified by the network whose socket it reached and by its source address, which the bridge has verified.
+Only the request's method, path and body are forwarded; all headers are ignored.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from kilonova.rootless.client import Yard
 
 _MOST_CONNECTIONS: Final = 8  # of one port
 _MOST_BYTES: Final = 16 * 1024  # of a request
-_SECONDS: Final = 15.0  # for sending a request, and for taking its answer
+_SECONDS: Final = 15.0  # timeout for reading a request, and for sending its response
 _BAD_REQUEST: Final = b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
 
 
 class _Listener(NamedTuple):
-    """A listening socket. cable: see `Result.cables`."""
+    """The key of a listening socket. `cable` is the veth's ifindex, which changes with a new namespace."""
 
     network: str
     cable: int
@@ -38,7 +38,7 @@ class _Listener(NamedTuple):
 
 
 class _Request:
-    """Collects what the parser finds."""
+    """An HTTP request, filled in by the callbacks of the httptools parser."""
 
     def __init__(self) -> None:
         self.method, self.url, self.body, self.complete = "", b"", b"", False
@@ -54,7 +54,10 @@ class _Request:
 
 
 class MetadataProxy:
-    """The proxy of all networks. app: the metadata service. sign: makes the signature of a server's id for it."""
+    """The metadata proxy for all networks.
+
+    app: the metadata service's WSGI application. sign: returns the signature of a server id for that service.
+    """
 
     def __init__(self, yard: Yard, app: Callable[..., Iterable[bytes]], sign: Callable[[str], str]) -> None:
         self._yard, self._app, self._sign = yard, app, sign
@@ -62,32 +65,37 @@ class MetadataProxy:
         self.listeners = Listeners("metadata-proxy", self._serve, self._port_at, _MOST_CONNECTIONS)
 
     def forget_former_owners(self, networks: Sequence[Network]) -> None:
-        """Call this before the bridges change, so that an address never names the port that had it before."""
-        now = _owners(networks)
-        self._ports = {key: port for key, port in self._ports.items() if key in now and now[key].id == port.id}
+        """Drop the address-to-port mappings that are no longer valid.
+
+        Call this before the bridges change, so that an address never resolves to its previous port.
+        """
+        current = _owners(networks)
+        self._ports = {key: port for key, port in self._ports.items() if key in current and current[key].id == port.id}
 
     def update(self, networks: Sequence[Network], result: Result) -> None:
-        """Listen in the namespaces of these networks and in no others. Failures are added to the result."""
+        """Open and close listeners to match the networks' namespaces, recording failures in `result`."""
         self._ports |= _owners(network for network in networks if network.id not in result.failures)
-        wanted = {
+        desired = {
             _Listener(network.id, result.cables[network.id], "::" if own.version == 6 else str(own.ip))
             for network in networks
             if network.id in result.cables
             for own in own_addresses(network)
         }
-        for at in self.listeners.sockets.keys() - wanted:
-            if at.network not in result.failures:
-                self.listeners.remove(at)
-        for at in wanted - self.listeners.sockets.keys():
-            with result.attempt(at.network):
-                self.listeners.add(at, self._yard.listen((at.address, 80), netns=names.namespace_of(at.network)))
+        for listener in self.listeners.sockets.keys() - desired:
+            if listener.network not in result.failures:
+                self.listeners.remove(listener)
+        for listener in desired - self.listeners.sockets.keys():
+            with result.attempt(listener.network):
+                self.listeners.add(
+                    listener, self._yard.listen((listener.address, 80), netns=names.namespace_of(listener.network))
+                )
 
-    def _port_at(self, at: _Listener, peer: str) -> str | None:
-        port = self._ports.get((at.network, peer))
+    def _port_at(self, listener: _Listener, peer: str) -> str | None:
+        port = self._ports.get((listener.network, peer))
         return port.id if port else None
 
-    def _serve(self, at: _Listener, connection: socket.socket, peer: str) -> None:
-        port = self._ports.get((at.network, peer))  # before the wait, in which the address may go to another port
+    def _serve(self, listener: _Listener, connection: socket.socket, peer: str) -> None:
+        port = self._ports.get((listener.network, peer))  # before the wait, in which the address may go to another port
         request = _read(connection)
         connection.settimeout(_SECONDS)
         connection.sendall(self._answer(request, port, peer) if request and port else _BAD_REQUEST)
@@ -131,13 +139,13 @@ def _owners(networks: Iterable[Network]) -> dict[tuple[str, str], Port]:
 
 def _read(connection: socket.socket) -> _Request | None:
     """Return the first request of a connection; None if it is malformed or too long. Raises TimeoutError."""
-    request, room, deadline = _Request(), _MOST_BYTES, clock.monotonic() + _SECONDS
+    request, remaining, deadline = _Request(), _MOST_BYTES, clock.monotonic() + _SECONDS
     parser = httptools.HttpRequestParser(request)
     while not request.complete:
         connection.settimeout(max(deadline - clock.monotonic(), 0.001))
-        if not (data := connection.recv(room)):
+        if not (data := connection.recv(remaining)):
             return None
-        room -= len(data)
+        remaining -= len(data)
         try:
             parser.feed_data(data)
         except (httptools.HttpParserError, httptools.HttpParserUpgrade):

@@ -1,4 +1,4 @@
-"""Names of links, namespaces, tables and daemons in the yard, and the addresses that are the same in each network."""
+"""Names of the data plane's links, namespaces and daemons, and the addresses common to all networks."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ SERVICE_IPV4: Final = IPv4Address("169.254.169.254")
 SERVICE_IPV6: Final = IPv6Address("fe80::a9fe:a9fe")
 """The addresses of a network's namespace, which serves DHCP and metadata."""
 SERVICE_DEVICE: Final = "guests"
-"""The device that has these addresses."""
+"""The device in a network's namespace that has the DHCP and metadata addresses."""
 EDGE_MAC: Final = "fa:16:a9:fe:00:01"
 """The MAC address of the outer namespace on an external network."""
 
@@ -20,44 +20,47 @@ DHCP_PREFIX: Final = "dhcp-"
 OUR_LINKS: Final = re.compile(r"(brq|ns-|ex-)[0-9a-f]{8}-[0-9a-f]{2}|r[0-9a-f]{14}")
 OUR_NAMESPACES: Final = re.compile(r"(network|router)-[0-9a-f-]{36}")
 TAP: Final = re.compile(r"t(?:ap|\d{3})(?P<port>[0-9a-f]{8}-[0-9a-f]{2})")
-"""The taps that the driver makes. The digits are the number of a host."""
+"""The names of the tap devices that the virt driver creates. The digits are the number of a host."""
 
 
 def short(uuid: str) -> str:
-    """As much of an id as the name of a link has room for."""
+    """Return the first 11 characters of a UUID, which fit into a link name."""
     return uuid[:11]
 
 
 def namespace_of(network_id: str) -> str:
-    """Return the network's namespace. Security groups do not apply to connections from there to a fixed IP."""
+    """Return the name of a network's namespace.
+
+    Security groups do not apply to connections from that namespace to a fixed IP.
+    """
     return f"network-{network_id}"
 
 
 def router_namespace(router_id: str) -> str:
-    """Return the namespace that is a router."""
+    """Return the name of a router's namespace."""
     return f"router-{router_id}"
 
 
 def service_link(network_id: str) -> str:
-    """Return the bridge port that leads to the network's namespace."""
+    """Return the name of the bridge port that leads to a network's namespace."""
     return f"ns-{short(network_id)}"
 
 
 def router_link(router_id: str, port_id: str) -> str:
-    """Return the bridge port that leads to a port of a router."""
+    """Return the name of the bridge port for a router's interface."""
     return f"r{router_id[:7]}{port_id[:7]}"
 
 
 def edge_link(network_id: str) -> str:
-    """Return the bridge port that leads from an external network to the outer namespace."""
+    """Return the name of the bridge port that connects an external network to the external gateway."""
     return f"ex-{short(network_id)}"
 
 
 def edge_device(network_id: str) -> str:
-    """Return the other end of `edge_link`, which has the gateway addresses of the network."""
+    """Return the name of the external gateway's veth end, which has the network's gateway addresses."""
     return EDGE_PREFIX + short(network_id)
 
 
 def dhcp_daemon(network_id: str) -> str:
-    """Return the name under which the yard keeps the network's DHCP server running."""
+    """Return the name under which the rootless namespace's supervisor runs a network's dnsmasq."""
     return DHCP_PREFIX + short(network_id)

@@ -1,8 +1,8 @@
-"""The namespace of a network, which applies the security groups and has the addresses of DHCP and metadata.
+"""The Linux namespace of a network, which enforces security groups and hosts DHCP and metadata.
 
-Connection tracking on a bridge needs a kernel module that a user cannot load, so packets are routed through this
-namespace. Guests do not know it: a frame arrives with the MAC address of its true destination, which becomes the
-packet's mark, and `mark_routes` sends it there.
+Connection tracking on a bridge needs a kernel module that an unprivileged user cannot load, so packets are routed
+through this namespace, transparently to guests. A frame arrives with the MAC address of its real destination, which
+becomes the packet's firewall mark, and policy routing delivers it there.
 """
 
 from __future__ import annotations
@@ -23,17 +23,21 @@ _SYSCTLS: Final = {
 
 
 def own_addresses(network: Network) -> tuple[Interface, ...]:
-    """Return the addresses of the namespace.
+    """Return the IP addresses of a network's namespace: the metadata addresses and one per IPv6 subnet.
 
-    dnsmasq needs one in each IPv6 subnet: it is the first, which no port has.
+    dnsmasq needs an address in each IPv6 subnet; it gets the first, which is never allocated to a port.
     """
     ipv6 = [ip_interface(subnet.prefix.with_prefixlen) for subnet in network.subnets if subnet.prefix.version == 6]
-    usable = [one for one in ipv6 if one.network.num_addresses > 2 and not (one.is_multicast or one.ip.is_unspecified)]
+    usable = [
+        address
+        for address in ipv6
+        if address.network.num_addresses > 2 and not (address.is_multicast or address.ip.is_unspecified)
+    ]
     return ip_interface(names.SERVICE_IPV4), *([ip_interface(f"{names.SERVICE_IPV6}/64")] if ipv6 else []), *usable
 
 
 def describe(network: Network) -> Namespace:
-    """Return the namespace of a network that has ports of servers."""
+    """Return the desired state of the namespace for a network that has server ports."""
     name, link = names.namespace_of(network.id), names.service_link(network.id)
     mtu, addresses, marks = max(network.mtu, IPV6_MIN_MTU), own_addresses(network), mark_routes.marks(network.macs)
     return Namespace(
@@ -51,7 +55,10 @@ def describe(network: Network) -> Namespace:
 
 
 def _arrival(network: Network, marks: dict[str, int]) -> nft.Chain:
-    """Router advertisements come from this namespace, so it passes packets that are sent to it on to the gateway."""
+    """Return the ingress chain that marks each packet by its destination MAC address.
+
+    Router advertisements come from this namespace, so IPv6 packets sent to its own MAC are passed on to the gateway.
+    """
     return nft.hook(
         "ingress",
         nft.lookup("meta mark set ether daddr map", marks),
@@ -66,7 +73,10 @@ def _arrival(network: Network, marks: dict[str, int]) -> nft.Chain:
 
 
 def _services(network: Network, marks: dict[str, int]) -> nft.Table:
-    """Metadata and `kilonova ssh` go to the port that owns an address, whoever answers ARP for it."""
+    """Return the table that filters the namespace's own traffic: DHCP, metadata and `kilonova ssh`.
+
+    Outgoing TCP goes to the port that owns the address, regardless of which guest replies to ARP.
+    """
     to_owners = (
         f"{nft.IP[address.version]} daddr {address} meta mark set {marks[port.mac]} accept"
         for port in network.ports
@@ -94,14 +104,20 @@ def _services(network: Network, marks: dict[str, int]) -> nft.Table:
 
 
 def _groups(network: Network, marks: dict[str, int]) -> nft.Table:
-    """Return a packet passes the groups of its sender, and then those of its receiver."""
+    """Return the table that applies the sender's security groups to a packet, and then the receiver's."""
     chains = group_rules.chains(network.ports, tracked=True)
     for mac, mark in marks.items():
         ports = [port for port in network.ports if port.secured and mac in port.macs]
-        limit = "" if any(leg.mac == mac for leg in network.legs) else _NEW_CONNECTIONS
+        limit = "" if any(interface.mac == mac for interface in network.legs) else _NEW_CONNECTIONS
         chains.append(nft.chain(f"from_{mark}", limit, *(group_rules.check(ports, ingress=False) if ports else ())))
         chains.append(nft.chain(f"to_{mark}", *(group_rules.check(ports, ingress=True) if ports else ())))
     senders = nft.lookup("ether saddr vmap", {mac: f"goto from_{mark}" for mac, mark in marks.items()})
     receivers = nft.lookup("meta mark vmap", {mark: f"goto to_{mark}" for mark in marks.values()})
-    astray = (f"rt {nft.IP[version]} nexthop != {hops} drop" for version, hops in mark_routes.NEIGHBOURS.items())
-    return (*chains, nft.hook("forward", *astray, senders, "drop"), nft.hook("forward", receivers, "drop", priority=1))
+    drop_misrouted = (
+        f"rt {nft.IP[version]} nexthop != {hops} drop" for version, hops in mark_routes.NEIGHBOURS.items()
+    )
+    return (
+        *chains,
+        nft.hook("forward", *drop_misrouted, senders, "drop"),
+        nft.hook("forward", receivers, "drop", priority=1),
+    )

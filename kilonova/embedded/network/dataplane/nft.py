@@ -1,4 +1,4 @@
-"""Writes the syntax of nftables."""
+"""Helpers that build nftables chains and format nftables rule syntax."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ IP: Final = {4: "ip", 6: "ip6"}
 
 
 class Chain(NamedTuple):
-    """A chain. hook: the declaration of a base chain; empty for one that other chains call."""
+    """An nftables chain. `hook` is the declaration of a base chain, or empty for a regular chain."""
 
     name: str
     rules: tuple[str, ...]
@@ -22,12 +22,12 @@ Table = tuple[Chain, ...]
 
 
 def chain(name: str, *rules: str) -> Chain:
-    """Return a chain that others call. Empty rules are left out."""
+    """Return a regular (non-base) nftables chain, skipping empty rules."""
     return Chain(name, tuple(filter(None, rules)))
 
 
 def hook(name: str, *rules: str, priority: int = 0, kind: str = "filter", device: str = "") -> Chain:
-    """Return a chain at the hook of this name. It accepts what its rules do not drop."""
+    """Return a base chain on the netfilter hook `name`, with the default policy accept."""
     place = f"{name} device {device}" if device else name
     return chain(f"{kind}_{name}_{abs(priority)}", *rules)._replace(
         hook=f"type {kind} hook {place} priority {priority};"
@@ -35,26 +35,26 @@ def hook(name: str, *rules: str, priority: int = 0, kind: str = "filter", device
 
 
 def one_of(values: Iterable[object]) -> str:
-    """Return a set, which must not be empty."""
+    """Format the values, of which there must be at least one, as an anonymous nftables set."""
     return "{ " + ", ".join(dict.fromkeys(map(str, values))) + " }"
 
 
 def ranges(prefixes: Iterable[Any]) -> str:
-    """Return a set of address ranges of one IP version. They may overlap."""
+    """Format IP prefixes of one version as an nftables set, merging overlapping prefixes."""
     return one_of(collapse_addresses(prefixes))
 
 
 def when(key: str, values: Iterable[object], then: str) -> str:
-    """Return a rule for packets whose key has one of the values; no rule if there are none."""
+    """Return a rule that applies `then` if `key` has one of the values, or "" if there are no values."""
     listed = list(values)
     return f"{key} {one_of(listed)} {then}" if listed else ""
 
 
 def lookup(statement: str, entries: Mapping[Any, object]) -> str:
-    """Return a rule that ends in a map; no rule if the map is empty."""
+    """Return `statement` followed by an nftables map of the entries, or "" if there are no entries."""
     return f"{statement} {one_of(f'{key} : {value}' for key, value in entries.items())}" if entries else ""
 
 
 def quoted(link: str) -> str:
-    """Return the name of a link."""
+    """Quote an interface name for use in an nftables rule."""
     return f'"{link}"'

@@ -1,4 +1,4 @@
-"""Makes the status of servers' ports follow their taps, and tells compute."""
+"""Updates of server ports' status from the state of their tap devices, with events for compute."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from kilonova.embedded.store import Row
 
 
 def report(api: NetworkContext, ports: Iterable[Row], wired: Collection[str]) -> None:
-    """Set the ports with these ids ACTIVE and the others DOWN.
+    """Set the server ports whose ids are in `wired` to ACTIVE and the others to DOWN, and notify compute.
 
-    A port that has changed since its row was read is left to the next pass.
+    A port that has changed since its row was read is left for the next pass.
     """
     for port in filter(serves_server, ports):
         status, name = ("ACTIVE", "network-vif-plugged") if port["id"] in wired else ("DOWN", "network-vif-unplugged")

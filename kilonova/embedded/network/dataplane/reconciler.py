@@ -1,4 +1,4 @@
-"""Compares a topology with what is in the yard, and mends the difference."""
+"""The reconciler that converges the rootless namespace's links, rules and daemons to a desired topology."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ _SET_SYSCTLS: Final = (
 
 @dataclass
 class Result:
-    """What a pass has achieved.
+    """The outcome of one reconciliation pass.
 
-    taps: the taps that work, by the id of their port. cables: for each network whose namespace works, a number that
-    changes when it is made anew. failures: the reasons, by the id of a network or router, or by what else has failed.
+    taps: the working tap devices by port id. cables: for each network with a working namespace, its veth's ifindex,
+    which changes when the namespace is recreated. failures: error messages by network id, router id or component name.
     """
 
     taps: dict[str, list[str]] = field(default_factory=dict)
@@ -45,7 +45,7 @@ class Result:
 
     @contextmanager
     def attempt(self, what: str) -> Iterator[None]:
-        """Note a failure of the block, and go on."""
+        """Catch an OSError from the `with` block and record it as a failure of `what`."""
         try:
             yield
         except OSError as error:
@@ -53,7 +53,10 @@ class Result:
 
 
 class Reconciler:
-    """Mends one yard. It remembers what it has built only to skip work, and finds all else by its name."""
+    """The data plane reconciler for one rootless namespace.
+
+    It caches the applied state only to skip work, and discovers existing objects by their names.
+    """
 
     def __init__(self, yard: Yard) -> None:
         self._yard = yard
@@ -62,9 +65,10 @@ class Reconciler:
         self._built: dict[str, Namespace] = {}
 
     def mend(self, topology: Topology, *, thorough: bool) -> Result:
-        """Return one pass. Raises OSError if the outer namespace cannot be read or protected.
+        """Run one reconciliation pass and return its result.
 
-        thorough: look also into the namespaces and tables whose description has not changed. The first pass must.
+        thorough: also inspect the namespaces and tables whose desired state is unchanged; required for the first pass.
+        Raises OSError if the outer namespace cannot be read or firewalled.
         """
         result = Result()
         if thorough:
@@ -78,7 +82,7 @@ class Reconciler:
         self._outer.write(guards)
         spaces = {network.id: network_namespace.describe(network) for network in topology.networks if network.ports}
         spaces |= {router.id: router_namespace.describe(router) for router in topology.routers}
-        servers = {names.dhcp_daemon(one.id): line for one in topology.networks if (line := dhcp.command(one))}
+        servers = {names.dhcp_daemon(net.id): line for net in topology.networks if (line := dhcp.command(net))}
         for daemon in self._yard.daemons():
             if daemon.startswith(names.DHCP_PREFIX) and daemon not in servers:
                 self._yard.end(daemon)
@@ -93,28 +97,28 @@ class Reconciler:
         return result
 
     def _outer_links(self, networks: Sequence[Network], spaces: list[Namespace], result: Result) -> dict[str, Seen]:
-        """Make and remove namespaces, bridges and veth pairs. Returns the links of the outer namespace."""
+        """Create and delete namespaces, bridges and veth pairs, and return the outer namespace's links."""
         seen, listed = self._look(None, "netns list")
-        existing = {one["name"] for one in listed if names.OUR_NAMESPACES.fullmatch(one["name"])}
+        existing = {entry["name"] for entry in listed if names.OUR_NAMESPACES.fullmatch(entry["name"])}
         working = (existing - self._half_made(existing - self._built.keys())) & {space.name for space in spaces}
         new = [space for space in spaces if space.name not in working]
-        wanted = [Link(network.bridge, links.BRIDGE) for network in networks]
-        wanted += [link for network in networks for link in external_gateway.links_of(network)]
-        wanted += [cable for space in spaces for cable in space.cables]
-        kept = {link.name for link in wanted} - {cable.name for space in new for cable in space.cables}
-        stale = [name for name in seen if names.OUR_LINKS.fullmatch(name) and name not in kept]
-        left = {name: link for name, link in seen.items() if name not in stale}
-        whole = {space.name for space in spaces if all(cable.name in left for cable in space.cables)} & working
-        self._built = {name: space for name, space in self._built.items() if name in whole}
+        desired = [Link(network.bridge, links.BRIDGE) for network in networks]
+        desired += [link for network in networks for link in external_gateway.links_of(network)]
+        desired += [cable for space in spaces for cable in space.cables]
+        retained = {link.name for link in desired} - {cable.name for space in new for cable in space.cables}
+        stale = [name for name in seen if names.OUR_LINKS.fullmatch(name) and name not in retained]
+        remaining = {name: link for name, link in seen.items() if name not in stale}
+        intact = {space.name for space in spaces if all(cable.name in remaining for cable in space.cables)} & working
+        self._built = {name: space for name, space in self._built.items() if name in intact}
         self._rulesets = {name: rules for name, rules in self._rulesets.items() if name in working}
         commands = [f"link del {name}" for name in stale] + [f"netns del {name}" for name in existing - working]
-        commands += [f"netns add {space.name}" for space in new] + links.link_commands(wanted, left)
+        commands += [f"netns add {space.name}" for space in new] + links.link_commands(desired, remaining)
         with result.attempt("the outer namespace"):
             self._ip(None, commands)
         return self._look(None, "netns list")[0] if commands else seen
 
     def _half_made(self, namespaces: set[str]) -> set[str]:
-        """Return those that are only the empty file which an interrupted `ip netns add` leaves."""
+        """Return the namespaces that are only an empty file, left by an interrupted `ip netns add`."""
         files = [f"/run/netns/{name}" for name in namespaces]
         kinds = self._yard.run(["stat", "--file-system", "--format=%T", *files]).splitlines() if files else []
         return {name for name, kind in zip(namespaces, kinds, strict=True) if kind == "tmpfs"}
@@ -122,7 +126,7 @@ class Reconciler:
     def _network(
         self, network: Network, space: Namespace | None, server: list[str] | None, seen: dict[str, Seen], result: Result
     ) -> None:
-        """The bridge lets a new tap pass last, when its groups and its DHCP server are ready."""
+        """Reconcile one network. New taps are admitted last, once security groups and DHCP are ready."""
         taps = _taps(network, seen)
         if space is not None:
             self._namespace(space)
@@ -131,7 +135,7 @@ class Reconciler:
             result.cables[network.id] = seen[space.cables[0].name]["ifindex"]
         self._outer.write({f"bridge {network.bridge}": bridge_rules.table(network, taps)})
         plugged = [Link(tap, master=network.bridge) for own in taps.values() for tap in own]
-        self._ip(None, links.link_commands(plugged, seen))  # a bridge that was made anew has lost its taps
+        self._ip(None, links.link_commands(plugged, seen))  # a recreated bridge has lost its taps
         result.taps |= taps
 
     def _namespace(self, space: Namespace) -> None:
@@ -150,18 +154,18 @@ class Reconciler:
             deletions, additions = links.route_commands(space.routes, routes)
             self._ip(space.name, [*deletions, *links.link_commands(space.links, seen), *additions])
             for version, marks in space.marks.items():
-                held = json.loads(self._yard.run(["ip", f"-{version}", "-json", "rule"], netns=space.name))
-                self._ip(space.name, mark_routes.commands(version, marks, held), f"-{version}")
+                existing_rules = json.loads(self._yard.run(["ip", f"-{version}", "-json", "rule"], netns=space.name))
+                self._ip(space.name, mark_routes.commands(version, marks, existing_rules), f"-{version}")
         self._built[space.name] = space
 
     def _look(self, netns: str | None, listing: str) -> tuple[dict[str, Seen], list[Seen]]:
-        """Return the links of a namespace by name, and the result of another command of `ip`."""
-        answer = self._yard.run(["ip", "-json", "-batch", "-"], netns=netns, input=f"address show\n{listing}\n")
-        seen, _, listed = answer.strip().partition("\n")
+        """Return a namespace's links by name, and the parsed output of the `ip` command `listing`."""
+        output = self._yard.run(["ip", "-json", "-batch", "-"], netns=netns, input=f"address show\n{listing}\n")
+        seen, _, listed = output.strip().partition("\n")
         return {link["ifname"]: link for link in json.loads(seen)}, json.loads(listed or "[]")
 
     def _ip(self, netns: str | None, commands: Sequence[str], *options: str) -> None:
-        """Run all commands, also after one has failed."""
+        """Run a batch of `ip` commands in a namespace, continuing after failures."""
         if commands:
             LOG.debug("In %s: ip %s", netns or "the outer namespace", "; ".join(commands))
             self._yard.run(["ip", *options, "-force", "-batch", "-"], netns=netns, input="\n".join(commands) + "\n")
@@ -172,10 +176,10 @@ class Reconciler:
 
 
 def _taps(network: Network, seen: Mapping[str, Seen]) -> dict[str, list[str]]:
-    """Return the taps of the network's ports that are up."""
+    """Return the existing tap devices of the network's enabled ports, by port id."""
     ports = {names.short(port.id): port.id for port in network.ports if port.up}
-    found: dict[str, list[str]] = {}
+    taps: dict[str, list[str]] = {}
     for name in seen:
         if (tap := names.TAP.fullmatch(name)) and tap["port"] in ports:
-            found.setdefault(ports[tap["port"]], []).append(name)
-    return found
+            taps.setdefault(ports[tap["port"]], []).append(name)
+    return taps

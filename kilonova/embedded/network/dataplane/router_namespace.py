@@ -14,26 +14,32 @@ _SYSCTLS: Final = {
     **links.ROUTING,
     "ipv4/conf/all/route_localnet": 1,  # floating IPs may be in 127.0.0.0/8
     "ipv4/conf/all/arp_notify": 1,
-    "ipv4/conf/all/arp_ignore": 1,  # a port answers for its own addresses only
+    "ipv4/conf/all/arp_ignore": 1,  # a port replies for its own addresses only
     "ipv4/conf/all/arp_announce": 2,
 }
 
 
 def describe(router: Router) -> Namespace:
-    """Return the namespace of a router. Its `lo` stays down, or else it would take all of 127.0.0.0/8."""
+    """Return the desired state of a router's namespace.
+
+    Its `lo` stays down, because it would otherwise claim all of 127.0.0.0/8.
+    """
     name = names.router_namespace(router.id)
-    floating = tuple(ip_interface(one.address) for one in router.floating)
+    floating = tuple(ip_interface(floating_ip.address) for floating_ip in router.floating)
     return Namespace(
         name,
-        cables=tuple(Link(leg.link, links.veth(leg.link, name), leg.mtu, leg.bridge) for leg in router.legs),
+        cables=tuple(
+            Link(interface.link, links.veth(interface.link, name), interface.mtu, interface.bridge)
+            for interface in router.legs
+        ),
         links=tuple(
             Link(
-                leg.link,
-                mtu=leg.mtu,
-                mac=leg.mac,
-                addresses=leg.addresses + (floating if leg == router.gateway else ()),
+                interface.link,
+                mtu=interface.mtu,
+                mac=interface.mac,
+                addresses=interface.addresses + (floating if interface == router.gateway else ()),
             )
-            for leg in router.legs
+            for interface in router.legs
         ),
         sysctls=_SYSCTLS,
         tables={"ip router": _translation(router, router.gateway)} if router.gateway else {},
@@ -44,16 +50,20 @@ def describe(router: Router) -> Namespace:
 def _translation(router: Router, gateway: Leg) -> nft.Table:
     outside = nft.quoted(gateway.link)
     own = next((address.ip for address in gateway.addresses if address.version == 4), None)
-    associated = [f"{one.address} . {one.fixed}" for one in router.floating]
+    associated = [f"{floating_ip.address} . {floating_ip.fixed}" for floating_ip in router.floating]
     return (
         nft.chain(
             "public_source",
-            nft.lookup("snat to ip saddr map", {one.fixed: one.address for one in router.floating}),
+            nft.lookup(
+                "snat to ip saddr map", {floating_ip.fixed: floating_ip.address for floating_ip in router.floating}
+            ),
             f"snat to {own}" if own and router.snat else "",
         ),
         nft.hook(
             "prerouting",
-            nft.lookup("dnat to ip daddr map", {one.address: one.fixed for one in router.floating}),
+            nft.lookup(
+                "dnat to ip daddr map", {floating_ip.address: floating_ip.fixed for floating_ip in router.floating}
+            ),
             kind="nat",
             priority=-100,
         ),

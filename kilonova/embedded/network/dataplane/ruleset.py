@@ -1,8 +1,8 @@
-"""Keeps the tables of nftables in one namespace, and replaces each of them atomically.
+"""Atomic replacement of the nftables tables in one network namespace.
 
-Without root, a transaction must fit into a socket buffer of about 200 kB, which a dozen ports fill. So a table has two
-names. Its new version is built under the other name, in as many transactions as it needs. It has no effect until the
-last of them adds its hooks and deletes the old version.
+Without root, a transaction must fit into a socket buffer of about 200 kB, which a dozen ports fill. So each table
+alternates between two names. The new version is built under the unused name, in as many transactions as needed, and has
+no effect until the last one adds its hooks and deletes the old version.
 """
 
 from __future__ import annotations
@@ -20,28 +20,31 @@ _TRANSACTION: Final = 20_000  # characters; the kernel gets up to eight times as
 
 
 class Ruleset:
-    """Tables are named with their family, such as `inet groups`. All methods raise YardError."""
+    """The nftables tables of one namespace, named with their family, such as `inet groups`.
+
+    All methods raise an OSError if `nft` fails.
+    """
 
     def __init__(self, yard: Yard, netns: str | None) -> None:
         self._yard, self._netns = yard, netns
         self._written: dict[str, Table] = {}
-        self._listed: dict[str, str] = {}  # nft lists a table in other words than it was written in
+        self._listed: dict[str, str] = {}  # nft's listing differs from the text that was written
 
     def look(self) -> None:
-        """Read the tables, and forget what was written to those that have changed."""
-        now = dict(_TABLE.findall(self._yard.run(["nft", "--stateless", "list", "ruleset"], netns=self._netns)))
-        for name, _ in now.items() ^ self._listed.items():
+        """Reload the tables from the kernel, and invalidate the cached definition of each that has changed."""
+        current = dict(_TABLE.findall(self._yard.run(["nft", "--stateless", "list", "ruleset"], netns=self._netns)))
+        for name, _ in current.items() ^ self._listed.items():
             self._written.pop(name.removesuffix(_OTHER), None)
-        self._listed = now
+        self._listed = current
 
     def write(self, tables: Mapping[str, Table]) -> None:
-        """Replace those of the tables that differ."""
+        """Replace each of the given tables that differs from the version last written."""
         changed = {name: table for name, table in tables.items() if self._written.get(name) != table}
         self._run(step for name, table in changed.items() for step in self._replacement(name, table))
         self._written |= changed
 
     def keep_only(self, kept: Collection[str], family: str = "") -> None:
-        """Delete all other tables, or those of one family."""
+        """Delete all tables that are not named in `kept`, optionally within one family only."""
         ours = [name for name in self._listed if name.startswith(family)]
         self._run(_deletion(name) for name in ours if name.removesuffix(_OTHER) not in kept)
 
@@ -72,4 +75,4 @@ def _additions(table: str, chains: list[Chain]) -> Iterator[str]:
 
 
 def _deletion(table: str) -> str:
-    return f"add table {table}\ndelete table {table}\n"  # which succeeds also if it is gone
+    return f"add table {table}\ndelete table {table}\n"  # succeeds even if the table does not exist

@@ -1,4 +1,7 @@
-"""Runs the reconciler at the start, after each change of the tables or of the yard's links, and at intervals."""
+"""The data plane service, which runs the reconciler at startup, on changes and periodically.
+
+A write to the network database or a link change in the rootless namespace triggers a pass.
+"""
 
 from __future__ import annotations
 
@@ -22,13 +25,14 @@ LOG = logging.getLogger(__name__)
 
 _THOROUGH_EACH: Final = 30.0  # seconds
 _FIRST_RETRY: Final = 0.25
-_WATCH_EACH: Final = 1.0  # seconds between looks at the host's addresses, and whether the yard is still the same
+_WATCH_EACH: Final = 1.0  # seconds between checks for changed host addresses or a new rootless namespace
 
 
 class Wires:
-    """Keeps the yard's networks as the tables say. They go on working after `stop`, but for metadata and loopback.
+    """The service that keeps the rootless namespace's networks in sync with the network database.
 
-    tap_prefixes: how the names of taps begin, by host. A port is ACTIVE when it has a tap on the host of its binding.
+    After `stop` the networks keep working, except for metadata and loopback forwarding. tap_prefixes: the tap name
+    prefix of each host. A port is ACTIVE when it has a tap on the host that it is bound to.
     """
 
     def __init__(
@@ -42,7 +46,7 @@ class Wires:
         self._one_pass = threading.Lock()
 
     def start(self) -> None:
-        """Build the networks, and keep them from now on."""
+        """Build the networks, and start the threads that keep them in sync."""
         self._metadata.listeners.start()
         self._loopback.listeners.start()
         self.mend()
@@ -50,7 +54,7 @@ class Wires:
         self._threads = [threads.start("wires", self._run), threads.start("wires-watch", self._watch)]
 
     def stop(self) -> None:
-        """End the threads, and close all sockets."""
+        """Stop the data plane's threads and close all of its sockets."""
         self._stopping = True
         self._stopper.close()
         self._api.changed.set()
@@ -63,14 +67,14 @@ class Wires:
         self._metadata.listeners.stop()
 
     def mend(self, *, thorough: bool = False) -> dict[str, str]:
-        """Make one pass. Returns its failures, of which the new ones are logged."""
+        """Run one reconciliation pass, log new failures, and return all failures by component."""
         with self._one_pass:
             try:
                 failures = self._pass(thorough or clock.monotonic() >= self._next_thorough).failures
             except OSError as error:
                 failures, self._next_thorough = {"the yard": str(error)}, 0.0
-            for what, why in failures.items() - self._failures.items():
-                LOG.warning("The wiring of %s has failed and is tried again: %s", what, why)
+            for component, reason in failures.items() - self._failures.items():
+                LOG.warning("Failed to set up networking for %s; will retry: %s", component, reason)
             self._failures = failures
             return failures
 
@@ -108,22 +112,22 @@ class Wires:
             retry = min(2 * retry, _THOROUGH_EACH) if failed else _FIRST_RETRY
 
     def _watch(self) -> None:
-        """Ask for a pass when a link comes or goes, when the host's addresses change, and when the yard is new."""
+        """Trigger a pass when links or the host's addresses change, or the rootless namespace is recreated."""
         while not self._stopping:
             with selectors.DefaultSelector() as selector:
                 selector.register(self._stopped, selectors.EVENT_READ)
                 try:
                     self._follow_links(selector)
                 except OSError as error:  # also when the kernel had more events than the socket holds
-                    LOG.debug("The yard's links cannot be watched: %s", error)
+                    LOG.debug("Cannot watch the links of the rootless namespace: %s", error)
                     selector.select(_WATCH_EACH)
 
     def _follow_links(self, selector: selectors.BaseSelector) -> None:
-        surroundings = self._yard.identity(), external_gateway.host_addresses()
+        environment = self._yard.identity(), external_gateway.host_addresses()
         with self._yard.link_events() as events:
             selector.register(events, selectors.EVENT_READ)
             self._api.changed.set()
-            while not self._stopping and surroundings == (self._yard.identity(), external_gateway.host_addresses()):
+            while not self._stopping and environment == (self._yard.identity(), external_gateway.host_addresses()):
                 if selector.select(_WATCH_EACH):
                     with suppress(BlockingIOError):
                         while events.recv(1, socket.MSG_DONTWAIT):
