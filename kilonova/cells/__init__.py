@@ -1,0 +1,1 @@
+"""Cells: the cell registry, access to the cell databases, and routing of messages to cells."""

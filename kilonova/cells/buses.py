@@ -17,10 +17,11 @@ from kilonova.core.context import Context
 
 
 class CellBuses:
-    """A Bus that sends each message on the bus of its destination, and serves only on the process's own one (`own`).
+    """A Bus that sends each message on its destination's bus, and serves only on the process's own bus.
 
-    open_bus: opens the bus of a transport URL; if it raises, the next message tries again. address_of: transport URL of
-    a cell's uuid, or of the region for `api`; None means `own`. cell_of_agent: uuid of an agent's cell.
+    open_bus: opens the bus for a transport URL; if it raises, the next message retries. address_of: returns the
+    transport URL for a cell's UUID, or the region's for `api`; None means the process's own bus. cell_of_agent: returns
+    the UUID of an agent's cell.
     """
 
     def __init__(
@@ -37,24 +38,24 @@ class CellBuses:
         self._opened: dict[str, Bus] = {}
 
     def connect(self) -> None:
-        """Connect the process's own bus. The others are opened by the first message to them."""
+        """Connect the process's own bus. Other buses are opened on first use."""
         self._own.connect()
 
     def call(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> Rep:
-        """Call the handler of the row on the destination's bus."""
+        """Make an RPC call on the destination's bus and return the response."""
         return self._route(row, request, to).call(row, request, to=to, ctx=ctx)
 
     def cast(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> None:
         """Send a cast on the destination's bus. Events for several cells are split by cell."""
         if isinstance(request, Events):
             for cell in dict.fromkeys(event.database for event in request.events):
-                own = Events(tuple(event for event in request.events if event.database == cell))
-                self.of(cell).cast(calls.deliver_events, own, to=to, ctx=ctx)
+                cell_events = Events(tuple(event for event in request.events if event.database == cell))
+                self.of(cell).cast(calls.deliver_events, cell_events, to=to, ctx=ctx)
             return
         self._route(row, request, to).cast(row, request, to=to, ctx=ctx)
 
     def serve(self, topic: str, handlers: Mapping[str, Handler], *, address: str = "") -> Callable[[], None]:
-        """Serve on the process's own bus."""
+        """Serve a topic's RPC handlers on the process's own bus."""
         return self._own.serve(topic, handlers, address=address)
 
     def close(self) -> None:
@@ -63,13 +64,13 @@ class CellBuses:
             bus.close()
 
     def of(self, database: str) -> Bus:
-        """Return the bus of the conductors that work on a database: `api`, or a cell's uuid."""
+        """Return the bus of the conductors responsible for a database: `api`, or a cell's UUID."""
         address = self._address_of(database)
         if address is None:
             return self._own
         with self._lock:
             opening = self._opening.setdefault(address, threading.Lock())
-        with opening:  # a lock per URL, so that a broker that does not answer delays only its own cells
+        with opening:  # a lock per URL, so that an unreachable broker delays only its own cells
             if address not in self._opened:
                 self._opened[address] = self._open(address)
             return self._opened[address]

@@ -1,4 +1,4 @@
-"""The databases of a deployment: the API database and one per cell, opened by the addresses in the cell registry."""
+"""The databases of a deployment: the API database and one per cell, opened from the cell registry's URLs."""
 
 from __future__ import annotations
 
@@ -54,29 +54,29 @@ class Cells:
         self.refresh()
 
     def refresh(self) -> None:
-        """Read the registry again. Databases stay open, unless their cell has another address now."""
+        """Reload the cell registry. Open databases are reused unless their cell's URL has changed."""
         with self._lock:
-            known = dict(self._cells)
+            cells = dict(self._cells)
             for row in cell_mappings.every(self.api):
-                old, address = known.get(row.uuid), row.database_connection
-                moved = self._addresses.get(row.uuid) != address
-                database = old.database if old and not moved else self._open(address)
-                known[row.uuid], self._addresses[row.uuid] = (
+                old, address = cells.get(row.uuid), row.database_connection
+                url_changed = self._addresses.get(row.uuid) != address
+                database = old.database if old and not url_changed else self._open(address)
+                cells[row.uuid], self._addresses[row.uuid] = (
                     Cell(row.uuid, row.name, bool(row.disabled), database),
                     address,
                 )
-            self._cells = known
+            self._cells = cells
 
     def __iter__(self) -> Iterator[Cell]:
-        """Every cell but cell0."""
+        """Iterate over all cells except cell0."""
         return (cell for uuid, cell in self._cells.items() if uuid != CELL0)
 
     def every(self) -> tuple[Cell, ...]:
-        """Every cell, cell0 first."""
+        """Return all cells, cell0 first."""
         return tuple(sorted(self._cells.values(), key=lambda cell: cell.uuid != CELL0))
 
     def cell(self, uuid: str) -> Cell:
-        """Return the cell with this uuid. Reads the registry again if it is unknown, then raises CellUnknown."""
+        """Return the cell with this UUID, reloading the registry if it is unknown. Raises CellUnknown."""
         if uuid not in self._cells:
             self.refresh()
         if uuid not in self._cells:
@@ -88,7 +88,7 @@ class Cells:
         return self.api if name == API else self.cell(name).database
 
     def names(self) -> tuple[str, ...]:
-        """Return the names for `database`: `api` and the uuids of all cells."""
+        """Return the names of all databases: `api` and the UUIDs of the cells."""
         return (API, *self._cells)
 
     def close(self) -> None:

@@ -1,4 +1,7 @@
-"""The derived tables of the API database and of cell databases; see `sql.derived`."""
+"""The derived (denormalized) tables of the API and cell databases, with their checks and repairs.
+
+`sql.derived` defines the DerivedTable type.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +43,7 @@ def _projects_with_wrong_usage(connection: Connection) -> list[str]:
 def _by_key(
     name: str, database: Database, find: Callable[[Connection], list[str]], correct: Callable[[Connection, str], object]
 ) -> DerivedTable:
-    """Return a table that is corrected with one short transaction for each wrong key."""
+    """Build a DerivedTable that is repaired in one short transaction per incorrect key."""
 
     def find_keys() -> list[str]:
         with database.read() as connection:

@@ -1,6 +1,7 @@
-"""Periodic discovery of new hosts, which are mapped to their cells (`[scheduler]discover_hosts_in_cells_interval`).
+"""Periodic discovery of new hosts and their mapping to cells.
 
-All schedulers run it, but only the first by name of those that are up does the work.
+`[scheduler] discover_hosts_in_cells_interval` sets the period. All schedulers run it, but only the leader does the
+work: the first by host name among the schedulers that are up.
 """
 
 from __future__ import annotations
@@ -40,28 +41,28 @@ class Discovery:
         self._thread: threading.Thread | None = None
 
     def start(self) -> None:
-        """Start the thread."""
+        """Start the host discovery thread."""
         self._stopping.clear()
         self._thread = threads.start("discovery", self._loop)
 
     def stop(self) -> None:
-        """Stop the thread."""
+        """Stop the host discovery thread."""
         self._stopping.set()
         if self._thread is not None:
             self._thread.join(timeout=10)
 
     def run_once(self) -> None:
-        """Map the hosts that have reported and are in no cell yet, unless this is another scheduler's work."""
+        """Map the hosts that have reported but have no cell mapping, if this scheduler is the leader."""
         if not self._is_first():
             return
         self._cells.refresh()
-        found: list[registry.DiscoveredCell] = []
+        discovered: list[registry.DiscoveredCell] = []
         for cell in self._cells:
             with _skip_unreadable(cell):
-                found += registry.discover(self._cells.api, self._open, cell.uuid)
-        if mapped := [f"{row.name or row.uuid}:{host}" for row in found for host in row.mapped]:
+                discovered += registry.discover(self._cells.api, self._open, cell.uuid)
+        if mapped := [f"{row.name or row.uuid}:{host}" for row in discovered for host in row.mapped]:
             LOG.info("Discovered %d new hosts: %s", len(mapped), ", ".join(mapped))
-        for row in found:
+        for row in discovered:
             for host, other in sorted(row.elsewhere.items()):
                 text = "Host %s reports in cell %s and is mapped to cell %s: it stays there"
                 LOG.log(logging.DEBUG if self._warned else logging.WARNING, text, host, row.uuid, other)
@@ -80,13 +81,13 @@ class Discovery:
             try:
                 self.run_once()
             except Exception:
-                LOG.exception("New hosts could not be looked for")
+                LOG.exception("Host discovery failed")
 
 
 @contextmanager
 def _skip_unreadable(cell: Cell) -> Iterator[None]:
-    """Log an exception of the block as a warning about the cell, so that the other cells are still read."""
+    """Log and suppress an exception from reading a cell, so that the other cells are still read."""
     try:
         yield
     except Exception as error:
-        LOG.warning("New hosts of cell %s could not be looked for: %s", cell.name or cell.uuid, error)
+        LOG.warning("Host discovery failed in cell %s: %s", cell.name or cell.uuid, error)

@@ -1,8 +1,8 @@
-"""Records the hosts of server group members, and enforces the groups' policies.
+"""The recorded hosts of server group members, used to enforce group policies across cells.
 
 The table is in the API database, which the schedulers and conductors of all cells share. Before a member is placed on a
-host, `take` checks the policy and records the host in one transaction, under a lock of the group. `release` deletes the
-record. A member that moves has two hosts.
+host, `reserve` checks the policy and records the host in one transaction, under the group's lock. `release` deletes the
+record. A member that is moving has two hosts.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class MembersUnknown(Unavailable):
 
 
 def held(databases: Databases, group: str) -> set[Held]:
-    """Pairs of member and host of a group; empty for a deleted group. MembersUnknown."""
+    """Return a group's (member, host) pairs; empty for a deleted group. Raises GroupMembersUnavailable."""
     with databases.api.read() as connection:
         row = queries.group(connection, group)
         if row is None or row.recorded:
@@ -35,23 +35,23 @@ def held(databases: Databases, group: str) -> set[Held]:
     return _in_cells(databases, group, row)
 
 
-def take(databases: Databases, group: str, wanted: Mapping[str, str]) -> None:
-    """Record hosts for members of a group (server to host), in addition to those that they have: all or none.
+def take(databases: Databases, group: str, hosts_by_server: Mapping[str, str]) -> None:
+    """Record additional hosts for members of a group, all or none. hosts_by_server: the hosts to record.
 
-    HostRefused when the policy forbids one. Does nothing for a host that is recorded already, or for a deleted group.
-    MembersUnknown.
+    Does nothing for a host that is already recorded, or for a deleted group. Raises HostRefused if the policy forbids a
+    host, and GroupMembersUnavailable.
     """
-    known = held(databases, group)
+    current = held(databases, group)
     with databases.api.write() as connection:
         row = queries.group(connection, group, lock=True)
         if row is None:
             return
         recorded = queries.held(connection, row.id)
         if not row.recorded:
-            queries.add(connection, row.id, known - recorded)
+            queries.add(connection, row.id, current - recorded)
             queries.mark_recorded(connection, row.id)
-            recorded |= known
-        new = set(wanted.items()) - recorded
+            recorded |= current
+        new = set(hosts_by_server.items()) - recorded
         for server, host in sorted(new):
             others = [used for member, used in recorded if member != server]
             if reason := objection(row.policy, row.most, others, host):
@@ -61,14 +61,14 @@ def take(databases: Databases, group: str, wanted: Mapping[str, str]) -> None:
 
 
 def release(api: Database, members: Collection[str]) -> None:
-    """Delete the records of these servers. Servers that are in no group are ignored."""
+    """Delete the host records of these servers. Servers that are in no group are ignored."""
     if members:
         with api.write() as connection:
             queries.release(connection, members)
 
 
 def correct(api: Database, group: str, server: str, hosts: Collection[str]) -> None:
-    """Replace the recorded hosts of a member by those on which it really is, without checking the policy."""
+    """Replace a member's recorded hosts with its actual hosts, without checking the policy."""
     with api.write() as connection:
         row = queries.group(connection, group, lock=True)
         queries.release(connection, [server])
@@ -77,7 +77,7 @@ def correct(api: Database, group: str, server: str, hosts: Collection[str]) -> N
 
 
 class Difference(NamedTuple):
-    """A member whose records are wrong. recorded: the hosts in them. actual: the hosts on which it is."""
+    """A group member whose recorded hosts differ from its actual hosts."""
 
     group: str
     server: str
@@ -86,20 +86,20 @@ class Difference(NamedTuple):
 
 
 def differences(cells: Cells) -> list[Difference]:
-    """Return the members of all groups whose records are wrong."""
-    found: list[Difference] = []
+    """Return the members of all server groups whose recorded hosts differ from their actual hosts."""
+    mismatches: list[Difference] = []
     after = 0
     while True:
         with cells.api.read() as connection:
             batch = queries.next_members(connection, after)
         if not batch:
-            return found
+            return mismatches
         after = batch[-1][0]
-        found += compare(cells, {server: group for _, server, group in batch})
+        mismatches += compare(cells, {server: group for _, server, group in batch})
 
 
 def compare(cells: Cells, members: Mapping[str, str]) -> list[Difference]:
-    """Compare the records of members (server to group) with the cells.
+    """Compare members' recorded hosts with the cell databases. members: maps each server to its group.
 
     Servers that are being created or moved, or that have a workflow, are left out.
     """
@@ -110,19 +110,19 @@ def compare(cells: Cells, members: Mapping[str, str]) -> list[Difference]:
     actual: set[Held] = set()
     for cell in cells.every():
         with cell.database.read() as connection:
-            known = leftovers.standing(connection, uuids)
+            states = leftovers.standing(connection, uuids)
             busy |= leftovers.moving(connection, uuids)
-        busy |= {server for server, row in known.items() if row.attended}
-        actual |= {(server, row.host) for server, row in known.items() if row.host is not None and not row.deleted}
+        busy |= {server for server, row in states.items() if row.attended}
+        actual |= {(server, row.host) for server, row in states.items() if row.host is not None and not row.deleted}
     return [
         Difference(members[server], server, _hosts_of(server, recorded), _hosts_of(server, actual))
         for server in sorted({server for server, _ in recorded ^ actual} - busy)
     ]
 
 
-def apply(api: Database, found: Iterable[Difference]) -> None:
-    """Correct records, without checking the policy. Those that have changed since the comparison are kept."""
-    for group, server, recorded, actual in found:
+def apply(api: Database, mismatches: Iterable[Difference]) -> None:
+    """Correct the recorded hosts, without checking the policy. Records changed since the comparison are skipped."""
+    for group, server, recorded, actual in mismatches:
         with api.write() as connection:
             row = queries.group(connection, group, lock=True)
             if row is not None and _hosts_of(server, queries.held_by(connection, [server])) == recorded:
@@ -135,10 +135,10 @@ def _hosts_of(server: str, pairs: Iterable[Held]) -> frozenset[str]:
 
 
 def _in_cells(databases: Databases, group: str, row: GroupRow) -> set[Held]:
-    """Pairs of member and host, read from the cells. For groups that are older than the table of hosts."""
+    """Read a group's (member, host) pairs from the cells, for groups created before hosts were recorded."""
     with databases.api.read() as connection:
         members = queries.members(connection, row.id)
-    found: set[Held] = set()
+    pairs: set[Held] = set()
     for cell in cell_mappings.every(databases.api):
         if cell.uuid == CELL0:
             continue
@@ -148,5 +148,5 @@ def _in_cells(databases: Databases, group: str, row: GroupRow) -> set[Held]:
             if not unreachable(error):
                 raise
             raise MembersUnknown(cell=cell.name or cell.uuid, group=group) from error
-        found |= {(server, host) for server, host in hosts.items() if host is not None}
-    return found
+        pairs |= {(server, host) for server, host in hosts.items() if host is not None}
+    return pairs

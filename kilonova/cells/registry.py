@@ -1,6 +1,6 @@
-"""The operator's changes to the cell registry: cells, and the mapping of hosts to cells.
+"""Operator commands on the cell registry: managing cells and the mapping of hosts to cells.
 
-It uses the databases only, so it also works while no service is running.
+They use only the databases, so they also work while no service is running.
 """
 
 from __future__ import annotations
@@ -89,7 +89,10 @@ class DiscoveredCell:
 
 
 def map_cell0(api: Database, database_connection: str) -> bool:
-    """Register cell0; False when it is registered with this database already. CellZeroTaken, AddressUnusable."""
+    """Register cell0; return False if it is already registered with this database.
+
+    Raises Cell0Exists and AddressUnusable.
+    """
     address.parse(database_connection)
     with api.write() as connection:
         row = cell_mappings.find(connection, CELL0)
@@ -104,7 +107,7 @@ def map_cell0(api: Database, database_connection: str) -> bool:
 def create(
     api: Database, *, name: str | None, transport_url: str, database_connection: str, disabled: bool = False
 ) -> str:
-    """Register a cell and return its uuid. CellExists, TransportInvalid, AddressUnusable."""
+    """Register a cell and return its UUID. Raises CellExists, TransportInvalid and AddressUnusable."""
     _check(transport_url, database_connection)
     uuid = ids.new_uuid()
     with api.write() as connection:
@@ -114,7 +117,10 @@ def create(
 
 
 def update(api: Database, uuid: str, *, disabled: bool | None = None, **values: str) -> None:
-    """Change a cell's name, transport_url or database_connection. NoSuchCell, CellZeroStays, and errors of `create`."""
+    """Change a cell's name, transport_url, database_connection or disabled flag.
+
+    Raises CellNotFound, Cell0UpdateInvalid, and the errors of `create`.
+    """
     with api.write() as connection:
         row = _cell(connection, uuid)
         if disabled is not None and uuid == CELL0:
@@ -129,17 +135,17 @@ def update(api: Database, uuid: str, *, disabled: bool | None = None, **values: 
 
 
 def delete(api: Database, uuid: str, *, force: bool = False) -> None:
-    """Remove a cell from the registry, but not its database.
+    """Remove a cell from the registry, without touching its database.
 
-    force: also if it has hosts or records of deleted servers. NoSuchCell, CellHasServers, CellHasHosts,
-    CellHasDeletedServers.
+    force: remove it even if it has hosts or records of deleted servers. Raises CellNotFound, CellHasServers,
+    CellHasHosts and CellHasDeletedServers.
     """
     with api.write() as connection:
         row = _cell(connection, uuid)
         name = row.name or uuid
-        known = [host for _, cell, host in cell_mappings.hosts(connection) if cell == uuid]
-        if known and not force:
-            raise CellHasHosts(cell=name, count=len(known))
+        cell_hosts = [host for _, cell, host in cell_mappings.hosts(connection) if cell == uuid]
+        if cell_hosts and not force:
+            raise CellHasHosts(cell=name, count=len(cell_hosts))
         existing, deleted = cell_mappings.servers_of(connection, uuid)
         if existing:
             raise CellHasServers(cell=name, count=existing)
@@ -149,12 +155,12 @@ def delete(api: Database, uuid: str, *, force: bool = False) -> None:
 
 
 def listed(api: Database) -> list[Any]:
-    """Return all cells by name, cell0 first."""
+    """Return all cells sorted by name, cell0 first."""
     return sorted(cell_mappings.every(api), key=lambda row: (row.uuid != CELL0, row.name or "", row.id))
 
 
 def hosts_of(api: Database, uuid: str | None = None) -> list[tuple[str | None, str, str]]:
-    """Return the mapped hosts of all cells or one, as (cell name, cell uuid, host). NoSuchCell."""
+    """List the mapped hosts of one cell or all cells, as (cell name, cell UUID, host). Raises CellNotFound."""
     with api.read() as connection:
         if uuid is not None:
             _cell(connection, uuid)
@@ -164,7 +170,7 @@ def hosts_of(api: Database, uuid: str | None = None) -> list[tuple[str | None, s
 def delete_host(api: Database, open_database: Callable[[str], Database], uuid: str, host: str) -> None:
     """Remove the mapping of a host to its cell. If the host still reports, discovery may map it again.
 
-    NoSuchCell, NoSuchHost, HostElsewhere, HostHasServers.
+    Raises CellNotFound, HostMappingNotFound, HostInOtherCell and HostHasServers.
     """
     with api.read() as connection:
         cell = _cell(connection, uuid)
@@ -187,13 +193,13 @@ def delete_host(api: Database, open_database: Callable[[str], Database], uuid: s
 def discover(
     api: Database, open_database: Callable[[str], Database], uuid: str | None = None, *, by_service: bool = False
 ) -> list[DiscoveredCell]:
-    """Map the hosts that have reported and are not mapped yet, of all cells or one. NoSuchCell.
+    """Map the hosts that have reported but are not mapped yet, in one cell or all cells.
 
-    by_service: find hosts by their compute service, not by their compute node.
+    by_service: find hosts by their compute service instead of their compute node. Raises CellNotFound.
     """
     with api.read() as connection:
         cells = [_cell(connection, uuid)] if uuid is not None else cell_mappings.rows(connection)
-    found = []
+    discovered = []
     for cell in (cell for cell in cells if cell.uuid != CELL0):
         database = open_database(cell.database_connection)
         try:
@@ -201,8 +207,8 @@ def discover(
                 names = _reporting(connection, by_service)
         finally:
             database.dispose()
-        found.append(_map(api, cell, names))
-    return found
+        discovered.append(_map(api, cell, names))
+    return discovered
 
 
 def _reporting(connection: Any, by_service: bool) -> list[str]:
@@ -246,11 +252,11 @@ def _refuse_shared(connection: Any, uuid: str, transport_url: str, database_conn
         if row.uuid == uuid:
             continue
         if row.database_connection == database_connection:
-            shown = masked_database(database_connection)
-            raise CellExists(cell=row.uuid, name=row.name or "no name", what="database", address=shown)
+            masked = masked_database(database_connection)
+            raise CellExists(cell=row.uuid, name=row.name or "no name", what="database", address=masked)
         if row.transport_url == transport_url:
-            shown = masked_transport(transport_url)
-            raise CellExists(cell=row.uuid, name=row.name or "no name", what="transport URL", address=shown)
+            masked = masked_transport(transport_url)
+            raise CellExists(cell=row.uuid, name=row.name or "no name", what="transport URL", address=masked)
 
 
 def _row(

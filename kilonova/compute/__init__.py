@@ -1,0 +1,1 @@
+"""The operations behind the Compute API, independent of HTTP: flavors, hosts, quotas, servers and more."""

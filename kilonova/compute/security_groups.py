@@ -56,7 +56,7 @@ def with_sources(network: Network, groups: list[Group]) -> SecurityGroups:
 
 
 def listed(api: ApiContext, ctx: Context, start: int, size: int, *, everywhere: bool) -> SecurityGroups:
-    """Return a page of the caller's project's security groups. everywhere: list those of all projects."""
+    """Return a page of the security groups in the caller's project. everywhere: list all projects."""
     network = api.network.as_user(ctx)
     groups = network.list_security_groups(None if everywhere else ctx.project_id)
     groups.sort(key=lambda group: (group["project_id"], group["name"]))

@@ -1,4 +1,4 @@
-"""How many hours the servers of each project ran in a period, and how much of their flavors' resources that is."""
+"""Usage reports for os-simple-tenant-usage: server hours and resource hours of each project in a period."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _FORMATS = ("%Y-%m-%dT%H:%M:%S", "%Y-%m-%dT%H:%M:%S.%f", "%Y-%m-%d %H:%M:%S.%f")
 
 
 class UsageTimeInvalid(Invalid):
-    """The start or the end of the period has another form than the three that are allowed."""
+    """The period's start or end is not in one of the three accepted time formats."""
 
     code, message = "usage_time_invalid", "Invalid {name}: '{value}' is no time like 2026-01-31T12:00:00."
 
@@ -29,14 +29,14 @@ class PeriodInvalid(Invalid):
 
 
 class UsageMarkerNotFound(Invalid):
-    """The marker is no server of which the caller may see the usage."""
+    """The pagination marker is not a server whose usage the caller may see."""
 
     code, message = "marker_not_found", "marker [{marker}] not found"
 
 
 @dataclass(frozen=True, slots=True)
 class Period:
-    """A span of time. now: the time of the request, which is not before the end."""
+    """A usage reporting period. now: the time of the request, which is never before `end`."""
 
     start: datetime
     end: datetime
@@ -45,14 +45,14 @@ class Period:
 
 @dataclass(frozen=True, slots=True)
 class ServerUsage:
-    """A server in a period."""
+    """The usage of one server during a reporting period."""
 
     server: RanServer
     period: Period
 
     @property
     def hours(self) -> float:
-        """How long the server ran in the period."""
+        """The hours that the server ran during the period."""
         start = max(self.server.launched_at, self.period.start)
         end = min(self.server.terminated_at or self.period.end, self.period.end)
         return max(0.0, (end - start).total_seconds() / 3600)
@@ -64,7 +64,7 @@ class ServerUsage:
 
     @property
     def local_gb(self) -> int:
-        """The size of the disks that the flavor gives."""
+        """The total size of the server's root and ephemeral disks, in GiB."""
         return self.server.root_gb + self.server.ephemeral_gb
 
 
@@ -77,14 +77,14 @@ class ProjectUsage:
     servers: list[ServerUsage]
 
     def total(self, amount: Callable[[ServerUsage], float]) -> float:
-        """Return the sum over the servers of the amount times its hours."""
+        """Return the project's resource hours: the sum of `amount(server)` times each server's hours."""
         return sum(amount(usage) * usage.hours for usage in self.servers)
 
 
 def period_of(start: str | None, end: str | None) -> Period:
-    """Read a period. A missing time is the current one, and an end in the future too.
+    """Parse a reporting period. A missing time defaults to now, and a future end is capped at now.
 
-    Raises UsageTimeInvalid, PeriodInvalid.
+    Raises UsageTimeInvalid and PeriodInvalid.
     """
     now = clock.utcnow()
     first = now if start is None else _time("start", start)
@@ -106,32 +106,32 @@ def _time(name: str, text: str) -> datetime:
 def of_servers(
     api: ApiContext, period: Period, project: str | None, marker: str | None, limit: int
 ) -> list[ServerUsage]:
-    """Up to `limit` servers that ran in the period, after the marker, oldest first. project: None for all projects.
+    """Return a page of the usage of servers that ran in the period, oldest first.
 
-    Raises UsageMarkerNotFound.
+    project: None for all projects. Raises UsageMarkerNotFound.
     """
     after = None if marker is None else _position(api, marker, project)
-    found: list[RanServer] = []
+    merged: list[RanServer] = []
     for _, servers in read_each(
         api,
         lambda connection: server_usage.ran_between(connection, period.start, period.end, project, after, limit),
     ):
-        found += servers or ()
-    found.sort(key=lambda server: (server.created_at, server.uuid))
-    return [ServerUsage(server, period) for server in found[:limit]]
+        merged += servers or ()
+    merged.sort(key=lambda server: (server.created_at, server.uuid))
+    return [ServerUsage(server, period) for server in merged[:limit]]
 
 
 def _position(api: ApiContext, marker: str, project: str | None) -> Marker:
-    for _, found in read_each(api, lambda connection: server_usage.marker(connection, marker, project)):
-        if found is not None:
-            return found
+    for _, position in read_each(api, lambda connection: server_usage.marker(connection, marker, project)):
+        if position is not None:
+            return position
     raise UsageMarkerNotFound(marker=marker)
 
 
 def by_project(usages: Iterable[ServerUsage]) -> list[ProjectUsage]:
-    """Return the usage of each project."""
-    found: dict[str, ProjectUsage] = {}
+    """Group server usages by project."""
+    projects: dict[str, ProjectUsage] = {}
     for usage in usages:
         project = usage.server.project_id
-        found.setdefault(project, ProjectUsage(project, usage.period, [])).servers.append(usage)
-    return list(found.values())
+        projects.setdefault(project, ProjectUsage(project, usage.period, [])).servers.append(usage)
+    return list(projects.values())

@@ -1,8 +1,8 @@
-"""Limits of the identity service, in the place of quotas in the API database.
+"""Keystone unified limits, used instead of the quotas in the API database.
 
-They apply with `[quota] driver = nova.quota.UnifiedLimitsDriver`. The identity service is asked before a transaction
-begins; what is counted is then read in the transaction, so that requests at the same time cannot exceed a limit
-together. Resource classes that only Placement counts are the exception: there, as in Nova, two requests may.
+They apply with `[quota] driver = nova.quota.UnifiedLimitsDriver`. Limits are fetched from Keystone before a transaction
+begins and usage is read inside it, so concurrent requests cannot exceed a limit together. The exception is resource
+classes that only Placement counts: as in Nova, concurrent requests can exceed those limits.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ NAMES: Final = {
     "server_groups": "server_groups",
     "server_group_members": "server_group_members",
 }
-"""The resources of quotas, and their names in the identity service."""
+"""Maps quota resource names to their names in Keystone."""
 
 Fit = Callable[[Connection, int, int], int]
 
@@ -45,15 +45,12 @@ class LimitExceeded(OverQuota):
 
 
 def command_to_raise(resource: str, project: str) -> str:
-    """Return the command with which an administrator gives a project a limit.
-
-    resource: its name in the identity service.
-    """
+    """Return the CLI command that sets a project's limit. resource: the limit's name in Keystone."""
     return f"openstack limit create --service compute --project {project} --resource-limit <number> {resource}"
 
 
 class LimitsElsewhere(Invalid):
-    """Quotas cannot be changed here."""
+    """Quotas cannot be changed through the Compute API because unified limits are in use."""
 
     code = "limits_elsewhere"
     message = "Quotas are limits of the identity service in this cloud: change them with `openstack limit`."
@@ -61,10 +58,10 @@ class LimitsElsewhere(Invalid):
 
 @dataclass(frozen=True, slots=True)
 class UnifiedLimits:
-    """The limits of a project by their names in the identity service; -1 for unlimited.
+    """A project's limits by their Keystone names; -1 is unlimited.
 
-    A resource without a registered limit is unlimited or has the limit 0: `[quota] unified_limits_resource_list` names
-    resources that need one ("require"), or those that need none ("ignore").
+    A resource without a registered limit is either unlimited or limited to 0. `[quota] unified_limits_resource_list`
+    names the resources that need a registered limit (strategy "require") or that do not ("ignore").
     """
 
     found: Mapping[str, int]
@@ -76,7 +73,7 @@ class UnifiedLimits:
         return self.found.get(resource, 0 if needed else -1)
 
     def as_quotas(self) -> dict[str, int]:
-        """Return the limits by the names that quotas have."""
+        """Return the limits keyed by Nova's quota resource names."""
         return {quota: self.of(name) for quota, name in NAMES.items()}
 
 
@@ -86,33 +83,34 @@ def of_project(api: ApiContext, project: str) -> UnifiedLimits:
 
 
 def defaults(api: ApiContext) -> UnifiedLimits:
-    """Return the registered limits, which projects without their own have. Raises Unavailable."""
+    """Fetch the registered (default) limits from Keystone. Raises Unavailable."""
     return UnifiedLimits(api.identity.registered_limits(api.settings.region, "compute"), api.settings)
 
 
 def fit_servers(api: ApiContext, project: str, servers: int, amounts: Mapping[str, int]) -> Fit:
-    """Ask for limits and usage; returns a function that says how many servers fit: `fit(connection, least, most)`.
+    """Fetch limits and usage, and return a check `fit(connection, least, most)` for how many servers fit.
 
-    It locks the usage of the project until the transaction ends, and raises LimitExceeded if `least` do not fit.
-    servers: 1 for a new server, 0 for one that is counted already. amounts: what each needs, by resource class.
+    The check locks the project's usage until the transaction ends, and raises LimitExceeded if `least` servers do not
+    fit. servers: 1 for a new server, 0 for a server that is already counted. amounts: each server's needs, by resource
+    class.
     """
-    limits, placed = of_project(api, project), api.placement.usages(project)
-    each = {"servers": servers} | {f"class:{name}": amount for name, amount in amounts.items()}
+    limits, allocated = of_project(api, project), api.placement.usages(project)
+    per_server = {"servers": servers} | {f"class:{name}": amount for name, amount in amounts.items()}
 
     def fit(connection: Connection, least: int, most: int) -> int:
         used = quota_usage.lock(connection, project)
-        taken = {f"class:{name}": amount for name, amount in placed.items()} | {"servers": used.instances}
+        in_use = {f"class:{name}": amount for name, amount in allocated.items()} | {"servers": used.instances}
         # Servers that are still being scheduled have no allocations yet.
-        taken["class:VCPU"] = max(placed.get("VCPU", 0), used.cores - placed.get("PCPU", 0))
-        taken["class:MEMORY_MB"] = max(placed.get("MEMORY_MB", 0), used.ram)
+        in_use["class:VCPU"] = max(allocated.get("VCPU", 0), used.cores - allocated.get("PCPU", 0))
+        in_use["class:MEMORY_MB"] = max(allocated.get("MEMORY_MB", 0), used.ram)
         fitting = most
-        for resource, amount in each.items():
+        for resource, amount in per_server.items():
             limit = limits.of(resource)
             if limit < 0 or amount == 0:
                 continue
-            room = max(0, (limit - taken.get(resource, 0)) // amount)
+            room = max(0, (limit - in_use.get(resource, 0)) // amount)
             if room < least:
-                values = {"requested": amount * least, "used": taken.get(resource, 0), "limit": limit}
+                values = {"requested": amount * least, "used": in_use.get(resource, 0), "limit": limit}
                 raise LimitExceeded(resource=resource, command=command_to_raise(resource, project), **values)
             fitting = min(fitting, room)
         return fitting

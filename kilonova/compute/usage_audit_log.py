@@ -1,4 +1,4 @@
-"""Reads how far the usage audit has come: for which hosts notifications about a period were sent."""
+"""The instance usage audit log: the hosts for which a period's usage notifications have been sent."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ _FORMATS = ("%Y-%m-%d %H:%M:%S", "%Y-%m-%d %H:%M:%S.%f")
 
 
 class AuditTimeInvalid(Invalid):
-    """The time has another form than `2026-01-31 12:00:00`, which may be followed by a fraction of a second."""
+    """The timestamp is not in the format `2026-01-31 12:00:00`, with optional fractional seconds."""
 
     code, message = "audit_time_invalid", "Invalid timestamp for date {value}"
 
 
 @dataclass(frozen=True, slots=True)
 class UsageAuditLog:
-    """The records of a period. hosts: all that have a compute service."""
+    """The usage audit records of one period. hosts: all hosts with a compute service."""
 
     start: datetime
     end: datetime
@@ -62,23 +62,26 @@ class UsageAuditLog:
 
     @property
     def status(self) -> str:
-        """The progress in words."""
+        """A progress summary, such as "ALL hosts done. 0 errors."."""
         done = "ALL" if self.done == len(self.hosts) else f"{self.done} of {len(self.hosts)}"
         return f"{done} hosts done. {self.errors} errors."
 
 
 def before(api: ApiContext, text: str | None = None) -> UsageAuditLog:
-    """Return the log of the last period that has ended at a time; None means now. Raises AuditTimeInvalid."""
+    """Return the audit log of the last period that ended before a timestamp, by default now.
+
+    Raises AuditTimeInvalid.
+    """
     moment = clock.utcnow() if text is None else _time(text)
     start, end = api.settings.usage_audit_period.last_before(moment)
     hosts: list[str] = []
     records: list[UsageAudit] = []
-    for _, found in read_each(
+    for _, in_cell in read_each(
         api, lambda connection: (usage_audits.hosts(connection), usage_audits.of_period(connection, start, end))
     ):
-        if found is not None:
-            hosts += found[0]
-            records += found[1]
+        if in_cell is not None:
+            hosts += in_cell[0]
+            records += in_cell[1]
     return UsageAuditLog(start, end, hosts, records)
 
 

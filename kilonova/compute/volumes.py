@@ -1,4 +1,4 @@
-"""Volumes and snapshots that users manage at the volume service through the Compute API."""
+"""Cinder volumes and snapshots, for the Compute API's volume proxy."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from kilonova.core.context import Context
 def create(
     api: ApiContext, ctx: Context, size: int, *, snapshot_id: str | None = None, **fields: Any
 ) -> dict[str, Any]:
-    """Begin to create a volume. size: GiB. fields: under Cinder's names.
+    """Start creating a volume. size: in GiB. fields: other attributes, under Cinder's names.
 
     Raises SnapshotNotFound, VolumeQuotaExceeded and RemoteInvalid.
     """
@@ -22,12 +22,12 @@ def create(
 
 
 def delete(api: ApiContext, ctx: Context, volume_id: str) -> None:
-    """Begin to delete a volume. Raises VolumeNotFound, and VolumeUnusable if it is in use or has snapshots."""
+    """Start deleting a volume. Raises VolumeNotFound, and VolumeUnusable if it is in use or has snapshots."""
     if not api.volumes.delete(ctx, volume_id):
         raise VolumeNotFound(volume=volume_id)
 
 
 def delete_snapshot(api: ApiContext, ctx: Context, snapshot_id: str) -> None:
-    """Begin to delete a snapshot. Raises SnapshotNotFound."""
+    """Start deleting a volume snapshot. Raises SnapshotNotFound."""
     if not api.volumes.delete_snapshot(ctx, snapshot_id):
         raise SnapshotNotFound(snapshot=snapshot_id)

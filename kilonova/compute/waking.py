@@ -13,14 +13,14 @@ LOG = logging.getLogger(__name__)
 
 
 def wake(api: ApiContext, database: str, workflow: str, ctx: Context) -> None:
-    """Have a conductor run a workflow at once. Call this after the transaction that journaled the workflow.
+    """Notify a conductor to run a workflow now. Call this after committing the transaction that journaled it.
 
-    If no conductor can be reached, the request is accepted all the same: every two seconds, conductors look in the
-    journal for workflows that nobody has started.
+    If no conductor is reachable, the request is still accepted: conductors poll the journal every two seconds for
+    workflows that have not been started.
     """
     try:
         api.bus.cast(wake_workflow, Wake(database, workflow), ctx=ctx)
     except Unavailable as error:
         LOG.warning(
-            "No conductor was notified of workflow %s; one will find it in the journal: %s", workflow, error.text
+            "No conductor was notified of workflow %s; it will be picked up from the journal: %s", workflow, error.text
         )

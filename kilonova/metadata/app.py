@@ -1,4 +1,4 @@
-"""The WSGI application. It serves two trees of files, those of EC2 and of OpenStack, which other modules declare."""
+"""The metadata service's WSGI application, which serves the EC2 and OpenStack metadata trees."""
 
 from __future__ import annotations
 
@@ -27,19 +27,19 @@ _READS = ("GET", "HEAD")
 
 
 class NothingHere(NotFound):
-    """The server has no such file."""
+    """The metadata path does not exist for this server."""
 
     code, message = "nothing_here", "There is nothing at this path."
 
 
 class MethodUnusable(Invalid):
-    """Only the password can be written. Neutron's proxy passes on no status 405."""
+    """The HTTP method is not allowed on this path. It is a 400, because Neutron's proxy does not pass on 405."""
 
     code, message = "method_unusable", "{method} is not used here."
 
 
 class MetadataApp:
-    """The WSGI application, at any SCRIPT_NAME."""
+    """The metadata service's WSGI application; it can be mounted at any SCRIPT_NAME."""
 
     def __init__(self, api: ApiContext, settings: MetadataSettings) -> None:
         self._api = api
@@ -60,7 +60,7 @@ class MetadataApp:
             return plain(error.status, error.text, environ)
         except Exception as error:
             if shortage(error) or deadlocks.is_deadlock(error):
-                raise  # the middleware answers 503
+                raise  # the middleware responds with 503
             LOG.exception("Unexpected exception in %s", environ.get("PATH_INFO", ""))
             return plain(500, "The metadata service has failed; try again.", environ)
 
@@ -71,10 +71,10 @@ class MetadataApp:
             raise MethodUnusable(method=method)
         if not segments:  # the list of versions needs no authentication
             return 200, _TEXT, listing([*ec2.VERSIONS, LATEST])
-        reading = self._finder.find(environ)
+        source = self._finder.find(environ)
         if writes:
-            return self._set_password(reading.server.uuid, environ)
-        content = openstack.read(reading, segments[1:]) if segments[0] == "openstack" else ec2.read(reading, segments)
+            return self._set_password(source.server.uuid, environ)
+        content = openstack.read(source, segments[1:]) if segments[0] == "openstack" else ec2.read(source, segments)
         if content is None:
             raise NothingHere
         if segments[-1].endswith(".json"):
@@ -90,7 +90,11 @@ class MetadataApp:
 
 
 def _is_utf8(content: bytes) -> bool:
-    """Neutron's proxy decodes each body by its character set, and encodes it again. Only ISO-8859-1 keeps any bytes."""
+    """Return whether the content is valid UTF-8.
+
+    Neutron's proxy decodes each body by its charset and re-encodes it, so other content is labeled ISO-8859-1, which
+    preserves any bytes.
+    """
     try:
         content.decode()
     except UnicodeDecodeError:

@@ -1,4 +1,4 @@
-"""Asks the agent of a server's host for the bus addresses of its devices, which can change at each start."""
+"""The PCI and disk bus addresses of a guest's devices, fetched from its agent as they can change at each start."""
 
 from __future__ import annotations
 
@@ -21,18 +21,22 @@ _open_calls = threading.BoundedSemaphore(32)
 
 
 def ask(api: ApiContext, server: Server) -> tuple[DeviceAddress, ...]:
-    """The addresses; none if the agent or the broker does not answer at once, since the guest needs its other data."""
-    found: list[DeviceAddress] = []
+    """Fetch the bus addresses of a server's devices from its host's agent.
+
+    Returns no addresses if the agent or broker does not respond within a few seconds, since the guest needs the rest of
+    its metadata.
+    """
+    addresses: list[DeviceAddress] = []
 
     def call() -> None:
-        question, ctx = DiagnosticsOf(server.host or "", server.uuid), service_context(overwrite=False)
+        request, ctx = DiagnosticsOf(server.host or "", server.uuid), service_context(overwrite=False)
         try:
-            found.extend(host_agent.ask(api, ctx, server, guest_diagnostics, question).addresses)
+            addresses.extend(host_agent.ask(api, ctx, server, guest_diagnostics, request).addresses)
         except Exception as error:
-            LOG.warning("The metadata of server %s have no bus addresses: %s", server.uuid, error)
+            LOG.warning("Failed to get the device bus addresses for the metadata of server %s: %s", server.uuid, error)
         finally:
             _open_calls.release()
 
     if _open_calls.acquire(blocking=False):
         threads.start("bus-addresses", call).join(_PATIENCE)
-    return tuple(found)
+    return tuple(addresses)

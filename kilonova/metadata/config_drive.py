@@ -1,6 +1,6 @@
-"""The files of a guest's config drive: what the metadata service tells, for guests that read it from a disk.
+"""The contents of a guest's config drive: the metadata service's files, for guests that read them from a disk.
 
-Agents ask a conductor for them by the row `config_drive`, because they reach no database.
+Agents have no database access, so they fetch the files from a conductor with the RPC method `config_drive`.
 """
 
 from __future__ import annotations
@@ -18,25 +18,25 @@ from kilonova.metadata.settings import MetadataSettings
 
 
 def handlers(api: ApiContext, settings: MetadataSettings) -> dict[str, Handler]:
-    """What a conductor answers, for `Bus.serve`."""
+    """Return the conductor's RPC handlers for config drives."""
 
-    def answer(_ctx: Context, asked: ConfigDriveOf) -> ConfigDrive:
-        data = instance_metadata.by_id(api, asked.server)
-        return ConfigDrive(files(Reading(api, settings, data, asked.admin_password, asked.addresses)))
+    def handle(_ctx: Context, request: ConfigDriveOf) -> ConfigDrive:
+        data = instance_metadata.by_id(api, request.server)
+        return ConfigDrive(files(Reading(api, settings, data, request.admin_password, request.addresses)))
 
-    return {calls.config_drive.name: answer}
+    return {calls.config_drive.name: handle}
 
 
-def files(reading: Reading) -> dict[str, bytes]:
-    """Return the files by their paths. What the guest itself sets, its password, is no part of them."""
-    found = {f"ec2/{LATEST}/meta-data.json": json.dumps(ec2.document(reading))}
-    if reading.data.user_data is not None:
-        found[f"ec2/{LATEST}/user-data"] = reading.data.user_data
+def files(source: Reading) -> dict[str, bytes]:
+    """Return the config drive's files by path. The password that the guest posts is not included."""
+    contents = {f"ec2/{LATEST}/meta-data.json": json.dumps(ec2.document(source))}
+    if source.data.user_data is not None:
+        contents[f"ec2/{LATEST}/user-data"] = source.data.user_data
     for version in (*openstack.VERSIONS, LATEST):
-        for name in openstack.names(reading, version):
-            content = openstack.read(reading, (version, name)) if name != openstack.PASSWORD else None
+        for name in openstack.names(source, version):
+            content = openstack.read(source, (version, name)) if name != openstack.PASSWORD else None
             if content is not None:
-                found[f"openstack/{version}/{name}"] = content
-    for index, (_, text) in enumerate(reading.data.files):
-        found[f"openstack/{openstack.CONTENT}/{index:04}"] = text
-    return found
+                contents[f"openstack/{version}/{name}"] = content
+    for index, (_, text) in enumerate(source.data.files):
+        contents[f"openstack/{openstack.CONTENT}/{index:04}"] = text
+    return contents

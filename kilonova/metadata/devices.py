@@ -11,35 +11,35 @@ Doc = dict[str, Any]
 _NO_ADDRESS = {"bus": "none", "address": "none"}
 
 
-def devices(reading: Reading, version: str) -> list[Doc]:
-    """Return the devices as a version of the format has them."""
-    found = [
-        {"type": "nic", **_address(reading, vif["id"]), **_interface(vif, version)}
-        for vif in reading.server.network_info
+def devices(source: Reading, version: str) -> list[Doc]:
+    """Build the `devices` list of meta_data.json for a metadata version."""
+    entries = [
+        {"type": "nic", **_address(source, vif["id"]), **_interface(vif, version)}
+        for vif in source.server.network_info
         if vif.get("tag") or _vlan(vif, version)
     ]
-    for device in reading.data.devices:
+    for device in source.data.devices:
         if device.tag:
-            disk = {"type": "disk", **_address(reading, device.device_name), "path": device.device_name}
-            found.append(disk | {"tags": [device.tag]} | ({"serial": device.volume_id} if device.volume_id else {}))
+            disk = {"type": "disk", **_address(source, device.device_name), "path": device.device_name}
+            entries.append(disk | {"tags": [device.tag]} | ({"serial": device.volume_id} if device.volume_id else {}))
     if version >= "2025-04-04":
-        for share in reading.data.shares:
-            found.append({"type": "share", **_NO_ADDRESS, "share_id": share.share_id, "tag": share.tag})
-    return found
+        for share in source.data.shares:
+            entries.append({"type": "share", **_NO_ADDRESS, "share_id": share.share_id, "tag": share.tag})
+    return entries
 
 
-def _address(reading: Reading, device: str | None) -> Doc:
-    known = reading.device_addresses.get(device or "")
-    return {"bus": known.bus, "address": known.address or "none"} if known else _NO_ADDRESS
+def _address(source: Reading, device: str | None) -> Doc:
+    address = source.device_addresses.get(device or "")
+    return {"bus": address.bus, "address": address.address or "none"} if address else _NO_ADDRESS
 
 
 def _interface(vif: Doc, version: str) -> Doc:
-    found = {"mac": vif["mac"], **_vlan(vif, version)}
+    entry = {"mac": vif["mac"], **_vlan(vif, version)}
     if vif.get("tag"):
-        found["tags"] = [vif["tag"]]
+        entry["tags"] = [vif["tag"]]
     if version >= "2018-08-27":
-        found["vf_trusted"] = str((vif.get("profile") or {}).get("trusted")).lower() in ("true", "1")
-    return found
+        entry["vf_trusted"] = str((vif.get("profile") or {}).get("trusted")).lower() in ("true", "1")
+    return entry
 
 
 def _vlan(vif: Doc, version: str) -> Doc:

@@ -22,13 +22,17 @@ An entry `0=label` is listed with its label, and is found as `0`.
 """
 
 
-def _for_all(reading: Reading) -> bool:
+def _for_all(source: Reading) -> bool:
     return True
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A file below `meta-data/`. entries: for a directory whose entries depend on the server, instead of value."""
+    """The definition of an entry below EC2's `meta-data/`.
+
+    since: the first version that has it. value: computes a file's text. entries: used instead of `value` for a
+    directory whose entries depend on the server. present: whether a server has the entry.
+    """
 
     path: str
     since: str
@@ -42,30 +46,33 @@ def _identifier(prefix: str, uuid: str) -> str:
     return f"{prefix}-{uuid.replace('-', '')[:17]}" if uuid else ""
 
 
-def _first_ipv4(reading: Reading, kind: str) -> str:
-    return next((str(entry["address"]) for entry in reading.addresses(kind) if entry["version"] == 4), "")
+def _first_ipv4(source: Reading, kind: str) -> str:
+    return next((str(entry["address"]) for entry in source.addresses(kind) if entry["version"] == 4), "")
 
 
-def _keys(reading: Reading) -> Tree:
-    server = reading.server
+def _keys(source: Reading) -> Tree:
+    server = source.server
     return {f"0={server.key_name}": {"openssh-key": lambda: server.key_data}} if server.key_data else {}
 
 
-def _block_devices(reading: Reading) -> Tree:
-    """Device names. `ami` and `root` are the root disk, `ebs0` … are volumes, `ephemeral0` … and `swap` local disks."""
-    root = reading.server.root_device_name or "/dev/vda"
-    found = {"ami": root.removeprefix("/dev/"), "root": root}
+def _block_devices(source: Reading) -> Tree:
+    """Build the `block-device-mapping` directory of device names.
+
+    `ami` and `root` are the root disk, `ebsN` are volumes, and `ephemeralN` and `swap` are local disks.
+    """
+    root = source.server.root_device_name or "/dev/vda"
+    paths = {"ami": root.removeprefix("/dev/"), "root": root}
     counts = {"ebs": 0, "ephemeral": 0}
-    for device in reading.data.devices:
+    for device in source.data.devices:
         if device.no_device or not device.device_name or (device.boot_index == 0 and device.source_type != "volume"):
             continue
         if device.guest_format == "swap":
-            found["swap"] = device.device_name
+            paths["swap"] = device.device_name
             continue
         kind = "ebs" if device.destination_type == "volume" else "ephemeral"
-        found[f"{kind}{counts[kind]}"] = device.device_name
+        paths[f"{kind}{counts[kind]}"] = device.device_name
         counts[kind] += 1
-    return {name: partial(str, path) for name, path in found.items()}
+    return {name: partial(str, path) for name, path in paths.items()}
 
 
 ROWS = (
@@ -92,53 +99,53 @@ ROWS = (
 )  # fmt: skip
 
 
-def read(reading: Reading, segments: Sequence[str]) -> bytes | None:
-    """Return the content of a file or a list of a directory; None for an unknown path.
+def read(source: Reading, segments: Sequence[str]) -> bytes | None:
+    """Return the EC2 metadata file or directory listing at a path, or None if it does not exist.
 
-    segments: the path with the version.
+    segments: the path's segments, starting with the version.
     """
     version = VERSIONS[-1] if segments[0] == LATEST else segments[0]
     if version not in VERSIONS:
         return None
-    user_data = reading.data.user_data
+    user_data = source.data.user_data
     if list(segments[1:]) == ["user-data"]:
         return user_data
-    tree: Tree = {"meta-data": _meta_data(reading, version)}
+    tree: Tree = {"meta-data": _meta_data(source, version)}
     if user_data is not None:
         tree["user-data"] = bytes
     return _walk(tree, segments[1:])
 
 
-def document(reading: Reading) -> dict[str, Any]:
-    """Return the newest `meta-data/` as one document: directories are maps, files texts."""
-    return _document(_meta_data(reading, VERSIONS[-1]))
+def document(source: Reading) -> dict[str, Any]:
+    """Return the latest EC2 `meta-data/` tree as one document, with directories as dicts and files as strings."""
+    return _document(_meta_data(source, VERSIONS[-1]))
 
 
 def _document(tree: Tree) -> dict[str, Any]:
-    found: dict[str, Any] = {}
+    converted: dict[str, Any] = {}
     for name, child in tree.items():
         key, labelled, _ = name.partition("=")
-        inside = _document(child) if isinstance(child, dict) else child()
-        found[key] = {"_name": name, **inside} if labelled else inside
-    return found
+        content = _document(child) if isinstance(child, dict) else child()
+        converted[key] = {"_name": name, **content} if labelled else content
+    return converted
 
 
-def _meta_data(reading: Reading, version: str) -> Tree:
+def _meta_data(source: Reading, version: str) -> Tree:
     tree: Tree = {}
     for row in ROWS:
-        if row.since > version or not row.present(reading):
+        if row.since > version or not row.present(source):
             continue
-        *above, name = row.path.split("/")
+        *parents, name = row.path.split("/")
         folder = tree
-        for part in above:
+        for part in parents:
             folder = folder.setdefault(part, {})
-        folder[name] = row.entries(reading) if row.entries else partial(_text, row, reading)
+        folder[name] = row.entries(source) if row.entries else partial(_text, row, source)
     return tree
 
 
-def _text(row: Row, reading: Reading) -> str:
+def _text(row: Row, source: Reading) -> str:
     assert row.value is not None
-    return row.value(reading)
+    return row.value(source)
 
 
 def _walk(node: Any, segments: Sequence[str]) -> bytes | None:

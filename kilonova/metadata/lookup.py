@@ -1,4 +1,7 @@
-"""Finds the server that sent a request, by the signed headers of Neutron's proxy or by its address; caches its data."""
+"""Identification of the server that sent a metadata request, and a cache of its data.
+
+The server is identified by the signed headers of Neutron's proxy, or by its address.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,7 @@ class SignatureWrong(Forbidden):
 
 
 class Finder:
-    """Finds the data of servers and caches them for `settings.cache` seconds, or not at all if that is 0."""
+    """The lookup of a requesting server's metadata, cached for `settings.cache` seconds (0 disables the cache)."""
 
     def __init__(self, api: ApiContext, settings: MetadataSettings) -> None:
         self._api, self._settings = api, settings
@@ -41,24 +44,24 @@ class Finder:
     def find(self, environ: dict[str, Any]) -> Reading:
         """Return the data of the server that sent the request.
 
-        Raises HeaderMissing, SignatureWrong, ServerNotFound and AddressNotFound.
+        Raises HeaderMissing, SignatureInvalid, ServerNotFound and AddressNotFound.
         """
         if not self._settings.proxy:
             address = str(environ.get("REMOTE_ADDR", ""))
             return self._from_cache(address) or self._load(address, instance_metadata.server_at(self._api, address))
         server, project = self._signed_headers(environ)
-        found = self._from_cache(server) or self._load(server, server)
-        if found.server.project_id != project:
+        source = self._from_cache(server) or self._load(server, server)
+        if source.server.project_id != project:
             raise ServerNotFound(server=server)  # the server belongs to another project than the proxy says
-        return found
+        return source
 
     def forget(self, uuid: str) -> None:
         """Remove a server from the cache."""
         with self._lock:
-            self._cache = {key: kept for key, kept in self._cache.items() if kept[1].server.uuid != uuid}
+            self._cache = {key: entry for key, entry in self._cache.items() if entry[1].server.uuid != uuid}
 
     def _signed_headers(self, environ: dict[str, Any]) -> tuple[str, str]:
-        """Return the server and the project in the headers of Neutron's proxy, after a check of the signature."""
+        """Verify the signature of Neutron's proxy headers, and return their server id and project id."""
         values = []
         for name in ("X-Instance-ID", "X-Tenant-ID", "X-Instance-ID-Signature"):
             value = environ.get("HTTP_" + name.upper().replace("-", "_"))
@@ -72,19 +75,19 @@ class Finder:
         return server, project
 
     def _from_cache(self, key: str) -> Reading | None:
-        kept = self._cache.get(key)
-        return kept[1] if kept is not None and kept[0] > clock.monotonic() else None
+        entry = self._cache.get(key)
+        return entry[1] if entry is not None and entry[0] > clock.monotonic() else None
 
     def _load(self, key: str, uuid: str) -> Reading:
-        found = Reading(self._api, self._settings, instance_metadata.by_id(self._api, uuid))
+        source = Reading(self._api, self._settings, instance_metadata.by_id(self._api, uuid))
         if self._settings.cache > 0:
             now = clock.monotonic()
             with self._lock:
                 if len(self._cache) >= _MAX_CACHED:
-                    self._cache = {name: kept for name, kept in self._cache.items() if kept[0] > now}
+                    self._cache = {name: entry for name, entry in self._cache.items() if entry[0] > now}
                 if len(self._cache) < _MAX_CACHED:
-                    self._cache[key] = (now + self._settings.cache, found)
-        return found
+                    self._cache[key] = (now + self._settings.cache, source)
+        return source
 
 
 def sign(secret: str, server: str) -> str:

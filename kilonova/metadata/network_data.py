@@ -15,7 +15,10 @@ _LINKS = frozenset(("bridge", "dvs", "hw_veb", "hyperv", "ovs", "tap", "vhostuse
 
 
 def network_data(vifs: Sequence[Doc], subnets: Mapping[str, Doc]) -> Doc:
-    """Return the document. vifs: from the server's network_info. subnets: by id; VIFs may refer to deleted ones."""
+    """Build the network_data.json document.
+
+    vifs: from the server's network_info. subnets: by id; addresses in a missing (deleted) subnet are skipped.
+    """
     networks: list[Doc] = []
     for vif in vifs:
         dynamic: set[str] = set()
@@ -48,7 +51,7 @@ def _link(vif: Doc) -> Doc:
 
 
 def _mode(subnet: Doc) -> str:
-    """How guests configure addresses of a subnet, such as `dhcp` and `slaac`; empty for static configuration."""
+    """Return a subnet's address configuration mode, such as `dhcp` or `slaac`; empty for static."""
     return str(subnet.get("ipv6_address_mode") or ("dhcp" if subnet.get("enable_dhcp") else ""))
 
 

@@ -1,4 +1,4 @@
-"""OpenStack's tree of metadata: `openstack/<version>/…`, a directory of files, most of them JSON."""
+"""The OpenStack metadata tree, `openstack/<version>/…`: a directory of mostly JSON files."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ PASSWORD, CONTENT, VENDOR_DATA2 = "password", "content", "vendor_data2.json"
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """A file in the directory of a version. content: returns None if the server has no such file."""
+    """The definition of a file in the OpenStack metadata tree. content: returns None if the server lacks it."""
 
     name: str
     since: str
@@ -33,34 +33,34 @@ class File:
 
 @dataclass(frozen=True, slots=True)
 class Key:
-    """A key of meta_data.json, which is left out if its value is None."""
+    """The definition of a key of meta_data.json. The key is omitted if its value is None."""
 
     name: str
     since: str
     value: Callable[[Reading, str], Any]
 
 
-def _files(reading: Reading, version: str) -> list[dict[str, str]] | None:
+def _files(source: Reading, version: str) -> list[dict[str, str]] | None:
     return [
-        {"path": path, "content_path": f"/{CONTENT}/{index:04}"} for index, (path, _) in enumerate(reading.data.files)
+        {"path": path, "content_path": f"/{CONTENT}/{index:04}"} for index, (path, _) in enumerate(source.data.files)
     ] or None
 
 
-def _public_keys(reading: Reading, version: str) -> dict[str, str] | None:
-    server = reading.server
+def _public_keys(source: Reading, version: str) -> dict[str, str] | None:
+    server = source.server
     return {server.key_name: server.key_data} if server.key_name and server.key_data else None
 
 
-def _keys(reading: Reading, version: str) -> list[dict[str, str]] | None:
-    server = reading.server
+def _keys(source: Reading, version: str) -> list[dict[str, str]] | None:
+    server = source.server
     if not (server.key_name and server.key_data):
         return None
-    kind = next((key["type"] for key in reading.data.extra.keypairs if key.get("name") == server.key_name), "ssh")
+    kind = next((key["type"] for key in source.data.extra.keypairs if key.get("name") == server.key_name), "ssh")
     return [{"name": server.key_name, "type": kind, "data": server.key_data}]
 
 
-def _dedicated_cpus(reading: Reading, version: str) -> list[int]:
-    text = reading.data.extra.numa_topology
+def _dedicated_cpus(source: Reading, version: str) -> list[int]:
+    text = source.data.extra.numa_topology
     return sorted(cpu for cell in read_guest(text).cells for cpu in cpus.members(cell.pcpuset)) if text else []
 
 
@@ -82,22 +82,22 @@ KEYS = (
 )
 
 
-def _meta_data(reading: Reading, version: str) -> bytes:
-    document = {key.name: key.value(reading, version) for key in KEYS if key.since <= version}
+def _meta_data(source: Reading, version: str) -> bytes:
+    document = {key.name: key.value(source, version) for key in KEYS if key.since <= version}
     return json.dumps({name: value for name, value in document.items() if value is not None})
 
 
-def _network_data(reading: Reading, version: str) -> bytes:
-    return json.dumps(network_data(reading.server.network_info, reading.subnets))
+def _network_data(source: Reading, version: str) -> bytes:
+    return json.dumps(network_data(source.server.network_info, source.subnets))
 
 
-def _vendor_data(reading: Reading, version: str) -> bytes:
-    return json.dumps(reading.settings.static or {})
+def _vendor_data(source: Reading, version: str) -> bytes:
+    return json.dumps(source.settings.static or {})
 
 
-def _vendor_data2(reading: Reading, version: str) -> bytes:
-    static = reading.settings.static
-    return json.dumps(({} if static is None else {STATIC: static}) | reading.vendor_data)
+def _vendor_data2(source: Reading, version: str) -> bytes:
+    static = source.settings.static
+    return json.dumps(({} if static is None else {STATIC: static}) | source.vendor_data)
 
 
 FILES = (
@@ -111,33 +111,36 @@ FILES = (
 
 
 def waits_for_others(path: str) -> bool:
-    """Return whether a request for a path may wait for the operator's vendor data services."""
+    """Return whether a request for this path may block on the dynamic vendor data services."""
     return path.endswith(f"/{VENDOR_DATA2}")
 
 
 def is_password(segments: Sequence[str]) -> bool:
-    """Return whether a path below `openstack` is that of the password, which guests may write."""
+    """Return whether a path below `openstack` is the password file, which guests may POST."""
     return len(segments) == 2 and segments[1] == PASSWORD and _version(segments[0]) >= "2013-04-04"
 
 
-def read(reading: Reading, segments: Sequence[str]) -> bytes | None:
-    """Return a file or a list of a directory; None for an unknown path. segments: below `openstack`."""
+def read(source: Reading, segments: Sequence[str]) -> bytes | None:
+    """Return the OpenStack metadata file or directory listing at a path, or None if it does not exist.
+
+    segments: the path's segments below `openstack`.
+    """
     if not segments:
         return listing([*VERSIONS, LATEST])
     if segments[0] == CONTENT:
-        return _content(reading, segments[1:])
+        return _content(source, segments[1:])
     version = _version(segments[0])
     files = [file for file in FILES if version and file.since <= version]
     if len(segments) == 1 and files:
-        return listing(names(reading, segments[0]))
+        return listing(names(source, segments[0]))
     file = next((file for file in files if [file.name] == list(segments[1:])), None)
-    return None if file is None else file.content(reading, version)
+    return None if file is None else file.content(source, version)
 
 
-def names(reading: Reading, version: str) -> list[str]:
-    """Return the files in the directory of a version."""
+def names(source: Reading, version: str) -> list[str]:
+    """List the file names in the directory of a metadata version."""
     files = [file for file in FILES if file.since <= _version(version)]
-    return [file.name for file in files if file.name != "user_data" or reading.data.user_data is not None]
+    return [file.name for file in files if file.name != "user_data" or source.data.user_data is not None]
 
 
 def _version(name: str) -> str:
@@ -147,6 +150,6 @@ def _version(name: str) -> str:
     return name if name in VERSIONS else ""
 
 
-def _content(reading: Reading, segments: Sequence[str]) -> bytes | None:
-    found = {f"{index:04}": content for index, (_, content) in enumerate(reading.data.files)}
-    return found.get(segments[0]) if len(segments) == 1 else None
+def _content(source: Reading, segments: Sequence[str]) -> bytes | None:
+    contents = {f"{index:04}": content for index, (_, content) in enumerate(source.data.files)}
+    return contents.get(segments[0]) if len(segments) == 1 else None

@@ -1,4 +1,4 @@
-"""The data of a server, with values that both metadata trees use."""
+"""ServerMetadata: the per-server data from which both metadata trees are rendered."""
 
 from __future__ import annotations
 
@@ -20,9 +20,10 @@ LATEST = "latest"
 
 @dataclass(frozen=True)
 class Reading:
-    """The argument of functions that compute metadata. The service keeps it while the server's data are cached.
+    """The data from which a server's metadata is rendered; values from other services are fetched lazily.
 
-    given_addresses: of the devices, for a config drive. Without them, the server's host is asked.
+    The metadata service caches this object. given_addresses: the devices' bus addresses, for a config drive; if None,
+    they are fetched from the server's host.
     """
 
     api: ApiContext
@@ -35,24 +36,27 @@ class Reading:
 
     @property
     def subnets(self) -> dict[str, dict[str, Any]]:
-        """The subnets of the server's addresses by id, asked for once."""
+        """The subnets of the server's addresses by id, fetched from Neutron on first use."""
         return self._once("subnets", lambda: instance_metadata.subnets_of(self.api, self.data))
 
     @property
     def device_addresses(self) -> dict[str, DeviceAddress]:
-        """The bus addresses by port id and by device name, asked for once."""
+        """The devices' bus addresses by port id or device name, fetched on first use."""
 
-        def ask() -> dict[str, DeviceAddress]:
+        def fetch() -> dict[str, DeviceAddress]:
             given = self.given_addresses
-            return {one.device: one for one in (bus_addresses.ask(self.api, self.server) if given is None else given)}
+            return {
+                address.device: address
+                for address in (bus_addresses.ask(self.api, self.server) if given is None else given)
+            }
 
-        return self._once("addresses", ask)
+        return self._once("addresses", fetch)
 
     @property
     def vendor_data(self) -> dict[str, Any]:
-        """The answers of the vendor data services by their names, asked for once. Raises VendorServiceFailed."""
+        """The dynamic vendor data by service name, fetched on first use. Raises VendorServiceFailed."""
         server = self.server
-        about = {
+        payload = {
             "project-id": server.project_id,
             "instance-id": server.uuid,
             "image-id": server.image_ref,
@@ -61,16 +65,16 @@ class Reading:
             "metadata": server.metadata,
             "boot-roles": server.system_metadata.get("boot_roles"),
         }
-        return self._once("vendor_data", lambda: self.settings.vendor_services.ask(about))
+        return self._once("vendor_data", lambda: self.settings.vendor_services.ask(payload))
 
-    def _once(self, name: str, ask: Callable[[], dict[str, Any]]) -> dict[str, Any]:
-        """Return the answer of another service, asked for once.
+    def _once(self, name: str, fetch: Callable[[], dict[str, Any]]) -> dict[str, Any]:
+        """Return a value from another service, fetching it on first use.
 
-        A `cached_property` would let all guests wait for one.
+        `cached_property` is not used because its shared lock would make all guests wait for one.
         """
         with self._lock:
             if name not in self._answers:
-                self._answers[name] = ask()
+                self._answers[name] = fetch()
             return self._answers[name]
 
     @property
@@ -90,5 +94,5 @@ class Reading:
 
 
 def listing(names: list[str]) -> bytes:
-    """Return a directory as text: one name per line."""
+    """Format a directory listing as text, one name per line."""
     return "\n".join(names).encode()

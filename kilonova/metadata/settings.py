@@ -1,4 +1,4 @@
-"""Configuration of the metadata service, as one object made at start."""
+"""MetadataSettings: the configuration of the metadata service, loaded once at startup."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ _STATIC, _DYNAMIC = "StaticJSON", "DynamicJSON"
 
 @dataclass(frozen=True, slots=True)
 class MetadataSettings:
-    """Options of `[api]` and `[neutron]`.
+    """The metadata service's options from `[api]` and `[neutron]`.
 
-    proxy: requests come from Neutron's proxy, which signs them with `secret`. cache: seconds. static: the vendor data
-    from a file; None if `vendordata_providers` does not contain StaticJSON. vendor_services: none unless it contains
-    DynamicJSON.
+    proxy: requests come from Neutron's proxy, which signs them with `secret`. cache: the cache lifetime in seconds.
+    static: the vendor data from a file; None unless `vendordata_providers` contains StaticJSON. vendor_services: empty
+    unless it contains DynamicJSON.
     """
 
     proxy: bool = option("neutron.service_metadata_proxy")

@@ -1,8 +1,8 @@
-"""Services of the operator that add data of their own to `vendor_data2.json` (DynamicJSON).
+"""Dynamic vendor data (DynamicJSON): the operator's HTTP services that contribute to `vendor_data2.json`.
 
-Each gets a POST that describes the server, and the JSON document of its answer becomes a key of the file. A service
-that does not answer costs a guest the time-outs of `[api]`. After some failures in a row it gets only one request at a
-time, so that other guests do not wait for it too.
+Each service gets a POST that describes the server, and its JSON response becomes a key of the file. An unreachable
+service delays a guest by the timeouts in `[api]`. After several consecutive failures it gets only an occasional
+request, so that other guests do not wait for it too.
 """
 
 from __future__ import annotations
@@ -25,20 +25,20 @@ LOG = logging.getLogger(__name__)
 
 AUTH: Final = "vendordata_dynamic_auth"
 STATIC: Final = "static"
-"""The key of the data from the file of StaticJSON."""
+"""The key of the StaticJSON data in `vendor_data2.json`."""
 _MOST_FAILURES: Final = 3
 _REST: Final = 10.0
-"""Seconds between requests to a service that has failed so many times in a row."""
+"""Seconds between requests to a service that has reached the maximum of consecutive failures."""
 
 
 class VendorServiceFailed(Unavailable):
-    """A service has no usable answer, and the operator has declared that fatal."""
+    """A dynamic vendor data service returned no usable response."""
 
     code, message = "vendor_service_failed", "There are no vendor data from {name}: {reason}"
 
 
 class _NoToken:
-    """For services that ask for no authentication."""
+    """A token source for vendor data services that need no authentication."""
 
     def headers(self) -> Mapping[str, str]:
         return {}
@@ -49,7 +49,7 @@ class _NoToken:
 
 @dataclass
 class VendorService:
-    """One service. name: the key of its answer. path: of the URL, with its query."""
+    """A dynamic vendor data service. name: the key for its response. path: its URL's path and query."""
 
     name: str
     client: RestClient
@@ -59,7 +59,7 @@ class VendorService:
     _next_try: float = 0.0
 
     def ask(self, server: Mapping[str, Any]) -> Any:
-        """Its document about a server; an empty one if the answer has no body. Raises VendorServiceFailed."""
+        """Fetch this service's vendor data for a server; {} if the body is empty. Raises VendorServiceFailed."""
         if not self._may_try():
             raise VendorServiceFailed(name=self.name, reason="it has not answered lately, and will be asked again.")
         try:
@@ -90,26 +90,29 @@ class VendorService:
 
 @dataclass(frozen=True)
 class VendorServices:
-    """All services. fatal: their errors are errors for the guest; otherwise the answer counts as empty."""
+    """The configured dynamic vendor data services.
+
+    fatal: a service's failure fails the guest's request; otherwise its response is treated as empty.
+    """
 
     services: Sequence[VendorService] = ()
     fatal: bool = False
 
     def ask(self, server: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the answers about a server by the names of the services.
+        """Fetch a server's vendor data from all services, keyed by service name.
 
-        Raises VendorServiceFailed if that is fatal.
+        Raises VendorServiceFailed if a service fails and `fatal` is set.
         """
-        found: dict[str, Any] = {}
+        responses: dict[str, Any] = {}
         for service in self.services:
             try:
-                found[service.name] = service.ask(server)
+                responses[service.name] = service.ask(server)
             except VendorServiceFailed as error:
                 if self.fatal:
                     raise
-                LOG.warning("Server %s gets no data from a service: %s", server["instance-id"], error.text)
-                found[service.name] = {}
-        return found
+                LOG.warning("Failed to get dynamic vendor data for server %s: %s", server["instance-id"], error.text)
+                responses[service.name] = {}
+        return responses
 
 
 def from_conf(conf: Any) -> VendorServices:
@@ -132,7 +135,7 @@ def from_conf(conf: Any) -> VendorServices:
 
 
 def _target(text: str) -> tuple[str, str, str]:
-    """Name, origin and path of `name@URL`."""
+    """Parse `name@URL` into name, origin and path."""
     name, _, url = text.strip().partition("@")
     parts = urlsplit(url)
     if not name or parts.scheme not in ("http", "https") or not parts.hostname:
@@ -141,7 +144,7 @@ def _target(text: str) -> tuple[str, str, str]:
 
 
 def _tokens(conf: Any) -> TokenSource:
-    """Tokens of the credentials in `[vendordata_dynamic_auth]`, if there are any."""
+    """Return the token source for the credentials in `[vendordata_dynamic_auth]`, if any."""
     if not has_credentials(conf, AUTH):
         LOG.warning("[%s] has no auth_type: vendor data services get requests without a token", AUTH)
         return _NoToken()

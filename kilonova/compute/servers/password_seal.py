@@ -74,7 +74,7 @@ class PasswordSeal:
 
 
 def _make_cipher(key: str, number: int) -> Fernet:
-    """Make the cipher of a key in either base64 alphabet. Raises KeyUnusable."""
+    """Create the cipher for a key in either base64 alphabet. Raises KeyUnusable."""
     try:
         secret = base64.b64decode(key.replace("-", "+").replace("_", "/"))
         return Fernet(base64.urlsafe_b64encode(secret))  # from cryptography 51 on, it accepts only this alphabet
