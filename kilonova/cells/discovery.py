@@ -90,4 +90,4 @@ def _skip_unreadable(cell: Cell) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        LOG.warning("Host discovery failed in cell %s: %s", cell.name or cell.uuid, error)
+        LOG.warning("New hosts of cell %s could not be looked for: %s", cell.name or cell.uuid, error)

@@ -115,7 +115,7 @@ def create(api: ApiContext, name: str, zone: str | None) -> Aggregate:
 
 
 def update(api: ApiContext, aggregate: Aggregate, name: str | None, changes: Mapping[str, str | None]) -> Aggregate:
-    """Rename an aggregate and change its metadata. Raises AggregateExists, ZoneEmpty and ZoneConflict."""
+    """Rename an aggregate and change its metadata. Raises AggregateExists, ZoneNameInvalid and ZoneConflict."""
     zone, what = changes.get(ZONE), f"update aggregate {aggregate.name}"
     if ZONE in changes:
         if not zone:

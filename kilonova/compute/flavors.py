@@ -155,7 +155,7 @@ def _lock(connection: Connection, flavor: FlavorSpec) -> None:
 
 
 def drop_spec(api: ApiContext, flavor: FlavorSpec, key: str) -> None:
-    """Remove an extra spec. Raises SpecNotFound."""
+    """Remove an extra spec. Raises ExtraSpecNotFound."""
     with api.cells.api.write() as connection:
         if not flavors.drop_spec(connection, flavor.id, key):
             raise SpecNotFound(flavor=flavor.flavorid, key=key)
@@ -171,7 +171,7 @@ def access(api: ApiContext, flavor: FlavorSpec) -> list[str]:
 def grant(api: ApiContext, flavor: FlavorSpec, project: str, *, refuse_public: bool) -> list[str]:
     """Grant a project access to a flavor, and return all projects that have access.
 
-    Raises ProjectUnknown, AccessToPublic and AccessExists.
+    Raises ProjectInvalid, PublicFlavorAccessConflict and AccessExists.
     """
     if refuse_public and flavor.is_public:
         raise AccessToPublic

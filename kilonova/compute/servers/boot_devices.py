@@ -92,9 +92,8 @@ def _with_images(requested: list[BlockDevice], image: ImageSpec | None, root_nam
     A requested device replaces the image's device of the same name; with no_device it suppresses that device.
     """
     image_devices = device_syntax.of_image(image, root_name) if image is not None else []
-    if any(
-        device.boot_index == 0 for device in image_devices
-    ):  # clients also request the image itself as the root disk
+    # Clients also request the image itself as the root disk.
+    if any(device.boot_index == 0 for device in image_devices):
         requested = [device for device in requested if not (device.boot_index == 0 and device.source_type == "image")]
     taken = {device.device_name for device in requested if device.device_name}
     combined = requested + [device for device in image_devices if device.device_name not in taken]

@@ -2,7 +2,7 @@
 
 The result is a list of interfaces, which the workflow `build` creates later. An interface is a dictionary, because the
 journal stores it: {network: {id, label, mtu}, port: id|None, fixed_ip, tag}. Existing ports may add vnic_type,
-resource_request (as Neutron shows it), and project (see `ports.get_owner_fields`). For dns_domain see `port_names`.
+resource_request (as Neutron shows it), and project (see `ports.get_owner_fields`). For dns_domain see `port_dns`.
 """
 
 from __future__ import annotations
