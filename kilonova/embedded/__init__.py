@@ -1,0 +1,1 @@
+"""Minimal built-in implementations of the Keystone, Glance, Neutron and Cinder APIs."""

@@ -1,7 +1,4 @@
-"""Tables of the embedded services: opening them, the statements on one table, and transactions.
-
-Knows no table by name, and nothing of requests.
-"""
+"""Database helpers of the embedded services: schema setup, row access to one table, and transactions."""
 
 from __future__ import annotations
 
@@ -38,31 +35,32 @@ class BadFilter(Invalid):
 
 
 def open_tables(database: Database, metadata: sa.MetaData, service: str) -> None:
-    """Make the tables of a service (identity, images, network, volumes), or bring them up to date by its revisions.
+    """Create or migrate the tables of an embedded service (identity, images, network or volumes).
 
-    Raises what `sql.migrate.prepare` raises. Kilonova 0.1.0 made the tables of revision 0001 and stamped nothing.
+    Errors of `sql.migrate.prepare` propagate. An unstamped database is treated as revision 0001, which Kilonova 0.1.0
+    created without a stamp.
     """
     migrate.prepare(database, metadata, f"kilonova.embedded.{service}.migrations", unstamped="0001")
 
 
 class Rows:
-    """The statements of one table, built once. Rows go in and out as plain dictionaries.
+    """A data access object for one table, with cached statements. Rows are plain dictionaries.
 
-    A condition is a mapping of column to value: a list means one of, None means null, all must hold.
-    Values that the database refuses raise Unstorable.
+    A `where` argument maps columns to values, combined with AND: a list means IN, and None means IS NULL. Values that
+    the database rejects raise Unstorable.
     """
 
     def __init__(self, table: sa.Table, key: str = "id", usage: ProjectUsage | None = None) -> None:
-        """usage: the sums that count the rows."""
+        """Wrap a table whose rows are identified by `key`; `usage` has the quota counters to update."""
         self.table = table
         self.key = key
         self._usage = usage
         self._insert = sa.insert(table)
 
     def get(self, connection: Connection, key: str, *, lock: bool = False) -> Row | None:
-        """Return the row with this key, or None. lock: no other transaction changes the row until this one ends."""
-        found = self.find(connection, {self.key: key}, lock=lock)
-        return found[0] if found else None
+        """Return the row with this key, or None. With `lock`, lock the row until the transaction ends."""
+        rows = self.find(connection, {self.key: key}, lock=lock)
+        return rows[0] if rows else None
 
     def find(
         self,
@@ -72,58 +70,59 @@ class Rows:
         lock: bool = False,
         **values: Any,
     ) -> list[Row]:
-        """Every row for which the condition holds, in no promised order.
+        """Return all rows that match `where`, in no particular order.
 
-        tests: further conditions in SQL, whose bind parameters are in `values`. lock: as in `get`.
+        tests: additional SQL conditions, whose bind parameters are in `values`. lock: lock the rows until the
+        transaction ends.
         """
         where = where or {}
         result = run(connection, _select(self.table, _shape(where), lock, tests), _params(where) | values)
         return result.mappings()
 
     def any(self, connection: Connection, where: Mapping[str, Any]) -> bool:
-        """Return whether the condition holds for a row; reads one."""
+        """Return whether any row matches `where`, reading at most one row."""
         return run(connection, _any(self.table, _shape(where)), _params(where)).first() is not None
 
     def insert(self, connection: Connection, values: Mapping[str, Any]) -> None:
-        """Add one row. Raises Duplicate when a key or a unique value is taken."""
+        """Insert a row. Raises Duplicate if it violates a primary key or unique constraint."""
         run(connection, self._insert, values)
         if self._usage is not None:
             self._usage.add(connection, self.table, [values])
 
     def update(self, connection: Connection, where: str | Mapping[str, Any], values: Mapping[str, Any]) -> int:
-        """Change the row with this key, or all rows of the condition; returns their number, for compare-and-swap."""
+        """Update the row with a key, or all rows matching a condition; return the count, for compare-and-swap."""
         where = {self.key: where} if isinstance(where, str) else where
         if not values:
             return len(self.find(connection, where))
         return run(connection, _update(self.table, _shape(where)), {**_params(where), **values}).rowcount
 
     def delete(self, connection: Connection, where: str | Mapping[str, Any]) -> int:
-        """Remove the row with this key, or all rows of the condition; returns their number."""
+        """Delete the row with a key, or all rows matching a condition, and return the count."""
         where = {self.key: where} if isinstance(where, str) else where
         if self._usage is not None:
             self._usage.add(connection, self.table, self.find(connection, where, lock=True), -1)
         return run(connection, _delete(self.table, _shape(where)), _params(where)).rowcount
 
     def remove(self, connection: Connection, row: Row) -> None:
-        """Remove a row that this transaction has read. Where rows are counted, `delete` would read it again."""
+        """Delete a row that this transaction has already read; unlike `delete`, this does not read it again."""
         where = {self.key: row[self.key]}
         removed = run(connection, _delete(self.table, _shape(where)), _params(where)).rowcount
         if self._usage is not None and removed:
             self._usage.add(connection, self.table, [row], -1)
 
     def conditions(self, arguments: Mapping[str, str | Sequence[str]]) -> dict[str, Any]:
-        """Return the condition that query arguments ask for: those that name a column, read as the column's type.
+        """Convert the query parameters that name a column into a `where` mapping with the columns' types.
 
-        Raises BadFilter for a value that the column cannot have.
+        Raises BadFilter for a value that is invalid for its column.
         """
-        found: dict[str, Any] = {}
+        where: dict[str, Any] = {}
         for name, raw in arguments.items():
             column = self.table.columns.get(name)
             if column is not None:
                 texts = [raw] if isinstance(raw, str) else list(raw)
                 values = [_read(name, column.type, text) for text in texts]
-                found[name] = values[0] if len(values) == 1 else values
-        return found
+                where[name] = values[0] if len(values) == 1 else values
+        return where
 
 
 def page(
@@ -134,9 +133,10 @@ def page(
     marker: str | None = None,
     key: str = "id",
 ) -> tuple[list[Row], bool]:
-    """Return the rows in order, after the one whose key is `marker`, at most `limit`; and whether more follow.
+    """Sort and paginate rows in memory; return the page and whether more rows follow.
 
-    `sort` lists (key, "asc" or "desc"), the first counts most; nulls come first when ascending. Raises MarkerNotFound.
+    sort: (column, "asc" or "desc") pairs, most significant first; nulls sort lowest. marker: the `key` value of the
+    previous page's last row. Raises MarkerNotFound if no row has it.
     """
     ordered = list(rows)
     first: dict[str, str] = {}
@@ -154,7 +154,7 @@ def page(
 
 
 def run(connection: Connection, statement: sa.Executable, params: Mapping[str, Any]) -> Result:
-    """Return the result of a statement. Raises Duplicate and Unstorable for values that the database refuses."""
+    """Execute a statement, translating integrity errors to Duplicate and data errors to Unstorable."""
     try:
         return connection.execute(statement, params)
     except sa.exc.IntegrityError as error:
@@ -230,23 +230,23 @@ def _delete(table: sa.Table, shape: _Shape) -> sa.Delete:
 
 
 def transact(database: Database, work: Callable[[Connection], T], attempts: int = 6) -> T:
-    """Return the result of `work`, run in one write transaction; run again when it lost a race.
+    """Run `work` in a write transaction and return its result, retrying after a concurrency conflict.
 
-    Lost races are a value or a parent taken by another request (Duplicate, a foreign key) and the deadlocks of
-    PostgreSQL and MariaDB. Raises Duplicate when every attempt lost.
+    Conflicts are unique or foreign key violations caused by another request, and deadlocks on PostgreSQL and MariaDB.
+    Raises Duplicate if the last attempt also violates a constraint.
     """
-    for left in reversed(range(attempts)):
+    for remaining in reversed(range(attempts)):
         try:
             with database.write() as connection:
                 return work(connection)
         except Duplicate:
-            if not left:
+            if not remaining:
                 raise
         except sa.exc.IntegrityError as error:
-            if not left:
+            if not remaining:
                 raise Duplicate from error
         except sa.exc.OperationalError as error:
-            if not left or not _deadlock(error.orig):
+            if not remaining or not _deadlock(error.orig):
                 raise
     raise Duplicate
 

@@ -1,0 +1,1 @@
+"""The embedded volume service, with Cinder's v3 API."""

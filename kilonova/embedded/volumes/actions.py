@@ -1,4 +1,4 @@
-"""Actions on a volume. Each checks the statuses in which it is possible."""
+"""Cinder's volume actions (`POST /volumes/{id}/action`), such as reserve, attach, detach and extend."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _STATUSES = ("available", "in-use", "creating", "deleting", "detaching", "attach
 
 
 def _on_volume(act: Act) -> Callable[[Request], Any]:
-    """Return a handler that does the action on the locked volume, in one transaction."""
+    """Return a handler that runs an action in one transaction, with the volume locked."""
 
     def handler(req: Request) -> Any:
         caller, key = caller_of(req), req.path["id"]
@@ -37,7 +37,7 @@ def _on_volume(act: Act) -> Callable[[Request], Any]:
 
 
 def _move(c: Connection, volume: Row, statuses: Sequence[str], **values: Any) -> None:
-    """Change a volume that is in one of the statuses. Raises InvalidStatus."""
+    """Update a volume's columns. Raises InvalidStatus unless its current status is one of `statuses`."""
     if volume["status"] not in statuses:
         raise InvalidStatus(what="volume", id=volume["id"], wanted=" or ".join(statuses), now=volume["status"])
     change(c, volume["id"], **values)
@@ -52,7 +52,7 @@ def _set_readonly(c: Connection, caller: Caller, volume: Row, body: Any) -> None
 
 
 def _extend(req: Request) -> None:
-    """Extend a volume. If servers have it, compute tells their guests the new size."""
+    """Extend a volume. If it is attached, compute is notified so that the guests see the new size."""
     caller, size = caller_of(req), req.body["new_size"]
 
     def work(c: Connection) -> None:
@@ -96,9 +96,9 @@ def _roll_detaching(c: Connection, caller: Caller, volume: Row, body: Any) -> No
 
 
 def _attach(c: Connection, caller: Caller, volume: Row, body: Any) -> None:
-    wanted = ("available", "attaching", "in-use") if volume["multiattach"] else ("available", "attaching")
-    if volume["status"] not in wanted:
-        raise InvalidStatus(what="volume", id=volume["id"], wanted=" or ".join(wanted), now=volume["status"])
+    allowed = ("available", "attaching", "in-use") if volume["multiattach"] else ("available", "attaching")
+    if volume["status"] not in allowed:
+        raise InvalidStatus(what="volume", id=volume["id"], wanted=" or ".join(allowed), now=volume["status"])
     mode = body.get("mode") or "rw"
     if volume["readonly"] and mode == "rw":
         raise InvalidInput(f"Invalid volume: volume {volume['id']} is read-only and cannot be attached as 'rw'.")
@@ -130,9 +130,9 @@ def _detach(req: Request) -> None:
 
 
 def _chosen(c: Connection, volume: Row, body: Any) -> Row:
-    held = attachments.find(c, {"volume_id": volume["id"]})
+    existing = attachments.find(c, {"volume_id": volume["id"]})
     key = (body or {}).get("attachment_id")
-    chosen = [row for row in held if key in (None, row["id"])]
+    chosen = [row for row in existing if key in (None, row["id"])]
     if not chosen:
         raise AttachmentNotFound(id=key or f"of volume {volume['id']}")
     if len(chosen) > 1:

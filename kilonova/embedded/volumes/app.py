@@ -1,4 +1,4 @@
-"""The WSGI application of the volume service. Each path exists with and without the project."""
+"""The WSGI application of the volume service. Every path is served with and without a project id."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ from kilonova.sql.engine import Database
 if TYPE_CHECKING:
     from kilonova.embedded.volumes.file_backend import FileBackend
 
-# The versions at which something served here changes.
+# The microversions that affect the implemented part of the API.
 VERSIONS = Versions(
     "volume",
     {
@@ -98,7 +98,7 @@ NOT_SERVED: tuple[Absent, ...] = (
     Absent("/v3/default-types", "there is one default type"),
     Absent("/v3/os-volume-manage", "there are no volumes outside the service"),
 )
-"""Parts of Cinder's API that this service does not have. Some lists are empty; everything else answers 501."""
+"""Unimplemented parts of Cinder's API. Some list requests return an empty list; all others return 501."""
 
 NOT_SERVED_ACTIONS: tuple[Absent, ...] = (
     Absent("os-retype", "volumes keep their type"),
@@ -107,7 +107,7 @@ NOT_SERVED_ACTIONS: tuple[Absent, ...] = (
     Absent("os-extend_volume_completion", "volumes are extended at once"),
     Absent("revert", "make a new volume from the snapshot"),
 )
-"""Cinder's actions that this service does not have; they answer 501."""
+"""Unimplemented Cinder volume actions, which return 501."""
 
 
 # -- documents -----------------------------------------------------------------------------------------------------
@@ -155,8 +155,8 @@ def _services(req: Request) -> Row:
         }
         for binary, host in known
     ]
-    wanted = {name: req.query[name][-1] for name in ("binary", "host") if name in req.query}
-    return {"services": [row for row in rows if all(row[name] == value for name, value in wanted.items())]}
+    filters = {name: req.query[name][-1] for name in ("binary", "host") if name in req.query}
+    return {"services": [row for row in rows if all(row[name] == value for name, value in filters.items())]}
 
 
 def _extensions(req: Request) -> Row:
@@ -180,13 +180,13 @@ _DOCUMENTS: tuple[Op, ...] = (
 
 
 def _in_project(req: Request) -> None:
-    """The project in the path must be that of the token, whatever its roles."""
+    """Raise InvalidInput unless the project id in the URL is the token's, regardless of the caller's roles."""
     if req.path["_project"] != (req.ctx.project_id or ""):
         raise InvalidInput("Malformed request url: the project in the URL is not the token's.")
 
 
 def _everywhere(ops: Iterable[Op]) -> tuple[Op, ...]:
-    """Return the operations, and the same with the project in the path."""
+    """Return the operations plus a copy of each with a project id in its URL path."""
     rows = tuple(ops)
     inside = (replace(op, path="/v3/{_project}" + op.path.removeprefix("/v3"), target=_in_project) for op in rows)
     return (*rows, *inside)
@@ -206,7 +206,7 @@ REFUSED: tuple[Op, ...] = _everywhere((
       for row in NOT_SERVED for method in ("GET", "POST", "PUT", "DELETE") for rest in ("", "/{_a}", "/{_a}/{_b}")
       if method != "GET" or row.path + rest not in _LISTED),
 ))  # fmt: skip
-"""Operations that answer 501."""
+"""The operations that return 501 Not Implemented."""
 
 
 def _no_compute(_server: str, _old: str, _new: str) -> None:
@@ -221,19 +221,19 @@ def make_app(
     auth_uri: str = "",
     files: FileBackend | None = None,
 ) -> AppWithEvents:
-    """Return the volume service on a database. Creates its tables and first types, and corrects the usage of quotas.
+    """Set up the volume service's tables, default types and quota usage, and return its WSGI application.
 
-    images: looks images up as the caller. compute: gets events once the application is started. Without it there are no
-    servers that could use the volumes. files: keeps the data of volumes; without it they have none.
+    images: looks up an image as the caller. compute: receives events once the application is started; None if no
+    servers can use the volumes. files: the backend that stores volume data; None for simulated volumes without data.
     """
     open_tables(database, METADATA, "volumes")
     quotas.LIMITS.correct_usage(database)
     types.bootstrap(database)
     backend = files or SimulatedBackend()
     migrating.end_forgotten(database, backend)
-    tell = partial(server_events.told, database)
-    outbox = Outbox(compute, tell) if compute is not None else None
-    emit = tell if outbox is None else outbox.put
+    on_sent = partial(server_events.told, database)
+    outbox = Outbox(compute, on_sent) if compute is not None else None
+    emit = on_sent if outbox is None else outbox.put
     app = App(
         HttpService(
             name="volume",

@@ -1,6 +1,7 @@
-"""Attachments of volumes to servers: reserved, connected to a host, completed.
+"""Cinder's attachments API: reserve a volume for a server, connect it to a host, and complete.
 
-As in Cinder, each of the three steps sets the volume's status; after a deletion it follows from those that are left.
+As in Cinder, each of the three steps sets the volume's status; after a deletion, the remaining attachments determine
+it.
 """
 
 from __future__ import annotations
@@ -30,23 +31,23 @@ from kilonova.http.views import Out, View, item
 from kilonova.sql.connection import Connection
 
 MOST_ATTACHMENTS = 256
-"""Cinder has no such bound; a volume is shown with all of them."""
+"""Maximum attachments per volume, because a volume's response lists them all. Cinder has no such limit."""
 MIGRATING = "migrating"
 _PENDING = ("attaching", "reserved")
 
 
 def settle(c: Connection, volume: Row) -> None:
-    """Give the volume the status that its attachments imply; one that is in error, or has a job, stays so."""
-    held = {row["status"] for row in attachments.find(c, {"volume_id": volume["id"]})}
+    """Set a volume's status from its attachments, unless it is in error or has a pending job."""
+    statuses = {row["status"] for row in attachments.find(c, {"volume_id": volume["id"]})}
     status = next(
         (
             after
             for name, after in (("attached", "in-use"), ("attaching", "attaching"), ("reserved", "reserved"))
-            if name in held
+            if name in statuses
         ),
         "available",
     )
-    if held or volume["migration_status"] != MIGRATING:
+    if statuses or volume["migration_status"] != MIGRATING:
         _set_status(c, volume, status)
 
 
@@ -56,41 +57,44 @@ def _set_status(c: Connection, volume: Row, status: str) -> None:
 
 
 def _create(req: Request) -> Row:
-    caller, given = caller_of(req), req.body["attachment"]
+    caller, body = caller_of(req), req.body["attachment"]
     with req.api.database.write() as c:
-        volume = fetch(c, caller, VOLUME, given["volume_uuid"], lock=True)
-        server = given.get("instance_uuid")
+        volume = fetch(c, caller, VOLUME, body["volume_uuid"], lock=True)
+        server = body.get("instance_uuid")
         _check_free(volume, attachments.find(c, {"volume_id": volume["id"]}), server)
-        mode = given.get("mode") or ("ro" if volume["readonly"] else "rw")
+        mode = body.get("mode") or ("ro" if volume["readonly"] else "rw")
         row = attachment_of(volume, instance_uuid=server, status="reserved", attach_mode=mode)
         if volume["readonly"] and row["attach_mode"] == "rw":
             raise InvalidInput(f"Invalid volume: volume {volume['id']} is read-only and cannot be attached as 'rw'.")
         check_room(c, volume)
         attachments.insert(c, row)
-        if given.get("connector"):
-            row |= _connect(c, volume, row, given["connector"])
+        if body.get("connector"):
+            row |= _connect(c, volume, row, body["connector"])
         elif volume["multiattach"] or volume["status"] != "in-use":
             _set_status(c, volume, "reserved")
     return handlers.shown(req, ATTACHMENT, row)
 
 
 def attachment_of(volume: Row, **values: Any) -> Row:
-    """Return the row of a new attachment of the volume."""
+    """Build the row of a new attachment of the volume."""
     return new_row(ATTACHMENT, {"volume_id": volume["id"], "project_id": volume["project_id"]} | values)
 
 
-def _check_free(volume: Row, held: list[Row], server: str | None) -> None:
-    """One server may hold several attachments, as it does while it moves; several servers need multiattach."""
-    wanted = ("available", "downloading", "in-use") if volume["multiattach"] else ("available", "downloading")
-    same = server is not None and any(row["instance_uuid"] == server for row in held)
-    if volume["status"] not in wanted and not (same and volume["status"] in ("in-use", "reserved")):
+def _check_free(volume: Row, existing: list[Row], server: str | None) -> None:
+    """Raise InvalidStatus unless the volume can be reserved for the server.
+
+    One server may hold several attachments, as it does during a migration; several servers require multiattach.
+    """
+    allowed = ("available", "downloading", "in-use") if volume["multiattach"] else ("available", "downloading")
+    same_server = server is not None and any(row["instance_uuid"] == server for row in existing)
+    if volume["status"] not in allowed and not (same_server and volume["status"] in ("in-use", "reserved")):
         raise InvalidStatus(
-            what="volume", id=volume["id"], wanted=f"{' or '.join(wanted)} to be reserved", now=volume["status"]
+            what="volume", id=volume["id"], wanted=f"{' or '.join(allowed)} to be reserved", now=volume["status"]
         )
 
 
 def check_room(c: Connection, volume: Row) -> None:
-    """Raises TooManyAttachments unless the locked volume may have one more."""
+    """Raise TooManyAttachments if the volume, which must be locked, is at its attachment limit."""
     if len(attachments.find(c, {"volume_id": volume["id"]})) >= MOST_ATTACHMENTS:
         raise TooManyAttachments(id=volume["id"], limit=MOST_ATTACHMENTS)
 
@@ -112,7 +116,7 @@ def _connect(c: Connection, volume: Row, row: Row, connector: dict[str, Any]) ->
 
 
 def _held(c: Connection, caller: Caller, key: str) -> tuple[Row, Row]:
-    """(volume, attachment), both locked until the transaction ends."""
+    """Lock an attachment's volume until the transaction ends, and return (volume, attachment)."""
     volume = fetch(c, caller, VOLUME, fetch(c, caller, ATTACHMENT, key)["volume_id"], lock=True)
     return volume, fetch(c, caller, ATTACHMENT, key)
 
@@ -120,10 +124,10 @@ def _held(c: Connection, caller: Caller, key: str) -> tuple[Row, Row]:
 def _update(req: Request) -> Row:
     with req.api.database.write() as c:
         volume, row = _held(c, caller_of(req), req.path["id"])
-        held = attachments.find(c, {"volume_id": volume["id"]})
+        existing = attachments.find(c, {"volume_id": volume["id"]})
         if "error" in volume["status"]:
             raise AttachmentConflict(id=row["id"], why=f"its volume is {volume['status']}")
-        if len(held) > 1 and not volume["multiattach"] and any(one["connector"] for one in held):
+        if len(existing) > 1 and not volume["multiattach"] and any(other["connector"] for other in existing):
             raise AttachmentConflict(id=row["id"], why="its volume has another attachment, and one is connected")
         row |= _connect(c, volume, row, req.body["attachment"]["connector"])
     return handlers.shown(req, ATTACHMENT, row)
@@ -147,12 +151,15 @@ def _delete(req: Request) -> Row:
         row = fetch(c, caller, ATTACHMENT, req.path["id"])
     check_unused(req, row)
     with req.api.database.write() as c:
-        left = drop(c, *_held(c, caller, req.path["id"]))
-    return {"attachments": _BRIEF.many(left, req)}
+        remaining = drop(c, *_held(c, caller, req.path["id"]))
+    return {"attachments": _BRIEF.many(remaining, req)}
 
 
 def check_unused(req: Request, row: Row) -> None:
-    """Raise InUseByCompute if a server uses an attachment, unless there is a service token. It asks compute."""
+    """Raise InUseByCompute if compute reports that a server uses the attachment.
+
+    Requests with a service token skip the check.
+    """
     if "service" in (req.ctx.service_roles or ()) or row["instance_uuid"] is None or row["connector"] is None:
         return
     if req.api.attachment_of(row["instance_uuid"], row["volume_id"]) == row["id"]:
@@ -160,14 +167,14 @@ def check_unused(req: Request, row: Row) -> None:
 
 
 def drop(c: Connection, volume: Row, row: Row) -> list[Row]:
-    """Remove an attachment, and return those that are left."""
+    """Delete an attachment, update the volume's status, and return the remaining attachments."""
     attachments.delete(c, row["id"])
     settle(c, volume)
     return attachments.find(c, {"volume_id": volume["id"]})
 
 
 def _connection(row: Row, req: Request) -> Row:
-    """Return the connection of a host to the volume."""
+    """Return an attachment's `connection_info`; empty until it has a connector."""
     if row["connector"] is None:
         return {}
     with req.api.database.read() as c:

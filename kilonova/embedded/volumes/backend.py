@@ -1,6 +1,7 @@
-"""Where the data of volumes are: nowhere for simulated guests, or in files (`file_backend`) for real ones.
+"""The volume backend interface, and the simulated backend, which stores no data.
 
-Whatever takes long is a job. A request stores it in the transaction that changes the volume, so a crash loses none.
+Real guests use `file_backend`. Slow work is queued as a job, in the transaction that changes the volume, so a crash
+loses no work.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ UPLOADING: Final = "uploading"
 
 
 class Backend(Protocol):
-    """All methods return at once."""
+    """Interface of a storage backend for volume data. Its methods are quick; slow work is queued as jobs."""
 
     has_data: bool
 
@@ -28,16 +29,19 @@ class Backend(Protocol):
         ...
 
     def allocate(self, volume: Row) -> None:
-        """Create the data of a volume as zeros, or extend them to its size. Raises InvalidInput and OSError."""
+        """Create a volume's zero-filled storage, or extend it to the volume's size.
+
+        Raises InvalidInput or OSError.
+        """
         ...
 
     def queue(self, c: Connection, kind: JobKind, subject: Row, source: str | None, target: str) -> None:
-        """Store a job for a volume or a snapshot. source, target: names of files, or the id of an image."""
+        """Queue a background job for a volume or snapshot; `source` and `target` are file names or image ids."""
         ...
 
 
 class SimulatedBackend:
-    """Volumes without data. Each is ready as soon as its row is stored."""
+    """A backend whose volumes have no data and are available as soon as their row is stored."""
 
     has_data = False
 
@@ -45,10 +49,10 @@ class SimulatedBackend:
         return {"driver_volume_type": "simulated", "data": {"volume_id": volume["id"]}}
 
     def allocate(self, volume: Row) -> None:
-        """It takes no space."""
+        """Do nothing: a simulated volume takes no space."""
 
     def queue(self, c: Connection, kind: JobKind, subject: Row, source: str | None, target: str) -> None:
-        """There is nothing to copy or to delete."""
+        """Do nothing: a simulated volume has no data to copy or delete."""
 
 
 def volume_file(volume: Row) -> str:
@@ -62,5 +66,5 @@ def snapshot_file(snapshot: str) -> str:
 
 
 def has_job(c: Connection, row: Row, *statuses: str) -> bool:
-    """Return whether a volume or snapshot has one of these statuses because its job has not ended."""
+    """Return whether a volume or snapshot is in one of the given statuses and has an unfinished job."""
     return row["status"] in statuses and jobs.any(c, {"subject": row["id"]})

@@ -1,4 +1,4 @@
-"""Conventions of all resources of the volume service, after Cinder's API: bodies, metadata, lists."""
+"""Cinder's API conventions, shared by all volume resources: request bodies, metadata and list filters."""
 
 from __future__ import annotations
 
@@ -32,31 +32,32 @@ NAME = Str(1, 255, pattern=r"^[^\x00]*$")
 ENTRIES = Map(r"^[^\x00]{1,255}$", Str(0, 255, pattern=r"^[^\x00]*$"))
 """Metadata and extra specs: a map of strings."""
 MOST_ENTRIES = 256
-"""Cinder has no such bound. An image may have 128 properties, all of which its volumes keep as image metadata."""
+"""Maximum entries in a metadata map (Cinder has no limit). It must hold the 128 properties that an image may have."""
 
 
 class Compute(Notifier, Protocol):
-    """What the volume service asks of compute."""
+    """Interface of the compute API calls that the volume service makes."""
 
     def swap_volume(self, server: str, old: str, new: str) -> None:
-        """Have compute copy the data of a volume that a server uses to a new one. Raises when compute refuses."""
+        """Ask compute to copy a server's attached volume to a new volume. Raises an error if compute refuses."""
         ...
 
     def attachment_of(self, server: str, volume: str) -> str | None:
-        """Return the id of the attachment by which a server has a volume; None if it does not have it."""
+        """Return the id of the attachment that a server uses for a volume, or None if it is not attached."""
         ...
 
 
 Images = Callable[[Context, str], Mapping[str, Any]]
-"""Gets an image of the Image API with the caller's token. Raises NotFound."""
+"""A function that fetches an image from the Image API with the caller's token. Raises NotFound."""
 
 
 @dataclass(frozen=True)
 class VolumeContext:
-    """The context of the volume service.
+    """The volume service's shared dependencies, available to every handler.
 
-    emit: takes events for compute and returns at once. swap(server, old, new): has compute copy the data of a volume
-    that a server uses to a new one. attachment_of: as in `Compute`. image_service: takes uploads, if volumes have data.
+    emit: queues events for compute without blocking. swap(server, old, new): asks compute to copy an attached volume to
+    a new one. attachment_of(server, volume): returns the id of the attachment in use. image_service: receives uploads;
+    None if volumes have no data.
     """
 
     database: Database
@@ -74,14 +75,14 @@ Request = op.Request[VolumeContext, Any]
 
 
 def bounded(entries: dict[str, str], what: str = "Metadata") -> dict[str, str]:
-    """Return the entries of a map that users fill. Raises TooManyEntries."""
+    """Return a metadata map unchanged, or raise TooManyEntries if it exceeds the entry limit."""
     if len(entries) > MOST_ENTRIES:
         raise TooManyEntries(what=what, limit=MOST_ENTRIES)
     return entries
 
 
 def accept(resource: Resource, caller: Caller, body: Any, when: When) -> Row:
-    """Columns and values of a body, which the operation's row has checked. Raises TooManyEntries."""
+    """Convert an already validated request body to column values. Raises TooManyEntries for large metadata."""
     values = {resource.named[name].stored or name: value for name, value in body.items()}
     if "metadata" in values:
         if values["metadata"] is None and when == "update":
@@ -99,23 +100,23 @@ _SORTABLE = frozenset(("id", "name", "size", "status", "created_at", "updated_at
 
 
 def search(req: Request, caller: Caller, resource: Resource) -> Search:
-    """The list that a query asks for: every column is a filter. With all_tenants, administrators list all projects.
+    """Build the search for a list request: every column is a filter, and unknown parameters are ignored.
 
-    Unknown arguments are ignored. Raises InvalidInput and BadFilter.
+    With `all_tenants`, administrators list all projects. Raises InvalidInput or BadFilter.
     """
     everywhere = caller.privileged and lists.last(req, "all_tenants", "0").lower() in ("1", "true", "yes", "on")
     ignored = _NOT_FILTERS | resource.filters.keys() | (set() if everywhere else {"project_id"})
-    asked = {name: values for name, values in req.query.items() if name not in ignored}
-    wanted = columns_are(resource.rows.conditions(asked))
-    for name, of in resource.filters.items():
-        wanted &= of(req.query[name]) if name in req.query else EVERYTHING
+    filters = {name: values for name, values in req.query.items() if name not in ignored}
+    conditions = columns_are(resource.rows.conditions(filters))
+    for name, parse in resource.filters.items():
+        conditions &= parse(req.query[name]) if name in req.query else EVERYTHING
     if "metadata" in req.query.keys() & resource.columns:
-        wanted &= _has_metadata(req, resource)
-    return Search(wanted, everywhere=everywhere, counted=_is_counted(req), **page(req, resource))
+        conditions &= _has_metadata(req, resource)
+    return Search(conditions, everywhere=everywhere, counted=_is_counted(req), **page(req, resource))
 
 
 def page(req: Request, resource: Resource) -> dict[str, Any]:
-    """Order and page of a search, as the query asks for them. Raises InvalidInput."""
+    """Parse a list request's sort and pagination parameters into `Search` arguments. Raises InvalidInput."""
     size, skip = (lists.number(req, name, InvalidInput) for name in ("limit", "offset"))
     return {
         "order": _order(req, resource),
@@ -138,24 +139,24 @@ def _order(req: Request, resource: Resource) -> Keys:
 
 
 def _has_metadata(req: Request, resource: Resource) -> Conditions:
-    """The condition that the metadata have all entries of the query's map, which is written as Python writes it."""
+    """Parse the `metadata` filter, a Python dict literal, into conditions that require all of its entries."""
     try:
-        wanted = ast.literal_eval(lists.last(req, "metadata"))
+        requested = ast.literal_eval(lists.last(req, "metadata"))
     except (ValueError, SyntaxError, MemoryError, RecursionError):
-        wanted = None
-    if not isinstance(wanted, dict):
+        requested = None
+    if not isinstance(requested, dict):
         raise InvalidInput("The filter metadata must be a map, such as {'key': 'value'}.")
-    if len(wanted) > MOST_ENTRIES:
+    if len(requested) > MOST_ENTRIES:
         return condition("test", sa.false())
     column = resource.rows.table.c.metadata
-    terms = tuple(_has_entry(column, place) for place in range(len(wanted)))
-    keys = {f"key_{place}": str(key) for place, key in enumerate(wanted)}
-    return Conditions(terms, keys | {f"entry_{place}": str(value) for place, value in enumerate(wanted.values())})
+    terms = tuple(_has_entry(column, index) for index in range(len(requested)))
+    keys = {f"key_{index}": str(key) for index, key in enumerate(requested)}
+    return Conditions(terms, keys | {f"entry_{index}": str(value) for index, value in enumerate(requested.values())})
 
 
 @lru_cache(2 * MOST_ENTRIES)
-def _has_entry(column: sa.Column[Any], place: int) -> Term:
-    key, value = (sa.bindparam(f"{name}_{place}", type_=sa.String) for name in ("key", "entry"))
+def _has_entry(column: sa.Column[Any], index: int) -> Term:
+    key, value = (sa.bindparam(f"{name}_{index}", type_=sa.String) for name in ("key", "entry"))
     return Term("test", object_contains(column, key, value))
 
 
@@ -163,21 +164,21 @@ def _is_counted(req: Request) -> bool:
     return lists.last(req, "with_count").lower() == "true" and req.flag("with_count")
 
 
-def document(req: Request, resource: Resource, shown: list[Row], found: Page) -> Row:
-    """The list, its next page, and the number of all matches where the query asks for it."""
-    return lists.document(req, resource, shown, found) | ({} if found.count is None else {"count": found.count})
+def document(req: Request, resource: Resource, documents: list[Row], result: Page) -> Row:
+    """Return the response body for a list page, with the next link and, if requested, the total `count`."""
+    return lists.document(req, resource, documents, result) | ({} if result.count is None else {"count": result.count})
 
 
 # -- the declarations' common parts ------------------------------------------------------------------------------
 
 
 def moment(name: str) -> Getter:
-    """Show a time as Cinder does: without a zone."""
+    """Return a getter that formats a timestamp column as Cinder does, without a time zone."""
     return lambda row, req: clock.raw(row[name])
 
 
 def links(kind: str) -> Getter:
-    """Show the addresses of a resource."""
+    """Return a getter for a resource's `self` and `bookmark` links; `kind` is its collection in the URL."""
 
     def get(row: Row, req: Request) -> list[dict[str, str]]:
         path = f"{row['project_id']}/{kind}/{row['id']}"
@@ -189,9 +190,9 @@ def links(kind: str) -> Getter:
 
 CONVENTIONS = Conventions(accept, search, document)
 HIDDEN: Mapping[str, str] = {}
-"""The shapes with an attribute that is only sent, never shown."""
+"""The `at` value of a write-only attribute, which no response shows."""
 SHOWN_LATER = {"show": "3.0"}
-"""The shapes with an attribute that the answer to a create lacks."""
+"""The `at` value of an attribute that is omitted from create responses."""
 COMMON = (
     Attribute("id"),
     Attribute("name", TEXT),

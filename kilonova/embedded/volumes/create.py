@@ -1,6 +1,6 @@
-"""The create of a volume: empty, from an image, a snapshot or another volume.
+"""Volume creation: empty, or from an image, a snapshot or another volume.
 
-A volume whose data have to be copied is `creating` until its job has ended. Any other is ready when it is stored.
+A volume whose data must be copied is `creating` until its job finishes. Any other volume is available at once.
 """
 
 from __future__ import annotations
@@ -35,24 +35,24 @@ _IMAGE_OWN = frozenset((
 
 
 def _create(req: Request) -> Row:
-    caller, given = caller_of(req), req.body["volume"]
+    caller, body = caller_of(req), req.body["volume"]
     if not caller.project_id:
         raise InvalidInput("A volume belongs to a project: use a token that has one.")
-    sources = [name for name in ("imageRef", "snapshot_id", "source_volid") if given.get(name)]
+    sources = [name for name in ("imageRef", "snapshot_id", "source_volid") if body.get(name)]
     if len(sources) > 1:
         raise InvalidInput(f"A volume has one source, not {' and '.join(sources)}.")
-    if given.get("availability_zone") not in (None, ZONE):
-        raise InvalidInput(f"Availability zone '{given['availability_zone']}' is invalid; there is '{ZONE}'.")
-    image = image_of(req, given["imageRef"]) if given.get("imageRef") else None
+    if body.get("availability_zone") not in (None, ZONE):
+        raise InvalidInput(f"Availability zone '{body['availability_zone']}' is invalid; there is '{ZONE}'.")
+    image = image_of(req, body["imageRef"]) if body.get("imageRef") else None
     if image is not None and (snapshot := _root_snapshot(image)):
-        image, given = None, {**given, "imageRef": None, "snapshot_id": snapshot}
-    values = VOLUME.conventions.accept(VOLUME, caller, given, "create")
+        image, body = None, {**body, "imageRef": None, "snapshot_id": snapshot}
+    values = VOLUME.conventions.accept(VOLUME, caller, body, "create")
     values |= {"project_id": caller.project_id, "user_id": caller.user_id or "", "availability_zone": ZONE}
 
     def work(c: Connection) -> Row:
         row = new_row(VOLUME, values | {"status": "available"})
         _fill(c, caller, row, image)
-        kind = _type_of(c, caller, row, given.get("volume_type"))
+        kind = _type_of(c, caller, row, body.get("volume_type"))
         row["type_id"] = kind["id"]
         row["multiattach"] = bool(row["multiattach"]) or kind["extra_specs"].get("multiattach") == "<is> True"
         quotas.check(c, row["project_id"], row["size"], volumes=1, gigabytes=row["size"])
@@ -65,7 +65,10 @@ def _create(req: Request) -> Row:
 
 
 def _root_snapshot(image: Mapping[str, Any]) -> str | None:
-    """Return the image of a server that boots from a volume is empty, and names the snapshot that has the data."""
+    """Return the root volume snapshot's id if the image is of a volume-backed server, else None.
+
+    Such an image is empty; its `block_device_mapping` names the snapshot that has the data.
+    """
     with suppress(ValueError, TypeError, LookupError):  # users can set the property to anything
         for disk in () if image.get("size") else json.loads(image["block_device_mapping"]):
             if disk["source_type"] == "snapshot" and disk.get("boot_index") == 0:
@@ -88,7 +91,7 @@ def _provide_data(c: Connection, backend: Backend, row: Row, image: Mapping[str,
 
 
 def image_of(req: Request, reference: str) -> Mapping[str, Any]:
-    """The active image of a request. Raises InvalidInput."""
+    """Fetch an image by id or URL with the caller's token. Raises InvalidInput if it is missing or inactive."""
     key = reference.rpartition("/")[2]
     try:
         image: Mapping[str, Any] = req.api.images(req.ctx, key)
@@ -100,9 +103,9 @@ def image_of(req: Request, reference: str) -> Mapping[str, Any]:
 
 
 def _fill(c: Connection, caller: Caller, row: Row, image: Mapping[str, Any] | None) -> None:
-    """Add size, boot flag and image metadata from the source.
+    """Set a new volume's size, bootable flag and image metadata from its source.
 
-    Raises InvalidInput where its size is missing or too small.
+    Raises InvalidInput if the size is missing or too small.
     """
     source = _source(c, caller, row)
     if source is not None:
@@ -139,23 +142,25 @@ def _source(c: Connection, caller: Caller, row: Row) -> Row | None:
     return None
 
 
-def _type_of(c: Connection, caller: Caller, row: Row, wanted: str | None) -> Row:
-    """Return the type asked for; else that of the source; else the default one."""
+def _type_of(c: Connection, caller: Caller, row: Row, requested: str | None) -> Row:
+    """Return a new volume's type: the requested type, else its source's type, else the default."""
     origin = row["source_volid"]
-    if wanted is None and row["snapshot_id"]:
+    if requested is None and row["snapshot_id"]:
         origin = (snapshots.get(c, row["snapshot_id"]) or {}).get("volume_id")
-    if wanted is None and origin:
-        found = type_rows.get(c, (volumes.get(c, origin) or {}).get("type_id", ""))
-        if found is not None:
-            return found
-    return types.named(c, caller, wanted)
+    if requested is None and origin:
+        source_type = type_rows.get(c, (volumes.get(c, origin) or {}).get("type_id", ""))
+        if source_type is not None:
+            return source_type
+    return types.named(c, caller, requested)
 
 
 def metadata_of(image: Mapping[str, Any]) -> dict[str, str]:
-    """Return the metadata of an image that its volumes keep: a server that boots from the volume needs it."""
-    kept = {"image_id": image["id"], "image_name": image.get("name") or ""}
-    kept |= {name: str(image[name]) for name in _IMAGE_KEYS if image.get(name) is not None}
-    return kept | {name: value for name, value in image.items() if name not in _IMAGE_OWN and isinstance(value, str)}
+    """Return the image metadata to store on a volume created from the image; booting from it needs them."""
+    metadata = {"image_id": image["id"], "image_name": image.get("name") or ""}
+    metadata |= {name: str(image[name]) for name in _IMAGE_KEYS if image.get(name) is not None}
+    return metadata | {
+        name: value for name, value in image.items() if name not in _IMAGE_OWN and isinstance(value, str)
+    }
 
 
 def properties_of(metadata: Mapping[str, str]) -> dict[str, str]:

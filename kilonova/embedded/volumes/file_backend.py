@@ -1,4 +1,7 @@
-"""A sparse raw file for each volume and each snapshot. No file depends on another one, and none is ever probed."""
+"""The volume backend for real guests: one sparse raw file per volume and per snapshot.
+
+No file depends on another, and a file's format is never probed.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,10 @@ _TICK: Final = 0.02  # seconds; longer than the resolution of a file's times
 
 
 class FileBackend:
-    """A `Backend`, and the work of its jobs, which can be repeated. images: with a user who may use every image."""
+    """A `Backend` that stores volumes as files, with the idempotent operations that its jobs run.
+
+    images: an image client whose user may access every image.
+    """
 
     has_data = True
 
@@ -36,7 +42,7 @@ class FileBackend:
         self._directory, self.images = directory.absolute(), images
         self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         self.closed = False
-        """From now on no job replaces a file: the laboratory may have restored the directory."""
+        """Once set, no job may replace a file, because the lab may have restored the directory."""
 
     def connection(self, volume: Row) -> Row:
         path = self._directory / volume_file(volume)
@@ -58,7 +64,7 @@ class FileBackend:
         jobs.insert(c, {"kind": kind, "subject": subject["id"], "source": source, "target": target})
 
     def remove_orphans(self, c: Connection) -> None:
-        """Delete temporary and empty files that nothing in the tables needs. No request or job may be under way.
+        """Delete unreferenced temporary and empty files. No request or job may be running.
 
         A file with data is only reported, because the database may have been restored from an older backup.
         """
@@ -74,18 +80,18 @@ class FileBackend:
                 LOG.warning("The file %s belongs to no volume or snapshot. Delete it if nobody needs its data", path)
 
     def download(self, image: str, target: str, size: int) -> None:
-        """Replace a file by the disk of an image. size: in GiB."""
+        """Replace the file `target` with an image's disk, converted to raw and sized to `size` GiB."""
         with self._replacing(target, size) as partial:
             data = ImageData.of(self.images.show(image), self.images.download(image))
             download.to_raw(data, partial, limit=size * GIB)
 
     def copy(self, source: str, target: str, size: int) -> None:
-        """Replace a file by the content of another one. size: in GiB."""
+        """Replace the file `target` with a consistent copy of `source`, sized to `size` GiB."""
         with self._replacing(target, size) as partial:
             _copy_of_one_moment(self._directory / source, partial)
 
     def upload(self, source: str, image: str, _size: int) -> None:
-        """Store a file as the data of an image, in the disk format of its record. A failure deletes the image."""
+        """Upload a volume's file as an image's data, in the image's disk format; on failure, delete the image."""
         record, path = self.images.show(image), self._directory / source
         if record["status"] == "active":
             return
@@ -102,7 +108,7 @@ class FileBackend:
             raise
 
     def delete(self, name: str) -> None:
-        """Delete a file, if it is there."""
+        """Delete a volume or snapshot file if it exists."""
         (self._directory / name).unlink(missing_ok=True)
 
     @contextmanager
@@ -115,7 +121,7 @@ class FileBackend:
 
 
 def _copy_of_one_moment(source: Path, target: Path) -> None:
-    """Copy a file that a guest may be writing to. A copy that mixes older and newer blocks is never the result."""
+    """Make a point-in-time copy of a file that a guest may be writing to, retrying if it changes."""
     if files.share_blocks(source, target):
         return
     for attempt in range(_COPY_ATTEMPTS):

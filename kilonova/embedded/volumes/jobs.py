@@ -1,7 +1,7 @@
-"""Runs the jobs of the file backend in threads of their own, outside requests and transactions.
+"""Background threads that run the file backend's jobs, outside requests and transactions.
 
-Jobs that name the same file run in the order in which they were stored. So a volume can be deleted while a clone still
-reads it. A job's row is deleted with the change of status that ends it; after a crash the job runs again.
+Jobs on the same file run in the order in which they were queued, so a volume can be deleted while a clone still reads
+it. A job's row is deleted in the transaction that sets the final status; after a crash the job runs again.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def _volume_filled(c: Connection, volume: Row, succeeded: bool) -> list[Event]:
     if not succeeded:
         change(c, volume["id"], status="error")
         return [event | {"status": "failed"} for event in events]
-    if not events:  # else when compute has them
+    if not events:  # otherwise the status is set once the events are delivered
         settle(c, volume)
     return events
 
@@ -57,7 +57,11 @@ def _snapshot_taken(c: Connection, snapshot: Row, succeeded: bool) -> list[Event
 
 @dataclass(frozen=True, slots=True)
 class _Copy:
-    """A kind of job that copies data. work(source, target, size). ended: sets the status, and returns events."""
+    """A type of job that copies data.
+
+    subjects: the table of its volumes or snapshots. work(source, target, size): does the copy. ended: sets the final
+    status and returns the events for compute.
+    """
 
     subjects: Rows
     work: Callable[[str, str, int], None]
@@ -65,7 +69,7 @@ class _Copy:
 
 
 class JobRunner:
-    """The threads of one volume service. emit: takes events for compute."""
+    """The worker threads that run a volume service's jobs; `emit` queues events for compute."""
 
     def __init__(self, database: Database, backend: FileBackend, emit: Callable[[Sequence[Event]], None]) -> None:
         self._database, self._backend, self._emit = database, backend, emit
@@ -82,27 +86,27 @@ class JobRunner:
             backend.remove_orphans(c)
 
     def start(self) -> None:
-        """Begin with the jobs that are stored."""
+        """Start the worker threads, which also pick up jobs queued before a restart."""
         self._threads = [threads.start(f"volume-jobs-{number}", self._work) for number in range(_THREADS)]
 
     def stop(self) -> None:
-        """End the threads. A job that is under way runs again after the next start."""
+        """Stop the worker threads. An unfinished job runs again after the next start."""
         self._backend.closed = True
         self._wake()
         for thread in self._threads:
             thread.join(_SECONDS_TO_STOP)
 
     def woken_by(self, app: Callable[..., Iterable[bytes]]) -> Callable[..., Iterable[bytes]]:
-        """Return the WSGI application, with a look for new jobs after each request that may have stored one."""
+        """Wrap a WSGI application so that every non-GET request wakes the workers to look for new jobs."""
 
-        def waking(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
+        def wrapper(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
             try:
                 return app(environ, start_response)
             finally:
                 if environ["REQUEST_METHOD"] != "GET":
                     self._wake()
 
-        return waking
+        return wrapper
 
     def _wake(self, ended: int | None = None) -> None:
         with self._changed:
@@ -117,7 +121,7 @@ class JobRunner:
                 self._wake(job["id"])
 
     def _take(self) -> Row | None:
-        """Wait for a job whose files no earlier job needs. None when the service stops."""
+        """Wait for and claim a job whose files no earlier job uses. Return None when the service stops."""
         with self._changed:
             while not self._backend.closed:
                 with self._database.read() as c:

@@ -1,4 +1,4 @@
-"""The operations on the metadata of a volume or snapshot: read, merged, replaced, and key by key."""
+"""The metadata API of volumes and snapshots: show, merge, replace, and per-key operations."""
 
 from __future__ import annotations
 
@@ -14,28 +14,28 @@ _BODY = wrap("metadata", ENTRIES)
 
 
 def metadata_ops(resource: Resource) -> tuple[Op, ...]:
-    """Return the six operations on the metadata of a resource."""
+    """Return the API operations for a volume's or snapshot's metadata."""
 
     def read(req: Request) -> Entries:
         with req.api.database.read() as c:
-            found: Entries = fetch(c, caller_of(req), resource, req.path["id"])["metadata"]
-        return found
+            entries: Entries = fetch(c, caller_of(req), resource, req.path["id"])["metadata"]
+        return entries
 
-    def change(req: Request, given: Entries, *, whole: bool = False, drop: str | None = None) -> Entries:
+    def change(req: Request, updates: Entries, *, whole: bool = False, drop: str | None = None) -> Entries:
         key = req.path["id"]
         with req.api.database.write() as c:
             old = fetch(c, caller_of(req), resource, key, lock=True)["metadata"]
             if drop is not None and drop not in old:
                 raise KeyNotFound(id=drop, what=key)
-            new = given if whole else {name: value for name, value in (old | given).items() if name != drop}
+            new = updates if whole else {name: value for name, value in (old | updates).items() if name != drop}
             resource.rows.update(c, key, {"metadata": bounded(new)})
         return new
 
-    def one(req: Request) -> Row:
-        found, key = read(req), req.path["key"]
-        if key not in found:
+    def show_one(req: Request) -> Row:
+        entries, key = read(req), req.path["key"]
+        if key not in entries:
             raise KeyNotFound(id=key, what=req.path["id"])
-        return {"meta": {key: found[key]}}
+        return {"meta": {key: entries[key]}}
 
     def set_one(req: Request) -> Row:
         if list(req.body["meta"]) != [req.path["key"]]:
@@ -57,7 +57,7 @@ def metadata_ops(resource: Resource) -> tuple[Op, ...]:
         Op("GET", path, lambda req: {"metadata": read(req)}),
         Op("POST", path, merge, policy=rule, body=_BODY),
         Op("PUT", path, put, policy=rule, body=_BODY),
-        Op("GET", path + "/{key}", one),
+        Op("GET", path + "/{key}", show_one),
         Op("PUT", path + "/{key}", set_one, policy=rule, body=wrap("meta", ENTRIES)),
         Op("DELETE", path + "/{key}", drop_one, policy=rule),
     )

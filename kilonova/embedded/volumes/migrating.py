@@ -1,8 +1,8 @@
-"""Migration of volumes between the two pools of the backend.
+"""Migration of volumes between the backend's two pools (`os-migrate_volume`).
 
-A volume that no server has changes its pool at once. For one in use there is a second volume in the other pool, the
-target, until compute has copied the guest's data to it and reports so. Then the volume gets the target's attachment,
-file and pool, and the target is gone.
+An unattached volume changes its pool at once. For an attached volume, a temporary target volume is created in the other
+pool, and compute copies the guest's data to it. When compute reports completion, the volume takes over the target's
+attachment, file and pool, and the target is deleted.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ SUCCESS, ERROR = "success", "error"
 
 
 def _target_of(volume: str) -> str:
-    """Return the migration_status of the target of a volume."""
+    """Return the `migration_status` value that marks a volume as the migration target of `volume`."""
     return f"target:{volume}"
 
 
 def _migrate(req: Request) -> None:
-    """Move a volume to another pool. If a server has it, compute copies the data."""
+    """Migrate a volume to another pool. If it is attached to a server, compute copies the data."""
     caller, key, host = caller_of(req), req.path["id"], req.body["host"]
     if host not in POOLS:
         raise InvalidInput(f"Invalid host: there is no pool {host}, only {' and '.join(POOLS)}.")
@@ -40,20 +40,21 @@ def _migrate(req: Request) -> None:
     def begin(c: Connection) -> tuple[str, str] | None:
         volume = fetch(c, caller, VOLUME, key, lock=True)
         _check(c, volume, host)
-        held = attachments.find(c, {"volume_id": key})
-        if not held:
+        existing = attachments.find(c, {"volume_id": key})
+        if not existing:
             change(c, key, host=host, migration_status=SUCCESS)
             return None
-        if len(held) > 1 or held[0]["status"] != "attached" or held[0]["instance_uuid"] is None:
+        if len(existing) > 1 or existing[0]["status"] != "attached" or existing[0]["instance_uuid"] is None:
             raise InvalidInput(f"Invalid volume: volume {key} has an attachment that cannot be moved.")
-        kept = {name: volume[name] for name in volume if name not in ("id", "name_id", "created_at", "updated_at")}
+        copied = {name: volume[name] for name in volume if name not in ("id", "name_id", "created_at", "updated_at")}
         target = new_row(
-            VOLUME, kept | {"project_id": "", "status": "available", "host": host, "migration_status": _target_of(key)}
+            VOLUME,
+            copied | {"project_id": "", "status": "available", "host": host, "migration_status": _target_of(key)},
         )
         volumes.insert(c, target)
         req.api.backend.allocate(target)
         change(c, key, migration_status=MIGRATING)
-        return held[0]["instance_uuid"], target["id"]
+        return existing[0]["instance_uuid"], target["id"]
 
     begun = commit(caller, begin)
     if begun is not None:
@@ -61,7 +62,7 @@ def _migrate(req: Request) -> None:
         try:
             req.api.swap(server, key, target)
         except KilonovaError as error:
-            if error.status < 500:  # compute will not do it
+            if error.status < 500:  # compute rejected the swap
                 commit(caller, lambda c: finish(c, req.api.backend, key, target, failed=True))
             else:
                 commit(caller, lambda c: _end_unless_begun(c, req.api.backend, key, target))
@@ -69,7 +70,7 @@ def _migrate(req: Request) -> None:
 
 
 def _check(c: Connection, volume: Row, host: str) -> None:
-    """Raises InvalidInput unless the volume can migrate to the pool."""
+    """Raise InvalidInput unless the volume can migrate to the pool `host`."""
     why = ""
     if volume["status"] not in ("available", "in-use"):
         why = f"its status is {volume['status']}"
@@ -84,7 +85,7 @@ def _check(c: Connection, volume: Row, host: str) -> None:
 
 
 def _complete(req: Request) -> Row:
-    """Compute has copied the data of a volume in use, or could not."""
+    """Complete an attached volume's migration when compute reports that the copy succeeded or failed."""
     caller, key, target = caller_of(req), req.path["id"], req.body["new_volume"]
 
     def work(c: Connection) -> None:
@@ -97,7 +98,10 @@ def _complete(req: Request) -> Row:
 
 
 def finish(c: Connection, backend: Backend, key: str, target: str, *, failed: bool) -> None:
-    """Give a volume the pool and the attachment of its target, or leave it as it is; and remove the target."""
+    """End a volume's migration and delete the target volume.
+
+    Unless `failed`, the volume first takes over the target's pool, file and attachment.
+    """
     volume, other = volumes.get(c, key, lock=True), volumes.get(c, target, lock=True)
     if volume is None or other is None or other["migration_status"] != _target_of(key):
         raise InvalidInput(f"Invalid volume: volume {target} is not the target of a migration of volume {key}.")
@@ -115,7 +119,7 @@ def finish(c: Connection, backend: Backend, key: str, target: str, *, failed: bo
 
 
 def end_forgotten(database: Database, backend: Backend) -> None:
-    """At the start: end migrations that compute does not know of, because the service ended before it asked."""
+    """At startup, fail the migrations that were interrupted before compute was asked to copy the data."""
     with database.write() as c:
         for volume in volumes.find(c, {"migration_status": MIGRATING}):
             targets = volumes.find(c, {"migration_status": _target_of(volume["id"])})
@@ -124,9 +128,12 @@ def end_forgotten(database: Database, backend: Backend) -> None:
 
 
 def _end_unless_begun(c: Connection, backend: Backend, key: str, target: str) -> None:
-    """Compute reports how a migration has ended once it has reserved the target, and cannot begin without one."""
-    there = volumes.get(c, key, lock=True) and volumes.get(c, target, lock=True)
-    if there and not attachments.find(c, {"volume_id": target}):
+    """Fail a migration unless compute has already reserved its target volume.
+
+    Once compute has reserved the target, it reports the outcome itself; without a target it cannot start.
+    """
+    both_exist = volumes.get(c, key, lock=True) and volumes.get(c, target, lock=True)
+    if both_exist and not attachments.find(c, {"volume_id": target}):
         finish(c, backend, key, target, failed=True)
 
 

@@ -1,6 +1,6 @@
-"""Access rules of the volume service: Cinder's names, with Cinder's defaults.
+"""Policy rules of the volume service, with Cinder's rule names and defaults.
 
-Only administrators see volumes of other projects; all others get 404 for them, whatever the rule.
+Only administrators see other projects' volumes; other callers get 404 for them regardless of the rule.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Quotas and limits of projects; the quota class `default` holds for those that have none of their own."""
+"""Cinder's quota, quota class and limits APIs; the class `default` applies unless a project overrides it."""
 
 from __future__ import annotations
 
@@ -21,20 +21,23 @@ LIMITS = ProjectLimits(quotas, DEFAULTS, USAGE, quota_classes)
 
 
 def used_by(c: Connection, project: str) -> dict[str, int]:
-    """Return the usage of a project; sizes in GiB."""
+    """Return a project's usage for every quota resource, with sizes in GiB."""
     return dict.fromkeys(DEFAULTS, 0) | USAGE.of(c, project)
 
 
 def check(c: Connection, project: str, size: int, **asked: int) -> None:
-    """Raises OverLimit unless there is room for so many of each; `size` is that of the largest volume.
+    """Lock the project's quota and raise OverLimit if adding the requested amounts would exceed it.
 
-    Raises Duplicate when another request was the first of the project.
+    size: the volume size to check against `per_volume_gigabytes`. Raises Duplicate if a concurrent request created the
+    project's quota row first.
     """
     limits, used = LIMITS.claim(c, project), used_by(c, project)
-    for name, more in {"per_volume_gigabytes": size, **asked}.items():
-        if limits[name] != UNLIMITED and more > 0 and used[name] + more > limits[name]:
+    for name, amount in {"per_volume_gigabytes": size, **asked}.items():
+        if limits[name] != UNLIMITED and amount > 0 and used[name] + amount > limits[name]:
             option = name.replace("_", "-")
-            raise OverLimit(limit=limits[name], name=name, used=used[name], asked=more, option=option, project=project)
+            raise OverLimit(
+                limit=limits[name], name=name, used=used[name], asked=amount, option=option, project=project
+            )
 
 
 def _shown(req: Request) -> Row:
@@ -55,7 +58,7 @@ def _defaults(req: Request) -> Row:
 
 
 def _visible(req: Request) -> str:
-    """Return the project of the path. Raises NotAllowed for callers of another project, except administrators."""
+    """Return the project id in the URL path. Raises NotAllowed if a non-admin asks for another project."""
     project: str = req.path["project"]
     if project != req.ctx.project_id and not req.allowed(ADMINS):
         raise NotAllowed(action=_SHOW)
@@ -67,8 +70,8 @@ def _given(req: Request, key: str) -> Row:
 
 
 def _change(req: Request) -> Row:
-    given = _given(req, "quota_set")
-    return {"quota_set": transact(req.api.database, lambda c: LIMITS.change(c, req.path["project"], given))}
+    updates = _given(req, "quota_set")
+    return {"quota_set": transact(req.api.database, lambda c: LIMITS.change(c, req.path["project"], updates))}
 
 
 def _reset(req: Request) -> None:
@@ -83,8 +86,8 @@ def _class_shown(req: Request) -> Row:
 
 
 def _class_change(req: Request) -> Row:
-    given = _given(req, "quota_class_set")
-    changed = transact(req.api.database, lambda c: LIMITS.change_class(c, req.path["name"], given))
+    updates = _given(req, "quota_class_set")
+    changed = transact(req.api.database, lambda c: LIMITS.change_class(c, req.path["name"], updates))
     return {"quota_class_set": changed}
 
 

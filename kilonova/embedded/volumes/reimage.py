@@ -1,7 +1,7 @@
-"""The action that gives a volume the content of another image.
+"""The `os-reimage` volume action, which replaces a volume's content with an image.
 
-The volume has the status "downloading" until its job has ended, if it has data, and until compute has the events that
-say so, if servers have it.
+The volume is `downloading` until its download job, if any, has finished and compute has received the `volume-reimaged`
+events for its servers.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from kilonova.sql.connection import Connection
 
 
 def _reimage(req: Request) -> None:
-    caller, asked = caller_of(req), req.body
-    image = image_of(req, asked["image_id"])
-    statuses = ("available", "error", "reserved") if asked.get("reimage_reserved") else ("available", "error")
+    caller, body = caller_of(req), req.body
+    image = image_of(req, body["image_id"])
+    statuses = ("available", "error", "reserved") if body.get("reimage_reserved") else ("available", "error")
 
     def work(c: Connection) -> None:
         volume = fetch(c, caller, VOLUME, req.path["id"], lock=True)

@@ -1,7 +1,7 @@
-"""Events for the servers that have a volume: it has grown, or it has the content of another image.
+"""The `volume-extended` and `volume-reimaged` events that are sent to compute for a volume's servers.
 
-The volume has a status of its own until compute has the events. After a crash the service finds by it what compute may
-not know.
+The volume keeps a transitional status until the events are delivered. After a crash, that status identifies the events
+to resend.
 """
 
 from __future__ import annotations
@@ -23,25 +23,25 @@ _EVENTS: Final = {EXTENDING: ("volume-extended", "attached"), REIMAGING: ("volum
 
 
 def events_of(c: Connection, volume: Row) -> list[Event]:
-    """Return the events that the volume's status stands for, one for each server."""
+    """Return the events that an `extending` or `downloading` volume owes compute, one per server."""
     name, status = _EVENTS[volume["status"]]
-    held = attachments.find(c, {"volume_id": volume["id"], "status": status})
+    matching = attachments.find(c, {"volume_id": volume["id"], "status": status})
     return [
-        {"name": name, "server_uuid": one["instance_uuid"], "tag": volume["id"], "status": "completed"}
-        for one in held
-        if one["instance_uuid"] is not None
+        {"name": name, "server_uuid": attachment["instance_uuid"], "tag": volume["id"], "status": "completed"}
+        for attachment in matching
+        if attachment["instance_uuid"] is not None
     ]
 
 
 def not_told(database: Database) -> list[Event]:
-    """Return the events that compute may not have."""
+    """Return the volume events that compute may not have received, to resend at startup."""
     with database.read() as c:
-        done = [one for one in volumes.find(c, {"status": list(_EVENTS)}) if not has_job(c, one, REIMAGING)]
+        done = [row for row in volumes.find(c, {"status": list(_EVENTS)}) if not has_job(c, row, REIMAGING)]
         return [event for volume in done for event in events_of(c, volume)]
 
 
 def told(database: Database, events: Sequence[Event]) -> None:
-    """Give the volumes of these events the status that they had before."""
+    """Restore the normal status of the volumes whose events have been sent to compute."""
     for key in dict.fromkeys(event["tag"] for event in events):
         with database.write() as c:
             volume = volumes.get(c, key, lock=True)

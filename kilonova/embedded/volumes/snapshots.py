@@ -1,4 +1,4 @@
-"""Snapshots of volumes. One whose data have to be copied is `creating` until its job has ended."""
+"""The volume snapshots API. A snapshot whose data must be copied is `creating` until its job finishes."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ STATUSES = ("available", "error", "creating", "deleting", "error_deleting")
 
 
 _REPORTS = {"creating": ("creating", "available", "error"), "deleting": ("deleting", "error_deleting")}
-"""The statuses that a hypervisor may report of a snapshot, by the present one."""
+"""The statuses that compute may report for a snapshot, by the snapshot's current status."""
 
 
 def _progress(row: Row, req: Request) -> str:
@@ -50,9 +50,9 @@ def _create(req: Request) -> Row:
 
 def _store(c: Connection, caller: Caller, row: Row) -> None:
     volume = fetch(c, caller, VOLUME, row["volume_id"], lock=True)
-    wanted = ("available", "in-use") if row.get("force") else ("available",)
-    if volume["status"] not in wanted:
-        raise InvalidStatus(what="volume", id=volume["id"], wanted=" or ".join(wanted), now=volume["status"])
+    allowed = ("available", "in-use") if row.get("force") else ("available",)
+    if volume["status"] not in allowed:
+        raise InvalidStatus(what="volume", id=volume["id"], wanted=" or ".join(allowed), now=volume["status"])
     row |= {"project_id": volume["project_id"], "size": volume["size"], "status": "available"}
     quotas.check(c, row["project_id"], 0, snapshots=1, gigabytes=row["size"])
     if caller.api.backend.has_data:
@@ -79,12 +79,15 @@ def _reset(req: Request) -> None:
 
 
 def _report(req: Request) -> None:
-    """What a hypervisor tells of its part of a snapshot. Raises SnapshotNotFound, InvalidStatus."""
+    """Store the status and progress that compute reports for an assisted snapshot.
+
+    Raises SnapshotNotFound or InvalidStatus.
+    """
 
     def work(c: Connection) -> None:
         row, status = fetch(c, caller_of(req), SNAPSHOT, req.path["id"], lock=True), req.body["status"]
         if status not in _REPORTS.get(row["status"], ()):
-            wanted = " or ".join(now for now, reports in _REPORTS.items() if status in reports) or "another one"
+            wanted = " or ".join(current for current, reports in _REPORTS.items() if status in reports) or "another one"
             raise InvalidStatus(what="snapshot", id=row["id"], wanted=wanted, now=row["status"])
         progress = req.body.get("progress", row["progress"])
         snapshots.update(c, row["id"], {"status": status, "progress": progress, "updated_at": clock.utcnow()})

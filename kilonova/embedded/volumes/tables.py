@@ -1,4 +1,4 @@
-"""The tables of the embedded volume service. Sizes are in GiB. Knows nothing of requests or wire formats."""
+"""Database tables of the embedded volume service. Sizes are in GiB."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Volume types and their extra specs. Two exist from the start: the default one, and one for shared volumes."""
+"""Volume types and their extra specs. The types `__DEFAULT__` and `multiattach` exist from the start."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _FIRST: tuple[tuple[str, str, dict[str, str]], ...] = (
 
 
 def bootstrap(database: Database) -> None:
-    """Create the first types when there are none."""
+    """Create the initial volume types if no type exists."""
 
     def work(c: Connection) -> None:
         if not types.any(c, {}):
@@ -40,17 +40,23 @@ def bootstrap(database: Database) -> None:
 
 
 def named(c: Connection, caller: Caller, key: str | None) -> Row:
-    """Return the type with this id or name, the default one for None. Raises TypeNotFound."""
+    """Return the volume type with this id or name, or the default type for None.
+
+    Raises TypeNotFound if it does not exist or is private and the caller is not an administrator.
+    """
     key = key or DEFAULT
     row = types.get(c, key) if ids.is_uuid_like(key) else None
-    found = row or next(iter(types.find(c, {"name": key})), None)
-    if found is None or not (found["is_public"] or caller.privileged):
+    volume_type = row or next(iter(types.find(c, {"name": key})), None)
+    if volume_type is None or not (volume_type["is_public"] or caller.privileged):
         raise TypeNotFound(id=key)
-    return found
+    return volume_type
 
 
 def _or_default(handler: Handler) -> Handler:
-    """Return the same for a type that the caller sees, by the id in the path. To show, `default` is the default one."""
+    """Wrap a handler so that it first resolves the type id in the URL to a type that the caller can see.
+
+    In a GET request, the id `default` means the default volume type.
+    """
 
     def with_id(req: Request) -> Any:
         key = None if req.path["id"] == "default" and req.op.method == "GET" else req.path["id"]
@@ -87,14 +93,14 @@ def _delete(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def _all(req: Request, caller: Caller, resource: Resource) -> Search:
-    """Every type that the caller sees: the list has no filters."""
+    """Build the search for all volume types visible to the caller; this list has no filters."""
     return Search(**page(req, resource))
 
 
 def _seen_specs(row: Row, req: Request) -> dict[str, str]:
-    """Return the extra specs that the caller may see. Those that select a backend are for administrators only."""
-    every = req.allowed(ADMINS)
-    return {key: value for key, value in row["extra_specs"].items() if every or key in _FOR_USERS}
+    """Return the extra specs that the caller may see; backend-specific keys are for administrators only."""
+    is_admin = req.allowed(ADMINS)
+    return {key: value for key, value in row["extra_specs"].items() if is_admin or key in _FOR_USERS}
 
 
 TYPE = Resource(
@@ -118,7 +124,7 @@ TYPE = Resource(
 
 
 def _encryption(req: Request) -> Row:
-    """Empty, as Cinder answers for a type whose volumes are not encrypted: the simulated backend does not encrypt."""
+    """Show a type's encryption: always empty, as in Cinder for unencrypted types, since nothing is encrypted."""
     return {}
 
 
@@ -132,18 +138,18 @@ def _specs(req: Request) -> Row:
 
 def _spec(req: Request) -> Row:
     key = req.path["key"]
-    found = _specs(req)["extra_specs"]
-    if key not in found:
+    specs = _specs(req)["extra_specs"]
+    if key not in specs:
         raise KeyNotFound(id=key, what=f"volume type {req.path['id']}")
-    return {key: found[key]}
+    return {key: specs[key]}
 
 
-def _change_specs(req: Request, given: dict[str, str], drop: str | None = None) -> None:
+def _change_specs(req: Request, updates: dict[str, str], drop: str | None = None) -> None:
     with req.api.database.write() as c:
         row = named(c, caller_of(req), req.path["id"])
         if drop is not None and drop not in row["extra_specs"]:
             raise KeyNotFound(id=drop, what=f"volume type {row['id']}")
-        specs = {key: value for key, value in (row["extra_specs"] | given).items() if key != drop}
+        specs = {key: value for key, value in (row["extra_specs"] | updates).items() if key != drop}
         types.update(c, row["id"], {"extra_specs": specs})
 
 

@@ -1,4 +1,4 @@
-"""The action that copies a volume into a new image. The volume is "uploading" until its job has ended."""
+"""The `os-volume_upload_image` action, which copies a volume to a new image in a background job."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ def _upload(req: Request) -> Row:
     if req.api.image_service is None:
         raise NotServed(path=_ACTION, why="the simulated backend holds no bytes")
     images, name = req.api.image_service.as_user(req.ctx), req.body["image_name"]
-    chosen = {key: req.body.get(key) or default for key, default in _DEFAULTS.items()}
-    image = images.create(properties_of(volume["image_metadata"] or {}) | chosen | {"name": name})["id"]
+    options = {key: req.body.get(key) or default for key, default in _DEFAULTS.items()}
+    image = images.create(properties_of(volume["image_metadata"] or {}) | options | {"name": name})["id"]
 
     def begin(c: Connection) -> None:
         req.api.backend.queue(c, "upload", volume, volume_file(_volume(c, req, lock=True)), image)
@@ -37,16 +37,18 @@ def _upload(req: Request) -> Row:
     except Exception:
         images.delete(image)
         raise
-    shown = {key: volume[key] for key in ("id", "size", "volume_type")} | {"display_description": volume["description"]}
+    summary = {key: volume[key] for key in ("id", "size", "volume_type")} | {
+        "display_description": volume["description"]
+    }
     state = {"status": UPLOADING, "updated_at": clock.raw(clock.utcnow()), "image_id": image, "image_name": name}
-    return {_ACTION: shown | chosen | state}
+    return {_ACTION: summary | options | state}
 
 
 def _volume(c: Connection, req: Request, *, lock: bool = False) -> Row:
     volume = fetch(c, caller_of(req), VOLUME, req.path["id"], lock=lock)
-    wanted = ("available", "in-use") if req.body.get("force") else ("available",)
-    if volume["status"] not in wanted:
-        raise InvalidStatus(what="volume", id=volume["id"], wanted=" or ".join(wanted), now=volume["status"])
+    allowed = ("available", "in-use") if req.body.get("force") else ("available",)
+    if volume["status"] not in allowed:
+        raise InvalidStatus(what="volume", id=volume["id"], wanted=" or ".join(allowed), now=volume["status"])
     VOLUME.derive(c, [volume])
     return volume
 

@@ -1,4 +1,4 @@
-"""Volumes: how they are shown, changed and deleted. `create` has how they are made."""
+"""The volume resource: its attributes, and the list, show, update and delete APIs. Creation is in `create`."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from kilonova.sql.connection import Connection
 
 HOST = "kilonova@simulated#simulated"
 POOLS = (HOST, "kilonova@simulated#second")
-"""The hosts of volumes, in Cinder's words. New volumes are in the first."""
+"""The backend's pools, in Cinder's `host@backend#pool` form. New volumes are placed in the first."""
 ZONE = "nova"
 DELETABLE = ("available", "error", "error_restoring", "error_extending", "error_managing")
 
@@ -42,11 +42,11 @@ DELETABLE = ("available", "error", "error_restoring", "error_extending", "error_
 # -- status ------------------------------------------------------------------------------------------------------
 
 _WITH_TASK = ("reserved", "attaching", "detaching", "extending", "downloading", CREATING, UPLOADING)
-"""The statuses of a volume for which compute or a job has something to do. Everything else is done at once."""
+"""Transitional volume statuses, which wait for compute or a job. All other changes complete at once."""
 
 
 def change(c: Connection, key: str, **values: Any) -> None:
-    """Change columns of a volume."""
+    """Update a volume's columns, and wake any waiting requests if its new status is not transitional."""
     volumes.update(c, key, values | {"updated_at": clock.utcnow()})
     if "status" in values and values["status"] not in _WITH_TASK:
         c.announce(key)
@@ -69,17 +69,20 @@ def _delete(req: Request) -> None:
 
 
 def remove(caller: Caller, key: str, *, forced: bool = False, cascade: bool = False) -> None:
-    """Delete a volume. Raises VolumeNotFound, InvalidStatus, InvalidInput (attached, has snapshots)."""
+    """Delete a volume; with `cascade` also its snapshots, and with `forced` regardless of its state.
+
+    Raises VolumeNotFound, InvalidStatus, or InvalidInput if it is attached or has snapshots.
+    """
     with caller.api.database.write() as c:
         row = fetch(c, caller, VOLUME, key, lock=True)
         if row["status"] not in DELETABLE and not forced:
             raise InvalidStatus(what="volume", id=key, wanted=" or ".join(DELETABLE), now=row["status"])
         if attachments.find(c, {"volume_id": key}) and not forced:
             raise InvalidInput(f"Invalid volume: volume {key} is still attached, so it cannot be deleted.")
-        held = snapshots.find(c, {"volume_id": key})
-        if held and not (cascade or forced):
+        volume_snapshots = snapshots.find(c, {"volume_id": key})
+        if volume_snapshots and not (cascade or forced):
             raise InvalidInput(f"Invalid volume: volume {key} still has snapshots, so it cannot be deleted.")
-        for snapshot in held:
+        for snapshot in volume_snapshots:
             snapshots.remove(c, snapshot)
             caller.api.backend.queue(c, "delete", snapshot, None, snapshot_file(snapshot["id"]))
         attachments.delete(c, {"volume_id": key})
@@ -92,27 +95,27 @@ def remove(caller: Caller, key: str, *, forced: bool = False, cascade: bool = Fa
 
 
 def _derive(c: Connection, rows: list[Row]) -> None:
-    """Add the name of the type, and the attachments."""
+    """Add the volume type's name and the active attachments to volume rows."""
     names = {row["id"]: row["name"] for row in types.find(c)}
-    held: dict[str, list[Row]] = {row["id"]: [] for row in rows}
-    for attachment in attachments.find(c, {"volume_id": list(held), "status": "attached"}):
-        held[attachment["volume_id"]].append(attachment)
+    by_volume: dict[str, list[Row]] = {row["id"]: [] for row in rows}
+    for attachment in attachments.find(c, {"volume_id": list(by_volume), "status": "attached"}):
+        by_volume[attachment["volume_id"]].append(attachment)
     for row in rows:
-        row |= {"volume_type": names[row["type_id"]], "attachments": held[row["id"]]}
+        row |= {"volume_type": names[row["type_id"]], "attachments": by_volume[row["id"]]}
 
 
 def _attachments(row: Row, req: Request) -> list[Row]:
     return [
         {
-            "server_id": one["instance_uuid"],
-            "attachment_id": one["id"],
-            "attached_at": clock.raw(one["attached_at"]),
-            "host_name": one["attached_host"],
-            "volume_id": one["volume_id"],
-            "device": one["mountpoint"],
-            "id": one["volume_id"],
+            "server_id": attachment["instance_uuid"],
+            "attachment_id": attachment["id"],
+            "attached_at": clock.raw(attachment["attached_at"]),
+            "host_name": attachment["attached_host"],
+            "volume_id": attachment["volume_id"],
+            "device": attachment["mountpoint"],
+            "id": attachment["volume_id"],
         }
-        for one in row["attachments"]
+        for attachment in row["attachments"]
     ]
 
 
@@ -121,7 +124,7 @@ def _metadata(row: Row, req: Request) -> dict[str, str]:
 
 
 def _none(row: Row, req: Request) -> None:
-    """Shown as null: the simulated backend has none of it."""
+    """Return None, for attributes of features that the backend does not have."""
 
 
 _EMPTY = Str(0, 0, null=True)

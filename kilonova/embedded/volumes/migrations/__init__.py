@@ -1,1 +1,1 @@
-"""Revisions of the tables of the embedded volume service."""
+"""Alembic migrations of the embedded volume service's database schema."""

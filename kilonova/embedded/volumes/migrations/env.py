@@ -1,4 +1,4 @@
-"""Read by alembic: the tables that these revisions lead to."""
+"""Alembic environment for the volume service's migrations."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""initial"""
+"""Create the initial tables of the volume service."""
 
 from __future__ import annotations
 

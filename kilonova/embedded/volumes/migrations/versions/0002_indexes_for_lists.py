@@ -1,4 +1,4 @@
-"""indexes for lists"""
+"""Replace the single-column indexes with composite indexes for paginated lists."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def upgrade() -> None:
     for table, columns in _NEW.items():
         for column in columns:
             op.create_index(f"{table}_{column}", table, list(dict.fromkeys((column, "created_at", "id"))))
-    # After that, because foreign keys need an index on MariaDB.
+    # Drop the old indexes last, because foreign keys need an index on MariaDB.
     for table, columns in _OLD.items():
         for column in columns:
             op.drop_index(f"ix_{table}_{column}", table)

@@ -1,4 +1,4 @@
-"""Snapshots have a progress"""
+"""Add the `progress` column to snapshots."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""usage of quotas is kept"""
+"""Add the `quota_usages` table and fill it with each project's current usage."""
 
 from __future__ import annotations
 

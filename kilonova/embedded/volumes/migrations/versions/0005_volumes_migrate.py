@@ -1,4 +1,4 @@
-"""Volumes have a host and can migrate"""
+"""Add the `host` and `migration_status` columns to volumes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""quota classes"""
+"""Add the `quota_classes` table."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""volumes have files"""
+"""Add the volumes' `name_id` column and the `volume_jobs` table, for the file backend."""
 
 from __future__ import annotations
 
