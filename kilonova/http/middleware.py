@@ -129,8 +129,8 @@ def _layer(module: str, name: str, app: WsgiApp, conf: Any) -> WsgiApp:
     private = cfg.ConfigOpts()
     private([], project="kilonova", default_config_files=[], default_config_dirs=[])
     private.register_opts(found.OPTS, group)
-    for option in found.OPTS:
-        private.set_override(option.dest, conf[group][option.dest], group)
+    for declared in found.OPTS:
+        private.set_override(declared.dest, conf[group][declared.dest], group)
     layer: WsgiApp = getattr(found, name)(app, private)
     return layer
 

@@ -46,7 +46,7 @@ def settings() -> frozenset[str]:
 
 def is_read(group: str, name: str) -> bool:
     """Whether a file reads `conf.name`, `….group.name`, or `group.name`/`options.name` of a group at hand."""
-    owners = ("conf",) if group == "DEFAULT" else (group, "group", "options")
+    owners = ("conf", "DEFAULT") if group == "DEFAULT" else (group, "group", "options")
     return any((owner, name) in attributes() for owner in owners) or name in settings()
 
 
@@ -87,6 +87,17 @@ def _dataclasses(tree: ast.AST) -> Iterator[str]:
             yield node.name
 
 
+def _declared_fields(tree: ast.AST) -> Iterator[tuple[str, str]]:
+    """The option and the field of each `field: T = option("group.name")`."""
+    for node in ast.walk(tree):
+        if (
+            isinstance(node, ast.AnnAssign)
+            and isinstance(node.value, ast.Call)
+            and ast.unparse(node.value.func) == "option"
+        ):
+            yield node.value.args[0].value.partition(".")[2], node.target.id
+
+
 def _copies(tree: ast.AST, classes: set[str]) -> Iterator[tuple[ast.AST, str]]:
     """The attributes in `Settings(field=conf.group.option)`, each with its field."""
     for function in ast.walk(tree):
@@ -100,10 +111,12 @@ def _copies(tree: ast.AST, classes: set[str]) -> Iterator[tuple[ast.AST, str]]:
 def only_copied(texts: tuple[str, ...]) -> set[str]:
     """Options that end in a field of a dataclass which nobody reads."""
     trees = [ast.parse(text) for text in texts]
-    classes = {"cls"}.union(*map(_dataclasses, trees))
+    classes = {"cls", "read_settings"}.union(*map(_dataclasses, trees))
     fields = {id(node): field for tree in trees for node, field in _copies(tree, classes)}
     read: set[str] = set()
     copied: dict[str, set[str]] = {}
+    for name, field in (pair for tree in trees for pair in _declared_fields(tree)):
+        copied.setdefault(name, set()).add(field)
     for name, node in (found for tree in trees for found in _names(tree)):
         if id(node) in fields:
             copied.setdefault(name, set()).add(fields[id(node)])
@@ -129,10 +142,10 @@ def test_a_copy_alone_is_no_effect(use: str, found: set[str]) -> None:
     settings = """
 @dataclass(frozen=True)
 class Settings:
-    most: int
+    most: int = option("group.limit")
     size: int
 
 def from_conf(conf):
-    return Settings(most=conf.group.limit, size=conf.group.size)
+    return read_settings(Settings, conf, size=conf.group.size)
 """
     assert only_copied((settings, use)) & {"limit", "size"} == found
