@@ -119,7 +119,7 @@ def finish(c: Connection, backend: Backend, key: str, target: str, *, failed: bo
 
 
 def end_forgotten(database: Database, backend: Backend) -> None:
-    """At startup, fail the migrations that were interrupted before compute was asked to copy the data."""
+    """Fail the migrations that were interrupted before compute started to copy the data; call at startup."""
     with database.write() as c:
         for volume in volumes.find(c, {"migration_status": MIGRATING}):
             targets = volumes.find(c, {"migration_status": _target_of(volume["id"])})
