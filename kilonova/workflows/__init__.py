@@ -1,0 +1,1 @@
+"""The workflows that the conductor runs (create, delete, resize and others), and their engine."""

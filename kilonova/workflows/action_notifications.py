@@ -22,33 +22,41 @@ _EXISTS: Final = NOTIFICATIONS["exists"]
 
 
 class ActionNotifications:
-    """The recorder calls it inside the journal's transactions. It reads and sends only after their commit."""
+    """Sender of the start, end and error notifications of server actions.
+
+    The recorder calls it inside the journal's transactions. It reads the server and sends only after the commit.
+    """
 
     def __init__(self, api: ApiContext) -> None:
         self._api = api
         self._wanted = any(api.notifications.wants(versioned=each) for each in (True, False))
 
     def started(self, connection: Connection, run: AnyRun) -> None:
-        """The workflow begins, or begins again on another host."""
+        """Send the start notifications when a workflow begins, or is retried on another host."""
         if (row := self._row(run)) is not None and not row.part_of:
-            for one in (row, *_within(run, row)):
-                connection.after_commit.append(self._sending(run, one, "start", None))
+            for notification in (row, *_within(run, row)):
+                connection.after_commit.append(self._sending(run, notification, "start", None))
 
     def send(self, connection: Connection, run: AnyRun, names: Sequence[str]) -> None:
         """Send the notifications that a step or a workflow declares."""
-        for one in names if self._wanted else ():
-            name, _, phase = one.partition(".")
+        for name_and_phase in names if self._wanted else ():
+            name, _, phase = name_and_phase.partition(".")
             connection.after_commit.append(self._sending(run, NOTIFICATIONS[name], phase, None))
 
     def ended(self, connection: Connection, run: AnyRun, failure: Failure | None) -> None:
-        """The workflow has ended. failure: None after a success."""
+        """Send the end or error notifications of a workflow.
+
+        failure: None if the workflow succeeded.
+        """
         row = self._row(run)
         if row is not None and row.part_of and failure is not None:
             row = NOTIFICATIONS[row.part_of]
         if row is not None and (failure is None or row.errors):
             phase = "error" if failure else "end"
             # first, because the commit may wake a workflow that follows this one and sends its own start
-            connection.after_commit[:0] = [self._sending(run, one, phase, failure) for one in (*_within(run, row), row)]
+            connection.after_commit[:0] = [
+                self._sending(run, notification, phase, failure) for notification in (*_within(run, row), row)
+            ]
 
     def _row(self, run: AnyRun) -> ServerNotification | None:
         if not self._wanted or run.database == API:
@@ -75,13 +83,13 @@ class ActionNotifications:
 
         return send
 
-    def _send(self, row: ServerNotification, about: Occasion) -> None:
-        if row.reports_usage and about.phase == "start":
-            self._send(_EXISTS, replace(about, phase=""))
+    def _send(self, row: ServerNotification, context: Occasion) -> None:
+        if row.reports_usage and context.phase == "start":
+            self._send(_EXISTS, replace(context, phase=""))
         if row is _EXISTS:
             now = clock.utcnow()
-            about = replace(about, period=(self._api.settings.usage_audit_period.start_before(now), now))
-        of_servers.send(self._api.notifications, row, about)
+            context = replace(context, period=(self._api.settings.usage_audit_period.start_before(now), now))
+        of_servers.send(self._api.notifications, row, context)
 
 
 def _within(run: AnyRun, row: ServerNotification) -> tuple[ServerNotification, ...]:

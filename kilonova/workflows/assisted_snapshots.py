@@ -1,6 +1,6 @@
-"""Workflow `assisted_snapshot`, in the cell of the server that has the volume.
+"""Workflow `assisted_snapshot`: creates or deletes a snapshot of an attached file-based volume.
 
-It cannot fail for the server: whatever happens to the snapshot is reported to the volume service.
+It runs in the server's cell. A failure does not affect the server: the result is reported to the volume service.
 """
 
 from __future__ import annotations
@@ -33,7 +33,10 @@ LOG = logging.getLogger(__name__)
 
 
 class SnapshotState(msgspec.Struct, frozen=True, omit_defaults=True):
-    """failed: the hypervisor could not do it."""
+    """State of workflow `assisted_snapshot`.
+
+    failed: the hypervisor could not create or merge the snapshot.
+    """
 
     failed: bool = False
 
@@ -43,7 +46,7 @@ SnapshotRun = Run[AssistedSnapshot, SnapshotState]
 
 @declare
 def assisted_snapshot() -> Workflow[AssistedSnapshot, SnapshotState]:
-    """Take or merges a snapshot of an attached volume that is a file, for the volume service."""
+    """Create or merge a snapshot of an attached file-based volume on behalf of the volume service."""
     return Workflow(
         "assisted_snapshot",
         AssistedSnapshot,
@@ -61,8 +64,8 @@ def _host(run: AnyRun) -> str | None:
 
 
 def _asked(_api: ApiContext, run: SnapshotRun, ticket: Ticket) -> VolumeSnapshot:
-    wanted = run.params
-    return VolumeSnapshot(ticket, wanted.volume, wanted.take, wanted.merge, wanted.into)
+    params = run.params
+    return VolumeSnapshot(ticket, params.volume, params.take, params.merge, params.into)
 
 
 def _agent_down(_run: AnyRun, _host: str) -> Outcome[SnapshotState]:
@@ -75,7 +78,7 @@ _COMMAND = guests.while_agent_up(
 
 
 def snapshot(api: ApiContext, run: SnapshotRun) -> Outcome[SnapshotState]:
-    """Have the hypervisor do its part."""
+    """Have the hypervisor create or merge the snapshot. A failure is stored in the workflow's state."""
     try:
         return _COMMAND(api, run)
     except CommandFailed as error:
@@ -84,12 +87,12 @@ def snapshot(api: ApiContext, run: SnapshotRun) -> Outcome[SnapshotState]:
 
 
 def report(api: ApiContext, run: SnapshotRun) -> None:
-    """Report the result. A volume service that does not want to know it is not asked again."""
+    """Report the snapshot's status to the volume service. A rejected report is not retried."""
     _report(api, run, failed=run.state.failed)
 
 
 def failed(api: ApiContext, run: SnapshotRun, _failure: Failure) -> None:
-    """The server was deleted meanwhile, or the volume service did not answer: try again to report a failure."""
+    """Report a failed snapshot after the server was deleted or the volume service was unreachable."""
     _report(api, run, failed=True)
 
 

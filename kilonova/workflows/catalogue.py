@@ -1,4 +1,7 @@
-"""All declared workflows. Importing every module of this package runs their `@declare`, so no list is kept by hand."""
+"""The registry of all declared workflows.
+
+Importing every module of this package runs their `@declare` decorators, so no list is maintained by hand.
+"""
 
 from __future__ import annotations
 
@@ -19,15 +22,18 @@ def _find() -> tuple[Workflow[Any, Any], ...]:
     return tuple(declaration() for declaration in DECLARATIONS)
 
 
-def check(found: tuple[Workflow[Any, Any], ...]) -> None:
-    """Check that names are unique, and that every action has a workflow with suitable parameters. Raises ValueError."""
-    names = [workflow.name for workflow in found]
-    if twice := {name for name in names if names.count(name) > 1}:
-        raise ValueError(f"Two workflows have the same name: {', '.join(sorted(twice))}.")
-    params = {workflow.name: getattr(workflow.params, "__struct_fields__", ()) for workflow in found}
+def check(declared: tuple[Workflow[Any, Any], ...]) -> None:
+    """Raise ValueError unless workflow names are unique and every server action has a valid workflow.
+
+    An action's workflow must exist, and must have no parameter with the name of a field of `Order`.
+    """
+    names = [workflow.name for workflow in declared]
+    if duplicates := {name for name in names if names.count(name) > 1}:
+        raise ValueError(f"Two workflows have the same name: {', '.join(sorted(duplicates))}.")
+    params = {workflow.name: getattr(workflow.params, "__struct_fields__", ()) for workflow in declared}
     for row in ACTIONS:
-        if taken := set(params.get(row.workflow, ())) & set(Order.__struct_fields__):
-            raise ValueError(f"Rename these parameters of workflow {row.workflow}, Order has them: {sorted(taken)}.")
+        if reserved := set(params.get(row.workflow, ())) & set(Order.__struct_fields__):
+            raise ValueError(f"Rename these parameters of workflow {row.workflow}, Order has them: {sorted(reserved)}.")
         if row.workflow and row.workflow not in names:
             raise ValueError(
                 f"The action {row.name} names the workflow {row.workflow!r}, which is not there: "

@@ -1,7 +1,7 @@
-"""Workflows that finish the calls of an API request to other services. They change no server.
+"""Workflows that complete an API request's calls to other services. They change no server.
 
-`delete_volumes` always runs on a conductor. The other calls are made by the request itself. A conductor repeats them
-when the API process died or the other service did not answer (`compute.journaled_call.hold`).
+`delete_volumes` always runs on a conductor. The request makes the other calls itself, and a conductor retries them if
+the API process died or the other service was unreachable (see `compute.journaled_call`).
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _LONGEST_CREATION_S = 6 * 3600
 
 @declare
 def delete_volumes() -> Workflow[DeleteVolumes, NoState]:
-    """Give back the volumes of a server that was not built. If it was deleted, delete_on_termination applies."""
+    """Release the volumes of a server that was never built. If it was deleted, delete_on_termination applies."""
     return Workflow(
         "delete_volumes",
         DeleteVolumes,
@@ -36,7 +36,7 @@ def delete_volumes() -> Workflow[DeleteVolumes, NoState]:
 
 @declare
 def mirror_aggregates() -> Workflow[MirrorAggregates, NoState]:
-    """Copies the aggregates of a host to its resource provider in Placement."""
+    """Copy the aggregates of a host to its resource provider in Placement."""
     return Workflow(
         "mirror_aggregates",
         MirrorAggregates,

@@ -40,7 +40,10 @@ from kilonova.workflows.steps.preempt import others_end
 
 
 class DeleteState(msgspec.Struct, frozen=True, omit_defaults=True):
-    """resized: the server is in a state in which it may have an unconfirmed resize."""
+    """State of workflow `delete`.
+
+    resized: the server's vm_state (resized or error) means that it may have an unconfirmed resize.
+    """
 
     resized: bool = False
 
@@ -50,7 +53,7 @@ DeleteRun = Run[NoParams, DeleteState]
 
 @declare
 def delete() -> Workflow[NoParams, DeleteState]:
-    """Wait for the server's other workflows to end, then deletes the guest and releases its resources."""
+    """Wait for the server's other workflows to end, then destroy the guest and release its resources."""
     return Workflow(
         "delete",
         NoParams,
@@ -86,8 +89,8 @@ def delete() -> Workflow[NoParams, DeleteState]:
 
 
 def _host(run: DeleteRun) -> str | None:
-    found: str | None = run.notes.get("host")
-    return found
+    host: str | None = run.notes.get("host")
+    return host
 
 
 def _destroy_request(api: ApiContext, run: DeleteRun, ticket: Ticket) -> Destroy:
@@ -119,7 +122,7 @@ def destroy(api: ApiContext, run: DeleteRun) -> Outcome[DeleteState]:
 
 
 def release(api: ApiContext, run: DeleteRun) -> Done[DeleteState]:
-    """Release the server's ports, volumes, shares, accelerators, allocation, and host in its server group."""
+    """Release the server's ports, volumes, shares, accelerators, allocation and server group reservation."""
     database = api.cells.database(run.database)
     server = servers.get(database, run.subject, deleted=True)
     spec = requests.specs(api.cells.api, [run.subject]).get(run.subject)
@@ -138,13 +141,20 @@ def release(api: ApiContext, run: DeleteRun) -> Done[DeleteState]:
 
 
 def _release_ports(api: ApiContext, server: Server, spec: RequestSpec | None) -> None:
-    """Release the ports in the server's row, and those of a build that could not be undone."""
-    wanted = spec.requested_networks if spec is not None else ()
-    if server.network_info or wanted:
-        given = [vif["id"] for vif in server.network_info if not vif["ours"]]
-        given += [entry["port"] for entry in wanted if entry["port"]]
-        made = [vif["id"] for vif in server.network_info if vif["ours"]]
-        ports.release(api, server.uuid, server.project_id, given, made, building=() if server.launched_at else wanted)
+    """Release the ports in the server's network info, and any ports left by a build that could not be undone."""
+    requested = spec.requested_networks if spec is not None else ()
+    if server.network_info or requested:
+        user_ports = [vif["id"] for vif in server.network_info if not vif["ours"]]
+        user_ports += [entry["port"] for entry in requested if entry["port"]]
+        created_ports = [vif["id"] for vif in server.network_info if vif["ours"]]
+        ports.release(
+            api,
+            server.uuid,
+            server.project_id,
+            user_ports,
+            created_ports,
+            building=() if server.launched_at else requested,
+        )
 
 
 def deleted(api: ApiContext, run: DeleteRun) -> Write:
@@ -160,7 +170,7 @@ def deleted(api: ApiContext, run: DeleteRun) -> Write:
 
 
 def failed(api: ApiContext, run: DeleteRun, failure: Failure) -> Write:
-    """Set the server to ERROR, from which it can be deleted again, and count it for quotas again."""
+    """Set the server to ERROR, so that it can be deleted again, and count it against quotas again."""
     with api.cells.api.write() as connection:
         requests.queue_delete(connection, run.subject, queued=False)
 

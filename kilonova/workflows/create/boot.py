@@ -11,7 +11,7 @@ server without a host goes to cell0 in the same way, in ERROR with a fault. Each
 repeated after a crash.
 
 If the API database was restored from an earlier moment than the cells, a server may be in a cell although its build
-request still waits. Such a server is not scheduled again, but mapped to the cell that it is in.
+request still exists. Such a server is not scheduled again, but mapped to the cell that it is in.
 """
 
 from __future__ import annotations
@@ -49,17 +49,21 @@ from kilonova.workflows.steps.request_guard import RequestLost
 LOG = logging.getLogger(__name__)
 
 _OLD_S: Final = 30.0
-"""Requests older than this are looked up in the cells, as they may be from a backup. Others are spared the queries."""
+"""Build requests older than this many seconds may come from a restored backup, so they are looked up in the cells."""
 
 
 class ClaimedTwice(Unavailable):
-    """A scheduler that stood still has carried out an earlier request of the same boot. The next try releases both."""
+    """A stalled scheduler has claimed a host for an earlier try of the same boot. The retry releases both claims."""
 
     code, message = "claimed_twice", "An earlier request has claimed a host for the same server: {reason}"
 
 
 class BootState(msgspec.Struct, frozen=True, omit_defaults=True):
-    """selections: the hosts of each server, the claimed one before the alternates. fault: why there are none."""
+    """State of workflow `boot`.
+
+    selections: the selected hosts by server uuid, the claimed host first, then the alternates. fault: the reason why
+    scheduling failed.
+    """
 
     selections: dict[str, tuple[Selection, ...]] = {}
     fault: dict[str, Any] | None = None
@@ -70,7 +74,7 @@ BootRun = Run[Boot, BootState]
 
 @declare
 def boot() -> Workflow[Boot, BootState]:
-    """Schedules the servers of one request, and hands each over to the cell of its host."""
+    """Schedule the servers of one request, and hand each server over to the cell of its host."""
     return Workflow(
         "boot",
         Boot,
@@ -107,53 +111,56 @@ def schedule(api: ApiContext, run: BootRun) -> Done[BootState]:
         return Done(BootState(fault={"code": 500, "text": RequestLost().text}))
     run.on_fenced(lambda: _release_unused_claims(api, uuids), at_end=True)
     pending = requests.several(api.cells.api, uuids)
-    there = _in_cells(api, pending)
+    placed = _in_cells(api, pending)
     if run.epoch > 1 or run.tries:  # an earlier call may have claimed hosts without storing them
-        _release_claims(api, [uuid for uuid in uuids if uuid not in there])
-    wanted = [uuid for uuid in uuids if uuid in pending and uuid not in there]
-    if not wanted:
-        return Done(BootState(there))
-    specs = requests.specs(api.cells.api, wanted[:1]) or requests.specs(api.cells.api, wanted)
+        _release_claims(api, [uuid for uuid in uuids if uuid not in placed])
+    unplaced = [uuid for uuid in uuids if uuid in pending and uuid not in placed]
+    if not unplaced:
+        return Done(BootState(placed))
+    specs = requests.specs(api.cells.api, unplaced[:1]) or requests.specs(api.cells.api, unplaced)
     if not specs:  # all servers were deleted meanwhile
-        return Done(BootState(there))
+        return Done(BootState(placed))
     spec = next(iter(specs.values()))
     if spec.group is not None:
         spec = msgspec.structs.replace(spec, group=_with_hosts(api, spec.group))
-    request = SelectDestinations(msgspec.structs.replace(spec, num_instances=len(wanted)), tuple(wanted))
-    asked_at = clock.monotonic()
+    request = SelectDestinations(msgspec.structs.replace(spec, num_instances=len(unplaced)), tuple(unplaced))
+    started_at = clock.monotonic()
     try:
-        answer = api.bus.call(select_destinations, request, ctx=run.ctx)
+        response = api.bus.call(select_destinations, request, ctx=run.ctx)
     except NoValidHost as error:
-        LOG.error("Failed to schedule instances %s: %s", ", ".join(wanted), error.text)
+        LOG.error("Failed to schedule instances %s: %s", ", ".join(unplaced), error.text)
         details = str(error.details.get("explanation", ""))
-        return Done(BootState(there, fault={"code": 500, "text": error.text, "details": details}))
+        return Done(BootState(placed, fault={"code": 500, "text": error.text, "details": details}))
     except ConsumerConflict as error:
         raise ClaimedTwice(reason=error.text) from error
-    LOG.debug("Took %.2f seconds to select hosts for %d instances", clock.monotonic() - asked_at, len(wanted))
-    for uuid, (first, *others) in zip(wanted, answer.selections, strict=True):
+    LOG.debug("Took %.2f seconds to select hosts for %d instances", clock.monotonic() - started_at, len(unplaced))
+    for uuid, (first, *alternates) in zip(unplaced, response.selections, strict=True):
         LOG.debug(
             "[instance: %s] Selected host: %s; Selected node: %s; Alternates: %s",
             uuid,
             first.host,
             first.node,
-            [(row.host, row.node) for row in others],
+            [(row.host, row.node) for row in alternates],
         )
-    return Done(BootState(there | dict(zip(wanted, answer.selections, strict=True))))
+    return Done(BootState(placed | dict(zip(unplaced, response.selections, strict=True))))
 
 
 def _in_cells(api: ApiContext, pending: Mapping[str, requests.BuildRequest]) -> dict[str, tuple[Selection, ...]]:
-    """Where the servers of old requests are that a cell has already, also if it has deleted them."""
+    """Return the hosts of servers that already exist in a cell, even as deleted, although a build request remains.
+
+    Only old build requests are checked.
+    """
     old = [uuid for uuid, request in pending.items() if request.server.created_at < clock.after(-_OLD_S)]
-    found: dict[str, tuple[Selection, ...]] = {}
+    placed: dict[str, tuple[Selection, ...]] = {}
     for cell in api.cells.every() if old else ():
         for server in servers.several(cell.database, old):
             host, node, provider = server.host or "", server.node or "", server.compute_id or ""
-            found[server.uuid] = (Selection(host, node, provider, cell.uuid, allocation_request=""),)
-    return found
+            placed[server.uuid] = (Selection(host, node, provider, cell.uuid, allocation_request=""),)
+    return placed
 
 
 def _release_claims(api: ApiContext, uuids: Collection[str]) -> None:
-    """Delete the allocations of servers and their hosts in server groups."""
+    """Delete the servers' Placement allocations and their host reservations in server groups."""
     for uuid in uuids:
         api.placement.delete_allocations(uuid)
     group_hosts.release(api.cells.api, uuids)
@@ -176,8 +183,8 @@ def hand_over(api: ApiContext, run: BootRun) -> Done[BootState]:
             by_cell.setdefault(_cell_of(selections.get(uuid)), []).append(request)
     for request in by_cell.get(CELL0, ()):
         boot_volumes.give_back(api, run.ctx, request.server, request.devices)
-    for cell, waiting in by_cell.items():
-        _insert_servers(api, run, cell, waiting, selections, specs, fault)
+    for cell, build_requests in by_cell.items():
+        _insert_servers(api, run, cell, build_requests, selections, specs, fault)
     mapped = _map_to_cells(api, run, selections)
     _remove_unmapped(api, run, selections, mapped)
     _release_claims(api, set(selections) - mapped)
@@ -190,7 +197,7 @@ def _cell_of(selections: tuple[Selection, ...] | None) -> str:
 
 
 def build_id(run_id: str, server: str) -> str:
-    """Return the id of a server's workflow `build`. It is the same in every try, so that only one is inserted."""
+    """Return the id of a server's `build` workflow. It is deterministic, so retries insert no duplicate."""
     return ids.derived_uuid(run_id, server)
 
 
@@ -198,7 +205,7 @@ def _insert_servers(
     api: ApiContext,
     run: BootRun,
     cell: str,
-    waiting: list[requests.BuildRequest],
+    build_requests: list[requests.BuildRequest],
     selections: Mapping[str, tuple[Selection, ...]],
     specs: dict[str, RequestSpec],
     fault: dict[str, Any] | None,
@@ -208,12 +215,12 @@ def _insert_servers(
     sealed = _sealed_password(api, run)
     zones = {
         request.server.uuid: zone_of_host(api, selections[request.server.uuid][0].host)
-        for request in waiting
+        for request in build_requests
         if request.server.uuid in selections
     }
 
     def insert(connection: Connection) -> None:
-        for request in waiting:
+        for request in build_requests:
             uuid = request.server.uuid
             if servers.read(connection, uuid, deleted=True) is not None:
                 continue
@@ -281,9 +288,9 @@ def _new_build(
 
 
 def _sealed_password(api: ApiContext, run: BootRun) -> str | None:
-    """Return the encrypted password for the guests.
+    """Return the encrypted administrator password for the guests.
 
-    One that release 0.1.0 has journaled in plain text is encrypted here.
+    A password that release 0.1.0 journaled in plain text is encrypted here.
     """
     plain = run.params.password
     if plain and api.passwords:
@@ -322,9 +329,9 @@ def _map_to_cells(api: ApiContext, run: BootRun, selections: Mapping[str, tuple[
     uuids = run.params.servers
     mapped: set[str] = set()
     with api.cells.api.write() as connection:
-        known = requests.mappings(connection, uuids)
+        mappings = requests.mappings(connection, uuids)
         for uuid in uuids:
-            mapping = known.get(uuid)
+            mapping = mappings.get(uuid)
             if mapping is None:
                 continue
             cell = _cell_of(selections.get(uuid))
@@ -342,7 +349,7 @@ def _map_to_cells(api: ApiContext, run: BootRun, selections: Mapping[str, tuple[
 def _remove_unmapped(
     api: ApiContext, run: BootRun, selections: Mapping[str, tuple[Selection, ...]], mapped: set[str]
 ) -> None:
-    """Remove servers from their cells that the API database does not map there."""
+    """Delete the servers from their selected cells if the API database does not map them to those cells."""
     for uuid in run.params.servers:
         if uuid not in mapped:
             _remove_from_cell(api, run, _cell_of(selections.get(uuid)), uuid)
@@ -362,7 +369,10 @@ def _remove_from_cell(api: ApiContext, run: BootRun, cell: str, uuid: str) -> No
 
 
 def _release_builds(api: ApiContext, run: BootRun, cells: dict[str, str]) -> None:
-    """Start the workflows `build` that are on hold. cells: by server."""
+    """Start the `build` workflows that are on hold.
+
+    cells: the cell uuid by server uuid.
+    """
     for cell in sorted(set(cells.values())):
         database, tables = api.database(cell)
         held = [build_id(run.id, uuid) for uuid in cells if cells[uuid] == cell]
@@ -373,7 +383,7 @@ def _release_builds(api: ApiContext, run: BootRun, cells: dict[str, str]) -> Non
 
 
 def failed(api: ApiContext, run: BootRun, failure: Any) -> None:
-    """Put servers without a cell into cell0, in ERROR, and release their claims. Builds of the others continue."""
+    """Put unmapped servers into cell0 in ERROR, and release their claims. Mapped servers continue to build."""
     fault = {"code": 500, "text": failure.text}
     uuids = run.params.servers
     LOG.error("Failed to schedule instances %s: %s", ", ".join(uuids), failure.text)
@@ -393,13 +403,13 @@ def failed(api: ApiContext, run: BootRun, failure: Any) -> None:
 
 
 def _cells_of(api: ApiContext, uuids: Sequence[str]) -> dict[str, str]:
-    """Return the cells of those servers that were handed over to the cell of a host."""
+    """Return the cell uuid by server uuid, for the servers that are mapped to a cell other than cell0."""
     with api.cells.api.read() as connection:
-        known = requests.mappings(connection, uuids)
-    return {uuid: row.cell_uuid for uuid, row in known.items() if row.cell_uuid and row.cell_uuid != CELL0}
+        mappings = requests.mappings(connection, uuids)
+    return {uuid: row.cell_uuid for uuid, row in mappings.items() if row.cell_uuid and row.cell_uuid != CELL0}
 
 
 def _release_unused_claims(api: ApiContext, uuids: Sequence[str]) -> None:
-    """Release what was claimed for servers that were not handed over to the cell of a host."""
+    """Release the claims of servers that are unmapped or in cell0."""
     cells = _cells_of(api, uuids)
     _release_claims(api, [uuid for uuid in uuids if uuid not in cells])

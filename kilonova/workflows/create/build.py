@@ -1,6 +1,6 @@
 """Workflow `build`, in the server's cell: builds a server on its claimed host.
 
-After a failure that another host may not have, the build is tried on the next alternate. Errors of the network, the
+After a host-specific failure, the build is retried on the next alternate host. Errors of the network, the
 image, quotas, volumes or accelerators end the build. Everything that a failed attempt created is removed.
 """
 
@@ -43,13 +43,16 @@ from kilonova.workflows.steps.guest_spec import guest_of
 
 @declare
 def build() -> Workflow[Build, BuildState]:
-    """Builds a server on its claimed host. After a failure of that host the build is tried on the next alternate."""
+    """Build a server on its claimed host. If that host fails, retry on the next alternate host."""
     return _workflow("build")
 
 
 @declare
 def build_with_accelerators() -> Workflow[Build, BuildState]:
-    """Workflow `build` for flavors with a device profile. It is separate because journals store the index of a step."""
+    """Build a server whose flavor has a device profile, and bind its accelerators.
+
+    It is separate from workflow `build` because journals store the index of a step.
+    """
     return _workflow(
         "build_with_accelerators",
         Step(
@@ -127,26 +130,29 @@ def _selection(run: BuildRun) -> Selection:
 
 
 def claim(api: ApiContext, run: BuildRun) -> Done[BuildState]:
-    """Claim an alternate host; the scheduler has claimed the first. Both are checked against the server's group."""
+    """Reserve the host in the server's group, and claim it in Placement if it is an alternate host.
+
+    The scheduler has already claimed the first host.
+    """
     group_hosts.reserve(api, run, _host(run))
     if run.attempt == 1:
         return Done()
-    chosen = _selection(run)
+    selection = _selection(run)
     server = server_of(api, run)
-    request = json.loads(chosen.allocation_request)
+    request = json.loads(selection.allocation_request)
     if is_repeated(run):
         api.placement.delete_allocations(run.subject)
     claimed = api.placement.claim(
-        run.subject, request, server.project_id, server.user_id, version=chosen.allocation_request_version
+        run.subject, request, server.project_id, server.user_id, version=selection.allocation_request_version
     )
     if not claimed:
-        raise NoMoreHosts(host=chosen.host)
-    zone = zone_of_host(api, chosen.host)
+        raise NoMoreHosts(host=selection.host)
+    zone = zone_of_host(api, selection.host)
     values = {
-        "host": chosen.host,
-        "node": chosen.node,
-        "launched_on": chosen.host,
-        "compute_id": chosen.provider_uuid,
+        "host": selection.host,
+        "node": selection.node,
+        "launched_on": selection.host,
+        "compute_id": selection.provider_uuid,
         "availability_zone": zone,
     }
     return Done(write=lambda connection: _set(connection, run.subject, values))
@@ -180,22 +186,22 @@ def networking(api: ApiContext, run: BuildRun) -> Done[BuildState]:
     if any(entry.get("resource_request") for entry in interfaces):
         mappings = json.loads(_selection(run).allocation_request)["mappings"]
         interfaces = [with_allocation(entry, mappings) for entry in interfaces]
-    made: list[str] = []
-    run.on_fenced(lambda: ports.delete_unused(api, made, run.state.vifs), at_end=True)
+    created: list[str] = []
+    run.on_fenced(lambda: ports.delete_unused(api, created, run.state.vifs), at_end=True)
     user = run.ctx.with_token(user_token.of(api, run))
-    vifs = ports.ensure(api, server, interfaces, run.params.groups, may_exist=is_repeated(run), made=made, ctx=user)
+    vifs = ports.ensure(api, server, interfaces, run.params.groups, may_exist=is_repeated(run), made=created, ctx=user)
     if not vifs:
         return Done()
     return Done(BuildState(vifs=tuple(vifs)), lambda connection: _set(connection, run.subject, {"network_info": vifs}))
 
 
 def undo_networking(api: ApiContext, run: BuildRun) -> Done[BuildState]:
-    """Delete the ports that the build created, and unbind the users' own."""
+    """Delete the ports that the build created, and unbind the ports that the user supplied."""
     interfaces = run.params.interfaces
     if interfaces:
-        given = [entry["port"] for entry in interfaces if entry["port"]]
-        run.on_fenced(lambda: ports.bind_again(api, run, given))
-        ports.release(api, run.subject, run.ctx.project_id or "", given, building=interfaces)
+        user_ports = [entry["port"] for entry in interfaces if entry["port"]]
+        run.on_fenced(lambda: ports.bind_again(api, run, user_ports))
+        ports.release(api, run.subject, run.ctx.project_id or "", user_ports, building=interfaces)
     return Done(write=lambda connection: _set(connection, run.subject, {"network_info": []}))
 
 
@@ -208,14 +214,20 @@ def _spawn(api: ApiContext, run: BuildRun, ticket: Ticket) -> Spawn:
     extra = servers.extras(database, [run.subject]).get(run.subject, ServerExtra())
     vifs = run.state.vifs
     guest = guest_of(server, extra, vifs, run.state.disks, _password(api, run))
-    chosen = _selection(run)
+    selection = _selection(run)
     if run.state.arqs:
         guest = msgspec.structs.replace(guest, accelerators=run.state.arqs)
-    cards: dict[str, list[str]] = {}
+    device_providers: dict[str, list[str]] = {}
     if guest.pci_requests:
-        cards = providers_of(guest.pci_requests, json.loads(chosen.allocation_request).get("mappings") or {})
+        device_providers = providers_of(
+            guest.pci_requests, json.loads(selection.allocation_request).get("mappings") or {}
+        )
     return Spawn(
-        ticket, guest, paused=vif_plugging.starts_paused(api, run.state.vifs), limits=chosen.limits, devices_from=cards
+        ticket,
+        guest,
+        paused=vif_plugging.starts_paused(api, run.state.vifs),
+        limits=selection.limits,
+        devices_from=device_providers,
     )
 
 
@@ -252,7 +264,7 @@ def _vifs(run: BuildRun) -> tuple[dict[str, Any], ...]:
 
 
 def run_from_the_start(api: ApiContext, run: BuildRun) -> Done[BuildState] | None:
-    """Ends the step `plug` for a guest that runs already, unless the end of the build completes attachments."""
+    """Skip the step `plug` if the guest was not started paused and no volume attachment has to be completed."""
     return None if run.state.attachments or vif_plugging.starts_paused(api, run.state.vifs) else Done()
 
 
@@ -281,10 +293,10 @@ def complete(api: ApiContext, run: BuildRun) -> Write:
 def failed(api: ApiContext, run: BuildRun, failure: Failure) -> Write:
     """Set the server to ERROR, unless the user has cancelled the build."""
     group_hosts.keep_decision(api, run, failure)
-    forget_volumes = give_back_volumes(api, run)
+    clear_volume_ids = give_back_volumes(api, run)
 
     def write(connection: Connection) -> None:
-        forget_volumes(connection)
+        clear_volume_ids(connection)
         if failure.code == "cancelled":
             return
         values = {
@@ -301,7 +313,7 @@ def failed(api: ApiContext, run: BuildRun, failure: Failure) -> Write:
 
 
 def next_candidate(api: ApiContext, run: BuildRun) -> bool:
-    """Return whether the scheduler selected another alternate."""
+    """Return whether an untried alternate host is left."""
     return run.attempt < len(run.params.selections)
 
 

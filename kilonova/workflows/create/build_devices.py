@@ -26,14 +26,14 @@ class VolumeNotMade(KilonovaError):
 
 
 class NoUserToken(KilonovaError):
-    """An API of an earlier release has accepted the request, or the conductor lacks the key of the API."""
+    """The user's token is unavailable: an older API accepted the request, or the conductor lacks the API's key."""
 
     code = "no_user_token"
     message = "A new volume needs the request's token, which is not available. Create the server again."
 
 
 def local_disks(api: ApiContext, run: BuildRun) -> Done[BuildState] | None:
-    """Return the disks of a server without volumes."""
+    """Finish the step `block_devices` at once for a server without volumes. Returns None if it has volumes."""
     if run.params.has_volumes:
         return None
     mapped = block_devices.of(api.cells.database(run.database), run.subject)
@@ -44,8 +44,8 @@ def devices(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
     """Create the missing volumes, wait until all are available, and attach them."""
     database = api.cells.database(run.database)
     mapped = block_devices.of(database, run.subject)
-    wanted = device_volumes.volumes_of(mapped)
-    if not wanted:
+    volume_devices = device_volumes.volumes_of(mapped)
+    if not volume_devices:
         return Done(BuildState(disks=tuple(disks.disk_of(device, None) for device in mapped)))
     server = server_of(api, run)
     may_exist = is_repeated(run) or "volumes" in run.notes or run.order.sealed_token is None
@@ -56,7 +56,7 @@ def devices(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
     run.on_fenced(lambda: disks.delete_replaced(api, database, run.subject, created))
     run.on_fenced(lambda: disks.delete_unused(api, run.ctx, created.values(), attached, _used(run)), at_end=True)
     volumes: dict[str, dict[str, Any]] = {}
-    for device in wanted:
+    for device in volume_devices:
         volume = volumes[device.uuid] = _volume_of(api, run, server, device, may_exist=may_exist)
         if device.volume_id is None:
             created[device.uuid] = volume["id"]
@@ -67,21 +67,21 @@ def devices(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
             interval = api.settings.block_device_allocate_retries_interval
             if run.elapsed > api.settings.block_device_allocate_retries * interval:
                 raise VolumeNotMade(volume=volume["id"], state=volume["status"])
-            return Parked((), min(interval, 0.05 + run.elapsed), disks.keep_choice(wanted, volumes))
+            return Parked((), min(interval, 0.05 + run.elapsed), disks.keep_choice(volume_devices, volumes))
     return _attach_volumes(api, run, server, mapped, volumes, attached, may_exist=may_exist)
 
 
 def _volume_of(
     api: ApiContext, run: BuildRun, server: Server, device: BlockDevice, *, may_exist: bool
 ) -> dict[str, Any]:
-    """Return the volume of a device, created if there is none.
+    """Return the volume of a block device, creating it if necessary.
 
-    may_exist: the request or an earlier call may have done so.
+    may_exist: the API request or an earlier call of the step may have created the volume already.
     """
     if device.volume_id:
         return api.volumes.show(run.ctx, device.volume_id)
-    if may_exist and (found := device_volumes.created_for(api, run.ctx, device)) is not None:
-        return found
+    if may_exist and (volume := device_volumes.created_for(api, run.ctx, device)) is not None:
+        return volume
     with user_token.as_user(api, run) as user:
         if user.auth_token is None:
             raise NoUserToken
@@ -113,15 +113,15 @@ def _attach_volumes(
     for device in device_volumes.volumes_of(mapped):
         volume = volumes[device.uuid]
         reserved = may_exist or device.source_type == "volume" or bool(volume.get("multiattach"))
-        made = disks.attach(api, run.ctx, server, volume["id"], device.device_name, may_exist=reserved)
-        attachments[device.uuid] = made
-        attached.append(made["id"])
-    known = [
+        new_attachment = disks.attach(api, run.ctx, server, volume["id"], device.device_name, may_exist=reserved)
+        attachments[device.uuid] = new_attachment
+        attached.append(new_attachment["id"])
+    resolved = [
         msgspec.structs.replace(device, volume_id=volumes[device.uuid]["id"]) if device.uuid in volumes else device
         for device in mapped
     ]
-    documents = [disks.disk_of(device, attachments.get(device.uuid)) for device in known]
-    shown = [
+    documents = [disks.disk_of(device, attachments.get(device.uuid)) for device in resolved]
+    summaries = [
         {"id": volumes[device.uuid]["id"], "delete_on_termination": device.delete_on_termination}
         for device in mapped
         if device.uuid in volumes
@@ -136,34 +136,34 @@ def _attach_volumes(
                 attachment_id=attachment["id"],
                 connection_info=disks.connection_text(attachment),
             )
-        servers.change(connection, run.subject, {"attachments": shown})
+        servers.change(connection, run.subject, {"attachments": summaries})
 
     return Done(BuildState(disks=tuple(documents), attachments=tuple(attached)), write)
 
 
 def _used(run: BuildRun) -> set[str | None]:
-    """Ids of the server's volumes and attachments."""
+    """Return the ids of the volumes and attachments that the server uses."""
     return {*run.state.attachments, *(disk.volume_id for disk in run.state.disks)}
 
 
 def undo_devices(api: ApiContext, run: BuildRun) -> Done[BuildState]:
-    """Detach the volumes, and delete those that the build created.
+    """Detach the volumes, and delete the volumes that the build created.
 
-    Those that the request created stay for the next host, because the build could not create them again.
+    Volumes that the API request created remain for the next host, because the build could not create them again.
     """
-    wanted = device_volumes.volumes_of(block_devices.of(api.cells.database(run.database), run.subject))
-    if not wanted:
+    volume_devices = device_volumes.volumes_of(block_devices.of(api.cells.database(run.database), run.subject))
+    if not volume_devices:
         return Done()
-    deleted = device_volumes.to_create(wanted) if run.order.sealed_token else []
-    for device in wanted:
+    deleted = device_volumes.to_create(volume_devices) if run.order.sealed_token else []
+    for device in volume_devices:
         if device not in deleted:
             device_volumes.detach(api, run.ctx, run.subject, device)
     finished = device_volumes.give_back(api, run.ctx, run.subject, deleted)
 
     def write(connection: Connection) -> None:
-        for device in wanted:
+        for device in volume_devices:
             block_devices.change(connection, device.uuid, attachment_id=None, connection_info=None)
-        for device in deleted if finished else ():  # the others are left to `give_back_volumes`
+        for device in deleted if finished else ():  # the others are left to `release_volumes`
             block_devices.change(connection, device.uuid, volume_id=None)
         servers.change(connection, run.subject, {"attachments": []})
 
@@ -171,7 +171,10 @@ def undo_devices(api: ApiContext, run: BuildRun) -> Done[BuildState]:
 
 
 def give_back_volumes(api: ApiContext, run: BuildRun) -> Write:
-    """After the last attempt: give back what the request has reserved or created, and what an undo has left."""
+    """Release volumes after the last build attempt has failed.
+
+    This covers the volumes that the API request reserved or created, and those that an undo could not delete.
+    """
     database = api.cells.database(run.database)
     server = servers.get(database, run.subject, deleted=True) if run.params.has_volumes else None
     mapped = block_devices.of(database, run.subject) if server is not None else []

@@ -36,7 +36,11 @@ class Build(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class BuildState(msgspec.Struct, frozen=True, omit_defaults=True):
-    """vifs: the server's interfaces. disks: as the agent gets them. attachments: ids. arqs: bound accelerators."""
+    """State of workflow `build`.
+
+    vifs: the server's network interfaces. disks: its disks, in the form that the agent receives. attachments: ids of
+    its volume attachments. arqs: its bound accelerator requests.
+    """
 
     vifs: tuple[dict[str, Any], ...] = ()
     disks: tuple[Disk, ...] = ()

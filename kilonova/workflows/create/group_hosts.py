@@ -1,6 +1,6 @@
-"""Enforces the policy of a server group during a build, which reserves each host before it is tried.
+"""Server group policy checks during a build: each host is reserved in the group before it is tried.
 
-The parameter `group` of the build has the group's uuid. Without it these functions do nothing.
+The build's parameter `group` is the group's uuid. If it is None, these functions do nothing.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class GroupForbidsHosts(KilonovaError):
 
 
 def reserve(api: ApiContext, run: AnyRun, host: str) -> None:
-    """Reserve a host for the server as a member of its group. Raises GroupForbidsHosts."""
+    """Reserve a host for the server in its server group. Raises GroupPolicyViolation if the policy forbids it."""
     group = run.params.group
     if group is None:
         return
@@ -58,9 +58,9 @@ def release(api: ApiContext, run: AnyRun, host: str) -> None:
 
 
 def keep_decision(api: ApiContext, run: AnyRun, failure: Failure) -> None:
-    """Store why no host was left, for `kilonova explain`, when the group's policy has forbidden one of them.
+    """Store a scheduler decision for `kilonova explain` if a failed build had a host rejected by its group policy.
 
-    Errors are logged and ignored. A closing hook that is repeated stores the decision twice, which is harmless.
+    Errors are logged and ignored. A retried closing hook stores the decision twice, which is harmless.
     """
     if _FORBIDDEN_HOSTS not in run.notes or failure.code == "cancelled" or not api.settings.decisions_kept:
         return
@@ -75,10 +75,10 @@ def keep_decision(api: ApiContext, run: AnyRun, failure: Failure) -> None:
 def _decision(run: AnyRun, failure: Failure, spec: RequestSpec, policy: str) -> Decision:
     hosts = tuple(row.host for row in run.params.selections)
     failed, forbidden = run.notes.get(_FAILED_HOSTS, {}), run.notes[_FORBIDDEN_HOSTS]
-    left = len(hosts) - len(failed)
+    remaining = len(hosts) - len(failed)
     filters = (
         _filtered("build", len(hosts), failed),
-        _filtered(f"server group policy {policy}", left, forbidden),
+        _filtered(f"server group policy {policy}", remaining, forbidden),
     )
     dropped_by = bytes(1 if host in failed else 2 if host in forbidden else 0 for host in hosts)
     return Decision(
