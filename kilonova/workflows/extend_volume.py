@@ -1,4 +1,4 @@
-"""Workflow `extend_volume`, in the server's cell: a guest learns that one of its volumes has grown."""
+"""Workflow `extend_volume`, in the server's cell: notifies a guest that an attached volume has grown."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ ExtendRun = Run[ExtendVolume, NoState]
 
 @declare
 def extend_volume() -> Workflow[ExtendVolume, NoState]:
-    """Tells a guest the new size of a volume. After a failure the guest learns it at its next start."""
+    """Notify a guest of a volume's new size. If this fails, the guest sees the size at its next start."""
     return Workflow(
         "extend_volume",
         ExtendVolume,
@@ -30,8 +30,8 @@ def extend_volume() -> Workflow[ExtendVolume, NoState]:
 
 
 def _device(api: ApiContext, run: ExtendRun) -> BlockDevice | None:
-    known = block_devices.of(api.cells.database(run.database), run.subject)
-    return next((device for device in known if device.volume_id == run.params.volume), None)
+    devices = block_devices.of(api.cells.database(run.database), run.subject)
+    return next((device for device in devices if device.volume_id == run.params.volume), None)
 
 
 def store(api: ApiContext, run: ExtendRun) -> Done[NoState]:
@@ -57,5 +57,5 @@ _GROW = command(guest_grow_disk, build=_grow, host=lambda run: run.order.host, s
 
 
 def grow(api: ApiContext, run: ExtendRun) -> Outcome[NoState]:
-    """Have the agent tell the guest."""
+    """Have the agent notify the guest of the new size, unless the volume was detached."""
     return Done() if _device(api, run) is None else _GROW(api, run)

@@ -1,4 +1,4 @@
-"""Workflows `crash_dump` and `change_password`, in the server's cell. The server keeps its state in any case."""
+"""Workflows `crash_dump` and `change_password`, in the server's cell. Neither changes the server's vm_state."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from kilonova.workflows.steps.request_guard import if_answered
 
 @declare
 def crash_dump() -> Workflow[NoParams, NoState]:
-    """Has a guest's kernel write a crash dump."""
+    """Trigger a crash dump in a guest's kernel."""
     return Workflow(
         "crash_dump",
         NoParams,
@@ -43,7 +43,7 @@ def crash_dump() -> Workflow[NoParams, NoState]:
 
 @declare
 def change_password() -> Workflow[PasswordChange, NoState]:
-    """Records how the request to change the password of a guest's administrator has ended."""
+    """Record the result of a request to change a guest's administrator password."""
     return Workflow(
         "change_password",
         PasswordChange,
@@ -68,7 +68,7 @@ def change_password() -> Workflow[PasswordChange, NoState]:
 
 
 class PasswordRefused(StepFailed):
-    """The guest has kept its password."""
+    """The guest rejected the new administrator password."""
 
     code, message = "password_refused", "The administrator's password is unchanged: {reason}"
 
@@ -88,10 +88,10 @@ def record(_api: ApiContext, run: Run[PasswordChange, NoState]) -> None:
 
 
 def ended(api: ApiContext, run: AnyRun) -> Write:
-    """Return the server is free for the next action."""
+    """Clear the server's task_state, so that it accepts the next action."""
     return change_unless_overridden(api, run, {"task_state": None})
 
 
 def failed(api: ApiContext, run: AnyRun, _failure: Failure) -> Write:
-    """Return the same after a refusal."""
+    """Clear the server's task_state after the password change has failed."""
     return ended(api, run)

@@ -1,6 +1,6 @@
 """Advances a workflow by one step: calls the step function and commits the checkpoint that follows from its outcome.
 
-Only one thread advances a workflow at a time. Functions that return a bool say whether the workflow can run on at once;
+Only one thread advances a workflow at a time. A bool result says whether the workflow can continue immediately;
 False means that it is parked or has ended. LostWorkflow, and errors that the engine retries, are raised to the caller.
 """
 
@@ -40,9 +40,9 @@ class Cancelled(StepFailed):
 
 @dataclass(frozen=True, slots=True)
 class Services:
-    """The parts of the engine that `run_step` uses.
+    """The engine's components and callbacks that `run_step` uses.
 
-    on_parked(run, waits, seconds, expired) wakes the run after so many seconds, when its deadline has expired or not.
+    on_parked(run, waits, seconds, expired) wakes the run after `seconds`; `expired` says if that is its deadline.
     on_ended is called after the commit. unjournaled_s: see `EngineSettings`.
     """
 
@@ -94,7 +94,7 @@ def _call_step(services: Services, run: ActiveRun, step: Step[Any, Any]) -> bool
 
 
 def start_failed(run: ActiveRun, error: Exception) -> Checkpoint:
-    """Return the checkpoint of a new workflow for which the recorder could not record the start."""
+    """Return the failed checkpoint of a new workflow whose start the recorder could not record."""
     step = run.plan.steps[0]
     return state_machine.step_failed(
         run.plan, state_machine.started(run.checkpoint, now_ms()), _to_failure(error, step), now_ms()
@@ -111,19 +111,19 @@ def _handle_outcome(services: Services, run: ActiveRun, step: Step[Any, Any], ou
     checkpoint = state_machine.step_done(run.plan, run.checkpoint, result.state, now_ms())
     writes, records = [result.write], [_record_step(services, run, step, None)]
     while not checkpoint.ended:
-        following = run.plan.steps[checkpoint.step]
-        more = _done_at_once(services, run, following, checkpoint)
-        if more is None:
-            started = partial(services.recorder.step_started, run=run, step=following)
+        next_step = run.plan.steps[checkpoint.step]
+        next_result = _done_at_once(services, run, next_step, checkpoint)
+        if next_result is None:
+            started = partial(services.recorder.step_started, run=run, step=next_step)
             return _commit_transition(services, run, checkpoint, (*writes, *records, started))
-        checkpoint = state_machine.step_done(run.plan, checkpoint, more.state, now_ms())
-        writes.append(more.write)
-        records.append(_record_step(services, run, following, None))
+        checkpoint = state_machine.step_done(run.plan, checkpoint, next_result.state, now_ms())
+        writes.append(next_result.write)
+        records.append(_record_step(services, run, next_step, None))
     return _commit_done(services, run, checkpoint, writes, records)
 
 
 def _done_at_once(services: Services, run: ActiveRun, step: Step[Any, Any], checkpoint: Checkpoint) -> Done[Any] | None:
-    """Return the outcome of the step that begins with this checkpoint, if it does nothing outside the databases."""
+    """Call the `at_once` shortcut of the next step. Returns its outcome, or None if the step must run normally."""
     if step.at_once is None:
         return None
     before = run.checkpoint
@@ -131,7 +131,7 @@ def _done_at_once(services: Services, run: ActiveRun, step: Step[Any, Any], chec
     try:
         return None if _cancelled(run) else step.at_once(services.api, run)
     except Exception:
-        return None  # the step before has not failed: when this one is called, it meets the error itself
+        return None  # do not fail the previous step: this step hits the error again when it runs normally
     finally:
         run.checkpoint = before
 
@@ -172,7 +172,10 @@ def _commit_transition(
     *,
     new_attempt: bool = False,
 ) -> bool:
-    """Commit a checkpoint that leaves the current step. new_attempt: delete the events of the attempt before."""
+    """Commit a checkpoint that leaves the current step.
+
+    new_attempt: also delete the events of the previous attempt.
+    """
     consumed = run.consumed_events()
     others = commit(
         services.journal(run.database), run, checkpoint, consume=consumed, keep_events=not new_attempt, writes=writes
@@ -231,7 +234,7 @@ def _handle_failure(services: Services, run: ActiveRun, step: Step[Any, Any], er
 
 
 def _allowed_tries(api: Any, step: Step[Any, Any], error: Exception) -> int:
-    """How many times a step may be tried in total when it fails with this error."""
+    """Return how many times a step may be tried in total when it fails with this error."""
     if getattr(error, "code", None) == state_machine.CANCELLED:
         return 1
     retries = step.retries(api) if step.retries else 0
@@ -248,9 +251,9 @@ def _commit_failure(services: Services, run: ActiveRun, checkpoint: Checkpoint, 
         return _commit_transition(services, run, checkpoint, ())
 
 
-def _park_for_retry(services: Services, run: ActiveRun, error: Exception, longest: float) -> bool:
+def _park_for_retry(services: Services, run: ActiveRun, error: Exception, max_delay: float) -> bool:
     services.close_commands(run)  # the next try sends a new command
-    seconds = min(longest, 2.0 ** min(run.tries, 10))
+    seconds = min(max_delay, 2.0 ** min(run.tries, 10))
     failure, now = state_machine.to_failure(error, run.step), now_ms()
     checkpoint = state_machine.awaiting_retry(run.checkpoint, failure, now, now + int(seconds * 1000))
     _commit_parked(services, run, checkpoint, (), seconds)
@@ -315,16 +318,18 @@ def _cancelled(run: ActiveRun) -> bool:
 
 
 def _raise_if_engine_retries(run: ActiveRun, error: Exception) -> None:
-    """Raise an error that is not the step's fault again, for the engine to repeat the call."""
+    """Re-raise a transient error that the engine retries without counting it against the step."""
     if engine_retries(error, run.entry.failures):
         raise error
 
 
 def engine_retries(error: Exception, failures: int) -> bool:
-    """Return whether the engine repeats a call after this error, without counting it as a failure of the step.
+    """Return whether the engine retries after this error without counting it as a failure of the step.
 
-    It does so for as long as the machine lacks disk space, memory or its database, and up to WRITE_TRIES times after
-    other lost connections and deadlocks. failures: the number of such errors in a row so far.
+    The engine retries for as long as the machine is out of disk space or memory or the database is unreachable, and up
+    to WRITE_TRIES times after other lost connections and deadlocks.
+
+    failures: the number of consecutive such errors so far.
     """
     return shortage(error) is not None or (sql.transient(error) and failures < WRITE_TRIES)
 

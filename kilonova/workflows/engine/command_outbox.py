@@ -30,14 +30,15 @@ LOG = logging.getLogger(__name__)
 FIRST_RESEND_S = 15.0
 LAST_RESEND_S = 60.0
 MAX_OMISSIONS = 2
-"""A command is sent again when so many heartbeats in a row omit it. One may cross the report on the bus."""
+"""A command is sent again after this many consecutive heartbeats omit it. One may overtake its report."""
 
 
 @dataclass(slots=True, eq=False)
 class OpenCommand:
-    """A command without a report. epoch: the agent's epoch when the command was last sent, None while it is queued.
+    """A command that the agent has not reported on yet.
 
-    omissions: how many heartbeats in a row have not listed it.
+    epoch: the agent's epoch when the command was last sent, None while it is queued. omissions: the number of
+    consecutive heartbeats that did not list it.
     """
 
     id: str
@@ -75,16 +76,16 @@ class CommandOutbox:
     def open(
         self, workflow: tuple[str, str], host: str, id_: str, row: Call[Any, Any], request: Any, ctx: Context
     ) -> bool:
-        """Send or queue a command. It replaces an open one with the same id and a request of an older epoch.
+        """Send or queue a command. Returns False if the host never had an agent.
 
-        Returns False when the host never had an agent.
+        An open command with the same id and a request from an older epoch is replaced.
         """
         address = self._agent_of(host)
         if address is None:
             return False
         with self._lock:
-            known = self._commands.get(id_)
-            if known is not None and known.request == request:
+            existing = self._commands.get(id_)
+            if existing is not None and existing.request == request:
                 return True
         self.close(id_)
         command = OpenCommand(id_, workflow, host, row, request, ctx, address.agent)
@@ -100,7 +101,7 @@ class CommandOutbox:
         return True
 
     def close(self, id_: str) -> None:
-        """Stop repeating a command, and send the next one in the agent's queue."""
+        """Stop resending a command, and send the next command in the agent's queue."""
         with self._lock:
             command = self._commands.pop(id_, None)
             if command is None:
@@ -112,9 +113,9 @@ class CommandOutbox:
                     del self._of_workflow[command.workflow]
             if command.timer is not None:
                 command.timer.cancel()
-            following = self._pop_next(command)
-        if following is not None:
-            self._resend(following)
+            next_command = self._pop_next(command)
+        if next_command is not None:
+            self._resend(next_command)
 
     def close_all(self, workflow: tuple[str, str]) -> None:
         """Close every command of a workflow."""
@@ -123,12 +124,15 @@ class CommandOutbox:
                 self.close(id_)
 
     def agent_seen(self, agent: str, epoch: int, in_hand: Collection[str]) -> int:
-        """Process a heartbeat, which lists the commands in the agent's hands. Returns how many were sent again."""
-        held = set(in_hand)
+        """Process an agent's heartbeat, and resend the commands that it has lost. Returns how many were resent.
+
+        in_hand: ids of the commands that the agent is working on.
+        """
+        in_progress = set(in_hand)
         lost = []
         with self._lock:
             for command in self._sent.get(agent, {}).values():
-                command.omissions = 0 if command.id in held else command.omissions + 1
+                command.omissions = 0 if command.id in in_progress else command.omissions + 1
                 if command.epoch is None or command.epoch != epoch or command.omissions >= MAX_OMISSIONS:
                     lost.append(command)
         for command in lost:
@@ -142,17 +146,17 @@ class CommandOutbox:
             return len(self._sent.get(agent, ())), sum(command.id in self._commands for command in waiting)
 
     def _pop_next(self, command: OpenCommand) -> OpenCommand | None:
-        """Free the place of a sent command. Returns the queued one that takes it. Call it with the lock held."""
+        """Free a sent command's slot, and return the queued command that takes it. The lock must be held."""
         sent = self._sent.get(command.agent)
         if sent is None or sent.pop(command.id, None) is None:
             return None
         for urgent in (True, False):
             queue = self._queued.get((command.agent, urgent))
             while queue:
-                turn = queue.popleft()
-                if self._commands.get(turn.id) is turn:
-                    sent[turn.id] = turn
-                    return turn
+                queued = queue.popleft()
+                if self._commands.get(queued.id) is queued:
+                    sent[queued.id] = queued
+                    return queued
             self._queued.pop((command.agent, urgent), None)
         if not sent:
             del self._sent[command.agent]
@@ -167,11 +171,11 @@ class CommandOutbox:
     def _change_agent(self, command: OpenCommand, agent: str) -> None:
         """Assign a command to the agent that serves its host now."""
         with self._lock:
-            following = self._pop_next(command)
+            next_command = self._pop_next(command)
             command.agent = agent
             self._sent.setdefault(agent, OrderedDict())[command.id] = command
-        if following is not None:
-            self._resend(following)
+        if next_command is not None:
+            self._resend(next_command)
 
     def _send(self, command: OpenCommand, epoch: int) -> None:
         with self._lock:

@@ -1,4 +1,4 @@
-"""`command(…)` makes a step function that sends a command to an agent and waits for the agent's report."""
+"""Step functions that send a command to an agent and wait for the agent's report."""
 
 from __future__ import annotations
 
@@ -32,35 +32,35 @@ def command(
 ) -> StepFunction[Any, Any]:
     """Return a step function that sends one command to the agent of `host(run)` and waits for its report.
 
-    build(api, run, ticket) makes the request. It is called again after a restart or an adoption, and must then return
-    an equal request but for the ticket's epoch. done(api, run, result) turns the agent's result into the step's.
-    host(run) returns None when there is nothing to do, as in undo functions that run before a host was chosen.
+    build(api, run, ticket) builds the request. It is called again after a restart or an adoption, and must then return
+    an equal request, except for the ticket's epoch. done(api, run, result) converts the agent's result to the step's
+    outcome. host(run) returns None if there is nothing to do, as in undo functions that run before a host was chosen.
 
-    CommandFailed as the agent reports it, with the code GUEST_UNHARMED where the guest is as it was before; with the
-    code "command_timeout" when no report comes within `seconds` of the step's start, and "no_agent" when the host never
-    had an agent. Both of these are retriable.
+    The step raises CommandFailed with the code that the agent reports, which is GUEST_UNHARMED if the guest is
+    unchanged. The code is "command_timeout" if no report arrives within `seconds` of the step's start, and "no_agent"
+    if the host never had an agent; these two are retriable.
     """
     if row.name not in COMMANDS:
         raise ValueError(f"{row.name} is no command to an agent")
 
     def run_command(api: Any, run: AnyRun) -> Outcome[Any]:
-        where = host(run)
-        if where is None:
+        target_host = host(run)
+        if target_host is None:
             return Done()
-        ticket = run.ticket(where)
+        ticket = run.ticket(target_host)
         report = run.event(COMMAND, ticket.id)
         if report is not None:
             if run.undoing and report.payload["error_code"] == WORKFLOW_OVERRIDDEN:
                 return Done()  # the database was restored; the host did its part before the later workflow began
             result = _result(report)
             return done(api, run, result) if done else Done()
-        left = seconds - run.elapsed
-        if left <= 0:
+        remaining = seconds - run.elapsed
+        if remaining <= 0:
             raise CommandFailed(
-                "command_timeout", f"{row.name} on {where}: no report in {seconds:g} seconds", retriable=True
+                "command_timeout", f"{row.name} on {target_host}: no report in {seconds:g} seconds", retriable=True
             )
         run.open_command(row, build(api, run, ticket), ticket)
-        return Parked(((COMMAND, ticket.id),), left)
+        return Parked(((COMMAND, ticket.id),), remaining)
 
     return run_command
 
@@ -78,7 +78,7 @@ def payload_of(report: CommandReport) -> dict[str, Any]:
 
 
 def _result(report: Delivered) -> dict[str, Any]:
-    """Return the result of a successful command. Raises CommandFailed for any other."""
+    """Return the result in an agent's report. Raises CommandFailed if the command failed."""
     if report.payload["ok"]:
         return dict(report.payload["result"])
     code = report.payload["error_code"] or CommandFailed.code

@@ -1,8 +1,8 @@
-"""Removes what a conductor has created in other services although another one had adopted its workflow.
+"""Cleanup of resources that a conductor created in other services after losing its workflow to another conductor.
 
-The other conductor may have looked for it before it was there, and create its own. When the workflow has ended, its
-journal shows which of the two is in use, so most compensations wait for that. They are kept in memory: if this process
-ends first, reconcilers repair what is left.
+The new owner may have looked for such a resource before it existed, and created a duplicate. Only the journal of the
+ended workflow shows which of the two is in use, so most compensations (cleanup callbacks) wait until then. They are
+held in memory only: if this process exits first, reconcilers remove the leaked resources.
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ _MAX_DELAY_S: Final = 60.0
 
 @dataclass(slots=True, eq=False)
 class _Waiting:
-    """due: monotonic time before which it is not called."""
+    """A compensation that has not run successfully yet.
+
+    due: the earliest monotonic time at which to call it.
+    """
 
     run: ActiveRun
     compensation: Compensation
@@ -37,57 +40,57 @@ class _Waiting:
 
 
 class Compensations:
-    """The compensations of this conductor that wait for the end of their workflows, or for another try."""
+    """This conductor's queue of cleanup callbacks that wait for their workflow to end, or for a retry."""
 
     def __init__(self, journal: Callable[[str], sql.Journal], pool: Executor) -> None:
         self._journal, self._pool = journal, pool
         self._waiting: list[_Waiting] = []
 
     def begin(self, run: ActiveRun, *, fenced: bool) -> None:
-        """Take over the compensations of a step that an error has interrupted.
+        """Queue or run the compensations of a step that an error has interrupted.
 
-        fenced: another conductor has adopted the workflow. Otherwise that is unknown, and only those that wait for the
-        end are kept. They do no harm if this conductor goes on with the workflow.
+        fenced: another conductor is known to have adopted the workflow. If False, only the compensations that wait for
+        the workflow's end are queued. They are harmless if this conductor continues the workflow.
         """
         for compensation in run.compensations:
-            one = _Waiting(run, compensation)
+            pending = _Waiting(run, compensation)
             if compensation.at_end:
-                self._waiting.append(one)
+                self._waiting.append(pending)
             elif fenced:
-                self._call(one)
+                self._call(pending)
 
     def poll(self) -> int:
-        """Call those that are due and whose workflow has ended, in the pool. Returns their number."""
+        """Submit the due compensations of ended workflows to the thread pool. Returns how many were submitted."""
         now, called = clock.monotonic(), 0
-        for one in [one for one in self._waiting if one.due <= now]:
-            journal = self._journal(one.run.database)
+        for pending in [pending for pending in self._waiting if pending.due <= now]:
+            journal = self._journal(pending.run.database)
             with journal.database.read() as connection:
-                row = journal.load(connection, one.run.id)
-            if row is None:  # it has ended so long ago that nobody knows the result
-                self._waiting.remove(one)
+                row = journal.load(connection, pending.run.id)
+            if row is None:  # already pruned from the journal, so the result is unknown
+                self._waiting.remove(pending)
             elif row.state in sql.ENDED:
-                self._waiting.remove(one)
+                self._waiting.remove(pending)
                 try:
                     log = state_machine.decode(row.log)
                 except state_machine.JournalNewer as error:
                     LOG.error("The result of workflow %s is unknown, so nothing is compensated: %s", row.id, error)
                     continue
-                one.run.checkpoint = state_machine.result(Checkpoint(row.state, row.step, log))
-                self._pool.submit(self._call, one)
+                pending.run.checkpoint = state_machine.result(Checkpoint(row.state, row.step, log))
+                self._pool.submit(self._call, pending)
                 called += 1
         return called
 
-    def _call(self, one: _Waiting) -> None:
+    def _call(self, pending: _Waiting) -> None:
         try:
             with preserved():
-                one.run.ctx.update_store()
-                one.compensation.function()
+                pending.run.ctx.update_store()
+                pending.compensation.function()
         except Exception as error:
-            one.tries += 1
+            pending.tries += 1
             text = "a compensation failed after another conductor had adopted %s %s"
-            if one.tries >= _TRIES:
-                LOG.exception(text, one.run.name, one.run.id)
+            if pending.tries >= _TRIES:
+                LOG.exception(text, pending.run.name, pending.run.id)
                 return
-            LOG.warning(f"{text}, trying again: %s", one.run.name, one.run.id, error)
-            one.due = clock.monotonic() + min(2.0**one.tries, _MAX_DELAY_S)
-            self._waiting.append(one)
+            LOG.warning(f"{text}, trying again: %s", pending.run.name, pending.run.id, error)
+            pending.due = clock.monotonic() + min(2.0**pending.tries, _MAX_DELAY_S)
+            self._waiting.append(pending)

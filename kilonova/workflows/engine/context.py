@@ -27,20 +27,20 @@ class EngineContext(Protocol):
     def bus(self) -> Bus: ...
 
     def databases(self) -> Sequence[str]:
-        """Names of the databases with a journal: "api" and the uuid of every cell."""
+        """Return the names of the databases that have a journal: "api" and the uuid of every cell."""
         ...
 
     def database(self, name: str) -> tuple[Database, JournalTables]:
-        """Return a database and the tables of its journal. KeyError for an unknown name."""
+        """Return a database and the tables of its journal. Raises KeyError for an unknown name."""
         ...
 
     def agent_of(self, host: str) -> AgentAddress | None:
-        """Return the agent that serves a host; None when there never was one."""
+        """Return the agent that serves a host, or None if the host never had an agent."""
         ...
 
 
 class Recorder(Protocol):
-    """Writes what users see of a workflow: task_state, instance actions with their events, faults.
+    """Writer of a workflow's user-visible records: task_state, instance actions with their events, and faults.
 
     The methods run inside the journal's transaction on `run.database` and make no remote call. `attempt_started` comes
     before the first step, and again for each further candidate of `Alternates`. Undo steps are not reported. An error
@@ -58,7 +58,7 @@ class Recorder(Protocol):
 
 
 class SilentRecorder:
-    """Records nothing: for workflows that no user sees."""
+    """A recorder that records nothing, for workflows that users do not see."""
 
     def attempt_started(self, connection: Connection, run: Run[Any, Any]) -> None:
         pass

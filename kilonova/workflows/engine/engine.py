@@ -44,7 +44,10 @@ LOG = logging.getLogger(__name__)
 
 
 class Engine:
-    """The engine of one conductor. me: the conductor's id, the same after a restart."""
+    """The workflow engine of one conductor.
+
+    me: the conductor's id, which is stable across restarts.
+    """
 
     def __init__(
         self,
@@ -66,11 +69,11 @@ class Engine:
         self._timers: Timers = timers or TimerThread("deadlines")
         self._lock = threading.Lock()
         self._entries: dict[tuple[str, str], Entry] = {}
-        self._ready: FairQueue[Entry] = FairQueue()  # those that wait for a thread
+        self._ready: FairQueue[Entry] = FairQueue()  # workflows that wait for a thread
         self._without_plan: set[tuple[str, str]] = set()
         self._journals: dict[str, sql.Journal] = {}
         self._lease_lapses: dict[str, int] = {}
-        self._lease_ends: dict[str, float] = {}  # monotonic time, from before the renewal, so never later than it ends
+        self._lease_ends: dict[str, float] = {}  # monotonic; measured before the renewal, so never too late
         self._stopped = False
         self._housekeeper: Housekeeper | None = None
         self._recorder = recorder
@@ -91,7 +94,7 @@ class Engine:
         )
 
     def start(self) -> None:
-        """Recover, then start the housekeeping thread."""
+        """Resume this conductor's unfinished workflows, then start the housekeeping thread."""
         self.recover()
         s = self.settings
         self._housekeeper = Housekeeper(
@@ -102,14 +105,14 @@ class Engine:
     # -- interface of the conductor ----------------------------------------------------------------------------------
 
     def wake(self, database: str, workflow: str) -> None:
-        """Run a new workflow, or call the step of a parked one again. KeyError for an unknown database."""
+        """Run a new workflow, or call the step of a parked workflow again. Raises KeyError for an unknown database."""
         self.journal(database)
-        asking = current()
+        caller = current()
         with self._lock:
             entry = self._entries.get((database, workflow))
             if entry is None:
                 entry = self._entries[database, workflow] = Entry(
-                    database, workflow, project=(asking and asking.project_id) or ""
+                    database, workflow, project=(caller and caller.project_id) or ""
                 )
             entry.stale = True
             self._schedule(entry)
@@ -122,29 +125,32 @@ class Engine:
         self.wake(database, new.id)
 
     def cancel(self, database: str, subject: str, workflow: str) -> None:
-        """Make a workflow fail and be undone, unless it is past its last return."""
+        """Fail and undo a workflow, unless it is past its point of no return (`last_return`)."""
         self.deliver([Event(database, subject, CANCEL, workflow)])
 
     def deliver(self, events: Sequence[Event]) -> None:
-        """Store events for the unfinished workflows of their subjects, and wake those that wait for them."""
+        """Store events for the unfinished workflows of their servers, and wake the workflows that wait for them."""
         by_database: dict[str, list[Event]] = {}
         for event in events:
             by_database.setdefault(event.database, []).append(event)
-        for database, some in by_database.items():
+        for database, batch in by_database.items():
             journal = self.journal(database)
-            found: list[tuple[Event, list[sql.Live]]] = []
+            deliveries: list[tuple[Event, list[sql.Live]]] = []
             with journal.database.write() as connection:
-                for event in some:
+                for event in batch:
                     payload = {"status": event.status}
                     if sql.add_event(connection, journal.tables, event.server, event.name, event.key, payload):
-                        found.append((event, sql.live_of(connection, journal.tables, event.server)))
+                        deliveries.append((event, sql.live_of(connection, journal.tables, event.server)))
                     else:
                         LOG.info("unexpected event %s %s for %s", event.name, event.key, event.server)
-            for event, live in found:
+            for event, live in deliveries:
                 self._wake_receivers(database, live, event.name, event.key)
 
     def deliver_report(self, report: CommandReport) -> None:
-        """Give an agent's report to its workflow. When another conductor runs it, store the report and notify it."""
+        """Deliver an agent's report to its workflow.
+
+        If another conductor owns the workflow, store the report and notify that conductor.
+        """
         ticket = report.ticket
         event = Delivered(COMMAND, ticket.id, payload_of(report))
         self.outbox.close(ticket.id)
@@ -157,9 +163,9 @@ class Engine:
         self._store_report(ticket.database, ticket.workflow, ticket.server, event)
 
     def agent_seen(self, agent: str, epoch: int, in_hand: Sequence[str] = ()) -> None:
-        """Process an agent's heartbeat: commands that the agent seems to have lost are sent again.
+        """Process an agent's heartbeat, and resend the commands that the agent seems to have lost.
 
-        in_hand: ids of the commands that it is working on.
+        in_hand: ids of the commands that the agent is working on.
         """
         self.outbox.agent_seen(agent, epoch, in_hand)
 
@@ -169,12 +175,12 @@ class Engine:
         return len(self._entries)
 
     def journal(self, name: str) -> sql.Journal:
-        """Return the journal of a database. KeyError for an unknown one."""
-        found = self._journals.get(name)
-        if found is None:
+        """Return the journal of a database. Raises KeyError for an unknown database."""
+        journal = self._journals.get(name)
+        if journal is None:
             database, tables = self._api.database(name)
-            found = self._journals[name] = sql.Journal(database, tables, self.me)
-        return found
+            journal = self._journals[name] = sql.Journal(database, tables, self.me)
+        return journal
 
     # -- housekeeping ------------------------------------------------------------------------------------------------
 
@@ -185,25 +191,25 @@ class Engine:
             self._adopt_own(name)
 
     def renew(self) -> None:
-        """Renew the lease in every database. Where it had lapsed, claim all workflows again."""
+        """Renew the lease in every database. If a lease had expired, claim that database's workflows again."""
         for name in self._api.databases():
             self._renew_lease(name)
 
     def poll(self, limit: int = 500) -> int:
-        """Adopt workflows whose owner's lease has lapsed, or that have no owner. Returns how many were found.
+        """Adopt workflows that have no owner or whose owner's lease has expired.
 
-        Also calls the compensations whose workflow has ended, and counts them.
+        Also runs the compensations of ended workflows. Returns the number of workflows and compensations found.
         """
-        found = self._compensations.poll()
+        count = self._compensations.poll()
         for name in self._api.databases():
             journal = self.journal(name)
             with journal.database.read() as connection:
                 ids = journal.orphans(connection, limit)
             for id_ in ids:
                 if (name, id_) not in self._entries and (name, id_) not in self._without_plan:
-                    found += 1
+                    count += 1
                     self.wake(name, id_)
-        return found
+        return count
 
     def sweep(self) -> None:
         """Wake parked workflows that have stored events, in case a wake-up was lost."""
@@ -228,7 +234,7 @@ class Engine:
         return count
 
     def close(self) -> None:
-        """Start no more steps, wait for the running ones, and end the leases, so that others adopt the workflows."""
+        """Stop starting steps, wait for running steps, and release the leases so that other conductors take over."""
         self._stopped = True
         if self._housekeeper is not None:
             self._housekeeper.close()
@@ -244,7 +250,9 @@ class Engine:
         """Store a report for a workflow that another conductor runs, and notify that conductor."""
         journal = self.journal(database)
         with journal.database.write() as connection:
-            live = [one for one in sql.live_of(connection, journal.tables, subject) if one.id == workflow]
+            live = [
+                receiver for receiver in sql.live_of(connection, journal.tables, subject) if receiver.id == workflow
+            ]
             if live:
                 sql.add_event(connection, journal.tables, subject, event.name, event.key, event.payload)
         self._wake_receivers(database, live, event.name, event.key)
@@ -252,7 +260,7 @@ class Engine:
     # -- running one workflow ----------------------------------------------------------------------------------------
 
     def _schedule(self, entry: Entry) -> None:
-        """Have a thread advance the workflow. Call it with the lock held."""
+        """Queue a workflow for a worker thread. The lock must be held."""
         if entry.busy:
             entry.signalled = True
         elif not self._stopped:
@@ -261,12 +269,12 @@ class Engine:
             self._pool.submit(self._run_next)
 
     def _schedule_if_awaited(self, entry: Entry, name: str, key: str) -> None:
-        """Schedule a workflow if this event concerns it now. Call it with the lock held."""
+        """Schedule a workflow if it is running, waits for this event or is cancelled by it. The lock must be held."""
         if entry.busy or (name, key) in entry.waits or (name == CANCEL and key == entry.id):
             self._schedule(entry)
 
     def _run_next(self) -> None:
-        """Advance one of the scheduled workflows. The projects take turns."""
+        """Advance the next scheduled workflow. Projects are served round-robin."""
         with self._lock:
             entry = self._ready.get()
         self._run_entry(entry)
@@ -288,7 +296,7 @@ class Engine:
                 return
 
     def _run_until_parked(self, entry: Entry) -> float | None:
-        """Advance a workflow until it parks or ends. Returns the seconds to wait for the next try after an error."""
+        """Advance a workflow until it parks or ends. Returns the retry delay in seconds after an error, else None."""
         try:
             self._advance(entry)
         except sql.LostWorkflow as error:
@@ -303,10 +311,14 @@ class Engine:
             # It is unknown whether the last commit succeeded. A new claim raises the epoch, which tells the steps to
             # look for their earlier work.
             entry.run, entry.epoch, entry.stale = None, None, True
-            passing = shortage(error)
-            wait = min(4.0 if passing else 60.0, 0.25 * 2.0 ** min(entry.failures, 10))
+            transient_cause = shortage(error)
+            wait = min(4.0 if transient_cause else 60.0, 0.25 * 2.0 ** min(entry.failures, 10))
             LOG.warning(
-                "workflow %s: trying again in %.1f s: %s", entry.id, wait, error, exc_info=None if passing else error
+                "workflow %s: trying again in %.1f s: %s",
+                entry.id,
+                wait,
+                error,
+                exc_info=None if transient_cause else error,
             )
             return wait
         return None
@@ -355,10 +367,10 @@ class Engine:
         return claim(journal, entry, lambda row: self._new_failed_run(entry, row, cause), self._recorder)
 
     def _new_run(self, entry: Entry, row: sql.Row) -> ActiveRun | None:
-        found = read_entry(row, self._plans)
-        if found is None:
+        decoded = read_entry(row, self._plans)
+        if decoded is None:
             self._without_plan.add(entry.key)
-        return None if found is None else ActiveRun(entry, row, *found, self._callbacks)
+        return None if decoded is None else ActiveRun(entry, row, *decoded, self._callbacks)
 
     def _new_failed_run(self, entry: Entry, row: sql.Row, error: Exception) -> ActiveRun | None:
         run = self._new_run(entry, row)
@@ -388,7 +400,7 @@ class Engine:
         self.outbox.close_all(entry.key)
 
     def _unload(self, entry: Entry) -> None:
-        """Free the memory of a parked run when there are too many. Call it with the lock held."""
+        """Unload a parked run from memory if there are more than `kept_runs` workflows. The lock must be held."""
         if len(self._entries) > self.settings.kept_runs:
             entry.run, entry.stale = None, True
 
@@ -420,19 +432,19 @@ class Engine:
         self._wake_receivers(run.database, others, "ended", run.id)
 
     def _wake_receivers(self, database: str, live: Iterable[sql.Live], name: str, key: str) -> None:
-        """Wake these workflows after an event was stored for them, on other conductors through the bus."""
-        for one in live:
+        """Wake workflows for which an event was stored. Workflows of other conductors are woken over the bus."""
+        for receiver in live:
             with self._lock:
-                entry = self._entries.get((database, one.id))
+                entry = self._entries.get((database, receiver.id))
                 if entry is not None:
                     entry.stale = True
                     self._schedule_if_awaited(entry, name, key)
                     continue
-            if one.owner is not None and one.state in sql.LIVE:
-                if one.owner == self.me:
-                    self.wake(database, one.id)
+            if receiver.owner is not None and receiver.state in sql.LIVE:
+                if receiver.owner == self.me:
+                    self.wake(database, receiver.id)
                 else:
-                    self._notify_conductor(one.owner, database, one.id)
+                    self._notify_conductor(receiver.owner, database, receiver.id)
 
     def _notify_conductor(self, owner: str, database: str, workflow: str) -> None:
         try:
@@ -455,9 +467,9 @@ class Engine:
             raise CommandFailed("no_agent", "No agent serves the host of the server.", retriable=True)
 
     def _owned_run(self, entry: Entry) -> ActiveRun | None:
-        """Return the run of a workflow that this conductor owns, else None.
+        """Return the run of a workflow if this conductor owns it, else None.
 
-        After a lapse of the lease it is claimed again.
+        If the lease has expired in the meantime, the workflow is claimed again.
         """
         if clock.monotonic() > self._lease_ends.get(entry.database, -1.0):
             self._renew_lease(entry.database)
@@ -476,15 +488,15 @@ class Engine:
             self._adopt_own(name)
 
     def _write_lease(self, name: str, seconds: float | None = None) -> int:
-        """Set the lease's duration. Returns the milliseconds that were left, negative when it had lapsed."""
+        """Set the lease's duration. Returns the milliseconds left of the previous lease, negative if it had expired."""
         journal, before = self.journal(name), clock.monotonic()
         length = self.settings.lease_s if seconds is None else seconds
         with journal.database.write() as connection:
-            left = journal.lease(connection, self.host, int(length * 1000))
-        if left < 0 and name in self._lease_ends:
+            remaining_ms = journal.lease(connection, self.host, int(length * 1000))
+        if remaining_ms < 0 and name in self._lease_ends:
             self._lease_lapses[name] = self._lease_lapses.get(name, 0) + 1
         self._lease_ends[name] = before + length  # last, so that a thread that sees the new lease sees the lapse too
-        return left
+        return remaining_ms
 
     def _adopt_own(self, name: str) -> None:
         journal = self.journal(name)
@@ -495,7 +507,7 @@ class Engine:
                 self.wake(name, id_)
 
     def _recheck_entries(self, name: str) -> None:
-        """Schedule all workflows of a database, whose threads then claim them again or drop them."""
+        """Schedule all workflows of a database, so that each is claimed again or dropped."""
         with self._lock:
             for entry in [entry for entry in self._entries.values() if entry.database == name]:
                 self._schedule(entry)

@@ -16,9 +16,9 @@ Job = tuple[Callable[[], object], float]
 
 
 class Housekeeper:
-    """Runs each job at its interval in seconds, with a jitter of 20 % so that conductors do not run in step.
+    """A thread that runs periodic jobs, each at its own interval in seconds.
 
-    Errors of jobs are logged.
+    Intervals have 20 % jitter, so that conductors do not run in lockstep. Errors of jobs are logged.
     """
 
     def __init__(self, jobs: Sequence[Job]) -> None:
@@ -30,7 +30,7 @@ class Housekeeper:
         self._thread = threads.start("housekeeping", self._run)
 
     def close(self) -> None:
-        """Stop the thread, after the job that is running."""
+        """Stop the thread, waiting for the current job to finish."""
         self._stop.set()
         if self._thread is not None and self._thread is not threading.current_thread():
             self._thread.join(10.0)

@@ -18,7 +18,7 @@ LOG = logging.getLogger(__name__)
 
 
 class WriteFailed(Exception):
-    """SQL of a step or of the recorder raised `cause`. The whole transaction was rolled back."""
+    """The SQL of a step or of the recorder raised the exception `cause`. The transaction was rolled back."""
 
     def __init__(self, cause: Exception) -> None:
         super().__init__(str(cause))
@@ -38,8 +38,8 @@ def commit(
     """Store a run's next checkpoint, with `writes` in the same transaction.
 
     wake_ms: the deadline of a parked run, in milliseconds from now. consume: ids of events to delete. When the workflow
-    ends with this checkpoint, the subject's other unfinished workflows are returned. After LostWorkflow, WriteFailed or
-    a database error the run keeps its earlier checkpoint.
+    ends with this checkpoint, the subject's other unfinished workflows are returned. Raises LostWorkflow, WriteFailed or
+    a database error; the run then keeps its previous checkpoint.
     """
     before, others = run.checkpoint, []
     run.checkpoint = checkpoint  # before the writes, which read the new state from the run
@@ -62,10 +62,10 @@ def commit(
 def claim(
     journal: sql.Journal, entry: Entry, new_run: Callable[[sql.Row], ActiveRun | None], recorder: Recorder
 ) -> ActiveRun | None:
-    """Become the owner of a workflow at its next epoch, and start its first step when it is new.
+    """Take ownership of a workflow with a new epoch, and start its first step if the workflow is new.
 
-    Returns None when the workflow has ended, is held or has a living owner, and when `new_run` returns None. After an
-    error of the database or of the recorder the owner is the one before.
+    Returns None if the workflow has ended, is on hold or has a live owner, or if `new_run` returns None. After an error
+    of the database or the recorder, the owner is unchanged.
     """
     with journal.database.write() as connection:
         row = journal.claim(connection, entry.id)
@@ -89,7 +89,7 @@ def claim(
 
 
 def reload(journal: sql.Journal, entry: Entry, new_run: Callable[[sql.Row], ActiveRun | None]) -> ActiveRun | None:
-    """Load a workflow that this conductor owns from the journal. Raises LostWorkflow when another has adopted it."""
+    """Load a workflow that this conductor owns. Raises LostWorkflow if another conductor has adopted it."""
     with journal.database.read() as connection:
         row = journal.load(connection, entry.id)
     if row is None or row.owner != journal.me or row.epoch != entry.epoch or row.state not in sql.LIVE:
@@ -98,7 +98,10 @@ def reload(journal: sql.Journal, entry: Entry, new_run: Callable[[sql.Row], Acti
 
 
 def read_entry(row: sql.Row, plans: Mapping[str, Plan]) -> tuple[Plan, Checkpoint] | None:
-    """Read the plan and checkpoint of an entry. Logs an error and returns None if only another release can run it."""
+    """Return the plan and checkpoint of a journal row.
+
+    Logs an error and returns None if only another release can run the workflow.
+    """
     try:
         log = state_machine.decode(row.log)
         if row.name not in plans:
@@ -110,7 +113,7 @@ def read_entry(row: sql.Row, plans: Mapping[str, Plan]) -> tuple[Plan, Checkpoin
 
 
 def attempt_started(recorder: Recorder, run: ActiveRun, first: Step[Any, Any]) -> Write:
-    """SQL that records the start of an attempt and of its first step."""
+    """Return the SQL callback that records the start of an attempt and of its first step."""
 
     def write(connection: Connection) -> None:
         recorder.attempt_started(connection, run)
@@ -145,7 +148,7 @@ def _execute(write: Write | None, connection: Connection) -> None:
 
 
 def _publish_end(journal: sql.Journal, connection: Connection, run: ActiveRun) -> list[sql.Live]:
-    """Send the event ENDED to the subject's other unfinished workflows, which are returned."""
+    """Send the event ENDED to the subject's other unfinished workflows, and return those workflows."""
     others = [live for live in sql.live_of(connection, journal.tables, run.subject) if live.id != run.id]
     if others:
         sql.add_event(connection, journal.tables, run.subject, ENDED, run.id, {"state": run.checkpoint.state})

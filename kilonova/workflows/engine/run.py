@@ -25,7 +25,7 @@ from kilonova.workflows.engine.timers import Timer
 
 
 def now_ms() -> int:
-    """Milliseconds since 1970 by this process's clock."""
+    """Return the current time in milliseconds since 1970, by this process's clock."""
     return int(clock.utcnow().replace(tzinfo=UTC).timestamp() * 1000)
 
 
@@ -37,8 +37,8 @@ class Entry:
     signalled: it was woken while busy, so it runs again. dropped: this conductor no longer runs it. stale: the database
     may hold events that the run has not read. expired: the deadline of the last `Parked` has passed. waits: the events
     that a parked run waits for. inbox: agents' reports, kept in memory only, because agents repeat them. failures:
-    errors of the database or the machine in a row. lapses: how often the conductor's lease had lapsed at the claim.
-    project: that of the request which woke it first, if it is known. source: its random numbers, if there is a seed.
+    consecutive database or system errors. lapses: how often the conductor's lease had expired at the time of the claim.
+    project: the project of the request that first woke it, if known. source: its random number source, if seeded.
     """
 
     database: str
@@ -65,7 +65,10 @@ class Entry:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Compensation:
-    """What `Run.on_fenced` has registered. at_end: to be called only when the workflow has ended."""
+    """A cleanup callback registered with `Run.on_fenced`.
+
+    at_end: call it only after the workflow has ended.
+    """
 
     function: Callable[[], object]
     at_end: bool
@@ -194,11 +197,11 @@ class ActiveRun:
         return [event for _, event in self._stored] + self.entry.inbox
 
     def event(self, name: str, key: str = "") -> Delivered | None:
-        found = [event for event in self.events if event.name == name and event.key == key]
-        if not found:
+        matches = [event for event in self.events if event.name == name and event.key == key]
+        if not matches:
             return None
         self.looked_up.add((name, key))
-        return found[-1]
+        return matches[-1]
 
     def note(self, key: str, value: Any) -> None:
         self._callbacks.commit_note(self, state_machine.with_note(self.checkpoint, key, value))
@@ -215,13 +218,13 @@ class ActiveRun:
     # -- for the engine ----------------------------------------------------------------------------------------------
 
     def observe_reports(self) -> None:
-        """Add the phases in the agents' reports that the current step has read to its timeline."""
+        """Copy the phase timings from the agent reports that the current step has read into the workflow's timeline."""
         for event in (*(event for _, event in self._stored), *self.entry.inbox):
             if (event.name, event.key) in self.looked_up and event.payload.get("phases"):
                 self.checkpoint = state_machine.observed(self.checkpoint, phases=event.payload["phases"])
 
     def reload_events(self) -> bool:
-        """Read the subject's events from the database if there may be new ones. Returns whether there were."""
+        """Reload the subject's events from the database if they may be stale. Returns whether any were new."""
         if not self.entry.stale:
             return False
         self.entry.stale = False  # before reading, so that an event that arrives meanwhile sets it again
@@ -241,13 +244,13 @@ class ActiveRun:
 
     def has_event(self, waits: Sequence[tuple[str, str]]) -> bool:
         """Return whether one of these events has arrived."""
-        wanted = set(waits)
-        return any((event.name, event.key) in wanted for event in self.events)
+        awaited = set(waits)
+        return any((event.name, event.key) in awaited for event in self.events)
 
     def consumed_events(self) -> list[int]:
-        """Ids of the stored events that the current step has waited for or asked for."""
-        taken = self.looked_up | set(self.checkpoint.log.waits)
-        return [id_ for id_, event in self._stored if (event.name, event.key) in taken]
+        """Return the ids of the stored events that the current step has waited for or looked up."""
+        consumed = self.looked_up | set(self.checkpoint.log.waits)
+        return [id_ for id_, event in self._stored if (event.name, event.key) in consumed]
 
     def discard_events(self, ids: Sequence[int]) -> None:
         """Drop these stored events and all agents' reports from memory, after the end of a step."""

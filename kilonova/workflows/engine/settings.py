@@ -7,11 +7,11 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class EngineSettings:
-    """Sizes, and intervals in seconds.
+    """Limits and intervals (in seconds) of the workflow engine.
 
-    lease_s: duration of a lease, several times renew_s. retain_s: how long the journal keeps workflows that ended.
-    kept_runs: above this number of workflows, parked ones are unloaded from memory. unjournaled_s: how long a step runs
-    before the journal says that it is parked. Most steps take less.
+    lease_s: duration of a lease, several times renew_s. retain_s: how long ended workflows stay in the journal.
+    kept_runs: above this number of workflows, parked workflows are unloaded from memory. unjournaled_s: how long a step
+    may wait before it is journaled as parked; most steps finish sooner.
     """
 
     threads: int = 8

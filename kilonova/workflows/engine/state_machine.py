@@ -24,7 +24,10 @@ _IDLE = Activity()
 
 
 class Rollback(msgspec.Struct, frozen=True, omit_defaults=True):
-    """to: index of the last step to undo. alternate: afterwards `Alternates` may try its next candidate."""
+    """The extent of a rollback in progress.
+
+    to: index of the last step to undo. alternate: `Alternates` may try its next candidate afterwards.
+    """
 
     to: int
     alternate: bool = False
@@ -35,7 +38,7 @@ class Log(msgspec.Struct, frozen=True, omit_defaults=True):
 
     since: start of the current step or undo, in milliseconds since 1970; 0 before the first step. outputs: for each
     finished step, the fields of the workflow's state that it has set. back: set while steps are undone. end: set when
-    only the closing hook is left. timeline: the tries of steps that have ended. activity: that of the current try.
+    only the closing hook is left. timeline: the tries of steps that have ended. activity: data of the current try.
     """
 
     attempt: int = 1
@@ -53,7 +56,7 @@ class Log(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class _Header(msgspec.Struct):
-    """What the logs of all formats have in common."""
+    """The field that all versions of the log format have in common."""
 
     format: int = 1
 
@@ -88,7 +91,7 @@ class Plan:
     """A workflow as a flat list of steps.
 
     group: indexes of the steps inside `Alternates`, empty when the workflow has none. last_return: index of the step
-    after which nothing is undone any more.
+    that is the point of no return: later failures undo nothing.
     """
 
     workflow: Workflow[Any, Any]
@@ -116,9 +119,9 @@ def encode(log: Log) -> str:
 
 def decode(text: str) -> Log:
     """Decode a log. Raises JournalNewer."""
-    found = _HEADER_DECODER.decode(text).format
-    if found > FORMAT:
-        raise JournalNewer(found=found, known=FORMAT)
+    version = _HEADER_DECODER.decode(text).format
+    if version > FORMAT:
+        raise JournalNewer(found=version, known=FORMAT)
     return msgspec.structs.replace(_DECODER.decode(text), format=0)
 
 
@@ -137,12 +140,15 @@ def flatten(workflow: Workflow[Any, Any]) -> Plan:
 
 
 def started(checkpoint: Checkpoint, now: int) -> Checkpoint:
-    """Return the first step starts."""
+    """Return the checkpoint at the start of the first step."""
     return Checkpoint("running", 0, msgspec.structs.replace(checkpoint.log, since=now))
 
 
 def adopted(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoint:
-    """Return a conductor has adopted the workflow. The step's time starts anew, as nobody worked on it before."""
+    """Return the checkpoint after a conductor has adopted the workflow.
+
+    The current step's elapsed time is reset, because the workflow made no progress without an owner.
+    """
     log = checkpoint.log
     if 0 <= checkpoint.step < len(plan.steps) and log.since <= now:
         log = _with_period(log, period(log, plan.steps[checkpoint.step].name, "interrupted", now))
@@ -150,9 +156,9 @@ def adopted(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoint:
 
 
 def step_done(plan: Plan, checkpoint: Checkpoint, state: Any, now: int) -> Checkpoint:
-    """Return the current step is done and has set these fields of the workflow's state.
+    """Return the checkpoint after the current step has succeeded: the next step starts, or the workflow is done.
 
-    The next step starts, if any.
+    state: the fields of the workflow's state that the step has set.
     """
     step = plan.steps[checkpoint.step]
     last = checkpoint.step + 1 == len(plan.steps)
@@ -167,9 +173,10 @@ def step_done(plan: Plan, checkpoint: Checkpoint, state: Any, now: int) -> Check
 
 
 def step_failed(plan: Plan, checkpoint: Checkpoint, failure: Failure, now: int) -> Checkpoint:
-    """Return the current step failed. Its undo comes next, or the closing hook when the step is past the last return.
+    """Return the checkpoint after the current step has failed.
 
-    After a retriable failure inside `Alternates` only the steps there are undone.
+    The step's undo comes next, or the closing hook if the step is past the point of no return. After a retriable
+    failure inside `Alternates`, only the steps inside it are undone.
     """
     if checkpoint.log.back is None and plan.past_last_return(checkpoint.step):
         return Checkpoint(
@@ -184,20 +191,20 @@ def step_failed(plan: Plan, checkpoint: Checkpoint, failure: Failure, now: int) 
 
 
 def step_undone(plan: Plan, checkpoint: Checkpoint, now: int, *, abandoned: bool = False) -> Checkpoint:
-    """Return the undo of the current step is done, or was given up."""
+    """Return the checkpoint after the current step's undo has finished or was abandoned."""
     name = plan.steps[checkpoint.step].name
     log = _next_log(checkpoint, name, "abandoned" if abandoned else "done", now)
     return _skip_empty_undos(plan, Checkpoint("undoing", checkpoint.step - 1, log))
 
 
 def needs_candidate(checkpoint: Checkpoint) -> bool:
-    """Return whether the steps of `Alternates` are undone, so that its next candidate is due."""
+    """Return whether all steps of `Alternates` have been undone, so that the next candidate can be tried."""
     back = checkpoint.log.back
     return back is not None and back.alternate and checkpoint.step < back.to
 
 
 def next_attempt(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoint:
-    """`Alternates` has another candidate: its steps start again, without their earlier outputs."""
+    """Return the checkpoint that restarts the steps of `Alternates` for the next candidate, without their outputs."""
     inner = {plan.steps[index].name for index in plan.group}
     outputs = {name: value for name, value in checkpoint.log.outputs.items() if name not in inner}
     log = msgspec.structs.replace(
@@ -214,14 +221,14 @@ def next_attempt(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoint:
 
 
 def no_candidate(plan: Plan, checkpoint: Checkpoint) -> Checkpoint:
-    """`Alternates` has no other candidate: the steps before it are undone too."""
+    """Return the checkpoint that undoes the steps before `Alternates`, because no candidate is left."""
     return _skip_empty_undos(
         plan, Checkpoint("undoing", checkpoint.step, msgspec.structs.replace(checkpoint.log, back=Rollback(0)))
     )
 
 
 def parked(checkpoint: Checkpoint, waits: tuple[tuple[str, str], ...], now: int) -> Checkpoint:
-    """Return the current step waits for these events."""
+    """Return the checkpoint of a step that waits for the given events."""
     activity = waiting(checkpoint.log.activity, waits[0][0] if waits else POLLING, now)
     return Checkpoint(
         "parked", checkpoint.step, msgspec.structs.replace(checkpoint.log, waits=waits, activity=activity)
@@ -229,13 +236,13 @@ def parked(checkpoint: Checkpoint, waits: tuple[tuple[str, str], ...], now: int)
 
 
 def observed(checkpoint: Checkpoint, **fields: Any) -> Checkpoint:
-    """Set fields of the current step's `Activity`."""
+    """Return the checkpoint with the given fields of the current step's `Activity` updated."""
     activity = msgspec.structs.replace(checkpoint.log.activity, **fields)
     return Checkpoint(checkpoint.state, checkpoint.step, msgspec.structs.replace(checkpoint.log, activity=activity))
 
 
 def awaiting_retry(checkpoint: Checkpoint, failure: Failure, now: int, since: int) -> Checkpoint:
-    """Return the current step, undo or closing hook has failed once more. Its next try starts at `since`."""
+    """Return the checkpoint after a failed try of a step, undo or closing hook that is retried at time `since`."""
     log = _with_period(checkpoint.log, period(checkpoint.log, failure.step, "retried", now, failure))
     return Checkpoint(
         "parked", checkpoint.step, msgspec.structs.replace(log, waits=(), tries=log.tries + 1, since=since)
@@ -243,7 +250,7 @@ def awaiting_retry(checkpoint: Checkpoint, failure: Failure, now: int, since: in
 
 
 def with_note(checkpoint: Checkpoint, key: str, value: Any) -> Checkpoint:
-    """Set a note, or remove it when the value is None."""
+    """Return the checkpoint with a note set, or removed if the value is None."""
     notes = {name: old for name, old in checkpoint.log.notes.items() if name != key}
     if value is not None:
         notes[key] = value
@@ -267,7 +274,7 @@ def to_failure(error: BaseException, step: str, details: str = "") -> Failure:
 
 
 def period(log: Log, step: str, result: str, now: int, failure: Failure | None = None) -> Period:
-    """Return the current try of a step until now."""
+    """Return the timeline entry for the current try of a step, from its start until `now`."""
     activity = None if log.activity == _IDLE else log.activity
     spent, undo = max(0, now - log.since), log.back is not None
     return Period(step, result, log.since, spent, log.attempt, undo, activity, brief(failure))

@@ -1,4 +1,4 @@
-"""How a workflow is declared: its steps, what a step is given, and how it ends. Types and protocols, no machinery.
+"""Types and protocols for declaring a workflow: its steps, their arguments and their outcomes.
 
 A workflow is a list of steps, each with an undo. A step function gets `(api, run)` and returns `Done`, `Parked` or
 None, or raises. The engine journals every transition in one commit, wakes parked steps, undoes in reverse order after a
@@ -47,7 +47,7 @@ ENDED = "ended"
 """Name of the event, key = workflow id, that the other unfinished workflows of a server get when one of them ends."""
 
 MOVED_TO: Final = "moved_to"
-"""Name of the note that replaces `run.order.host`, when a workflow that this one has cancelled has changed the host."""
+"""Name of the note that replaces `run.order.host`, if a workflow cancelled by this run has moved the server."""
 
 TRIES: Final = 6
 """How often most steps are tried when another service is unavailable: for half a minute, in which it can restart."""
@@ -57,15 +57,15 @@ COMMAND = "verb"  # the value that journals have had since 0.1.0
 
 
 class NoState(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The state of a workflow whose steps hand nothing on."""
+    """The state of a workflow whose steps pass no data to each other."""
 
 
-# -- how a step ends -----------------------------------------------------------------------------------------------
+# -- step outcomes -------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class Done(Generic[State]):
-    """The step is finished.
+    """The outcome of a step that has finished.
 
     state: the fields of the workflow's state that this step sets, the others left at their defaults. Later steps and
     the undo functions find them in `run.state`. Each field belongs to one step.
@@ -77,11 +77,11 @@ class Done(Generic[State]):
 
 @dataclass(frozen=True, slots=True)
 class Parked:
-    """Call the step again when one of `waits` = (event name, key) is delivered, or when `seconds` have passed.
+    """The outcome of a step that waits: the engine calls it again after an event or a timeout.
 
-    Events that came before are kept and count at once. Without waits the step polls. After the deadline `run.expired`
-    is true. Each `Parked` sets a new deadline; a limit on the step as a whole compares with `run.elapsed`. write: SQL
-    committed together with the parking.
+    waits: the awaited events, as (name, key). An event that arrived earlier counts immediately. Without waits the step
+    polls. seconds: the timeout, after which `run.expired` is true. Each `Parked` sets a new deadline; to limit the
+    whole step, compare with `run.elapsed`. write: SQL to commit together with the parked checkpoint.
     """
 
     waits: Sequence[tuple[str, str]] = ()
@@ -97,14 +97,14 @@ StepFunction = Callable[[Any, "Run[Params, State]"], Outcome[State]]
 
 
 def NOTHING(_api: Any, _run: Run[Any, Any]) -> None:
-    """The undo of a step that leaves nothing behind. Written out, so that a reader sees that it was decided."""
+    """Do nothing: the explicit undo of a step that needs no rollback."""
 
 
 class Failure(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Why a step failed, as it is journaled: an exception does not survive a restart.
+    """The journaled form of a step's exception, which survives a restart.
 
-    code, status and text are those of a KilonovaError, else "internal", 500 and the exception's words. retriable:
-    `Alternates` may try its next candidate. details: the traceback's end.
+    code, status and text come from a KilonovaError; for other exceptions they are "internal", 500 and the exception's
+    message. retriable: `Alternates` may try its next candidate. details: the end of the traceback.
     """
 
     step: str
@@ -116,9 +116,10 @@ class Failure(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class StepFailed(KilonovaError):
-    """Raise this (or any exception with an attribute `retriable`) to say whether another candidate may be tried.
+    """A step failure that says, in `retriable`, whether another candidate (such as a host) may be tried.
 
-    Without the attribute: a KilonovaError is not retriable, any other exception is.
+    Any exception may have the attribute `retriable`. Without it, a KilonovaError is not retriable and any other
+    exception is.
     """
 
     code, message = "step_failed", "The step failed."
@@ -142,12 +143,13 @@ class CommandFailed(StepFailed):
         self.error_code = error_code
 
 
-# -- what a step is given --------------------------------------------------------------------------------------------
+# -- step arguments --------------------------------------------------------------------------------------------------
 
 
 class Delivered(NamedTuple):
-    """An event that reached the workflow. The payload of a bus Event is {"status": …}, that of a command's report its
-    fields.
+    """An event that was delivered to a workflow.
+
+    payload: {"status": …} for a bus Event, and the report's fields for an agent's command report.
     """
 
     name: str
@@ -156,14 +158,14 @@ class Delivered(NamedTuple):
 
 
 class Run(Protocol[ParamsSeen, StateSeen]):
-    """One workflow as its step functions see it. Only `note`, `on_fenced` and `open_command` change anything.
+    """A running workflow as its step functions see it. Only `note`, `on_fenced` and `open_command` have effects.
 
     params: the parameters it was started with. state: the fields that finished steps have set. notes: see `note`.
     attempt: 1, and one more for every candidate of `Alternates`. tries: how often this do (or undo) has failed already.
     epoch: 1, and one more for every adoption, also by the same conductor after a restart. While epoch is 1 and tries is
     0, a step that does not park is called for the first time. expired: the deadline of the last `Parked` has passed.
-    elapsed: seconds since the step (or its undo) began, or began again after a failed try or an adoption.
-    failure: the reason, in undo functions and hooks.
+    elapsed: seconds since the step (or its undo) began, or began again after a failed try or an adoption. failure: the
+    reason, in undo functions and hooks.
     """
 
     @property
@@ -202,7 +204,7 @@ class Run(Protocol[ParamsSeen, StateSeen]):
     def failure(self) -> Failure | None: ...
     @property
     def events(self) -> Sequence[Delivered]:
-        """Delivered events that are not consumed yet, oldest first. A finished step consumes those it waited for."""
+        """The delivered, unconsumed events, oldest first. A finished step consumes the events that it waited for."""
         ...
 
     def event(self, name: str, key: str = "") -> Delivered | None:
@@ -210,41 +212,45 @@ class Run(Protocol[ParamsSeen, StateSeen]):
         ...
 
     def on_fenced(self, compensation: Callable[[], object], *, at_end: bool = False) -> None:
-        """Register a compensation, called when another conductor has taken the workflow over during this call.
+        """Register a cleanup callback to run if another conductor takes the workflow over during this call.
 
-        A process that was paused while it created something learns only at its next commit that it has been fenced off.
-        The other conductor had looked, found nothing, and creates its own. at_end: call the compensation when the
-        workflow has ended. `run.state` then shows what is in use; it is empty if the workflow was undone. This may also
-        happen when no other conductor was involved.
+        A process that stalled while creating a resource learns only at its next commit that it has been fenced off. By
+        then the new owner may have found no resource and created a duplicate.
+
+        at_end: run the callback after the workflow has ended. `run.state` then shows which resources are in use; it is
+        empty if the workflow was undone. Such a callback may also run when no other conductor was involved.
         """
         ...
 
     def note(self, key: str, value: Any) -> None:
-        """Store `run.notes[key] = value` NOW, in a commit of its own. None removes it. Notes survive undo and attempts.
+        """Set `run.notes[key]` and commit it immediately. None removes the key. Notes survive undos and new attempts.
 
         Raises LostWorkflow when another conductor has taken the workflow over. Do not catch it.
         """
         ...
 
     def ticket(self, host: str) -> Ticket:
-        """The ticket of this step's command: the same at every call until the step (or its undo) is tried again."""
+        """Return the id of this step's agent command. It stays the same until the step or its undo is retried."""
         ...
 
     def open_command(self, row: Call[Any, Any], request: Any, ticket: Ticket) -> None:
-        """Send a command to the agent of `ticket.host`, and again until it reports. Used by `commands.command`."""
+        """Send a command to the agent of `ticket.host`, and resend it until the agent reports.
+
+        Used by `commands.command`.
+        """
         ...
 
 
 AnyRun = Run[Any, Any]
-"""For functions that serve the steps of any workflow."""
+"""A run of any workflow, for step functions that several workflows share."""
 
 
-# -- the declared list -----------------------------------------------------------------------------------------------
+# -- declarations ----------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class Step(Generic[Params, State]):
-    """One step. undo is mandatory: `NOTHING` says that there is nothing to undo.
+    """One step of a workflow, with its undo. The undo is mandatory; pass `NOTHING` if none is needed.
 
     why: the reason for the step and for its place in the list, in a sentence or two for the reference of workflows.
     task_state: set by the Recorder when the step starts; None leaves it. tries: how often `do` is tried when another
@@ -252,11 +258,12 @@ class Step(Generic[Params, State]):
     again after any error. An undo that raises is repeated with a back-off of 1, 2, 4 … 60 s up to `undo_tries` times;
     then the engine gives it up, logs it, and marks it in the journal.
 
-    at_once: answers like `do` where the step has nothing to do outside the databases, and None in all other cases. The
-    engine calls it before it commits the end of the step before, so that one transaction ends both.
+    at_once: a shortcut that returns the step's outcome if the step needs no work outside the databases, else None. The
+    engine calls it before it commits the previous step, so that one transaction finishes both steps.
 
-    event: an event of the instance action that begins with the step, and ends the one before. notifies: notifications
-    that are sent when the step starts, with their phase, such as "resize.start". Neither goes with `at_once`.
+    event: an event of the instance action that begins with the step, and ends the previous event. notifies:
+    notifications that are sent when the step starts, with their phase, such as "resize.start". Neither works with
+    `at_once`.
     """
 
     name: str
@@ -296,7 +303,7 @@ class Workflow(Generic[Params, State]):
     """A named list of steps. The journal stores the name, so it never changes.
 
     params, state: structs whose fields the journal stores by name. Every field of the state has a default.
-    last_return: name of the step after whose success nothing is undone any more; a later failure calls `on_error`.
+    last_return: name of the step that is the point of no return; a later failure undoes nothing and calls `on_error`.
     The hooks follow the rules of step functions and return SQL for the closing transaction:
     on_done(api, run) after the last step; an exception counts as the last step's failure.
     on_failed(api, run, failure) after everything was undone.
@@ -335,9 +342,9 @@ DECLARATIONS: Final[list[Callable[[], AnyWorkflow]]] = []
 
 
 def declare(declaration: Callable[[], Workflow[Params, State]]) -> Callable[[], Workflow[Params, State]]:
-    """Register a function that returns a workflow. Every module of this package is imported at the start.
+    """Register a function that returns a workflow. All modules of this package are imported at start-up.
 
-    A function, so that the list of steps can stand at the top of its file, above the functions that it names.
+    A workflow is declared in a function so that its step list can be at the top of the file, above the step functions.
     """
     DECLARATIONS.append(declaration)
     return declaration

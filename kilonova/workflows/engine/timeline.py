@@ -1,6 +1,6 @@
 """The timeline of a workflow: when each step ran, on which host, what it waited for, and how it ended.
 
-It is part of the journal's log, so it costs no statement of its own. The engine only writes it; `story` reads it.
+It is part of the journal's log, so it needs no extra SQL. The engine only writes it; `server_timeline` reads it.
 Times are milliseconds since 1970.
 """
 
@@ -15,17 +15,17 @@ from kilonova.workflows.engine.step import Failure
 
 MAX_PERIODS: Final = 200
 POLLING: Final = "polling"
-"""In the place of an event's name: the step asks another service again and again."""
+"""Used instead of an event name while the step polls another service."""
 
 _MAX_WAITS: Final = 8
 _MAX_TEXT: Final = 300
 
 
 class Activity(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Observations of one try of a step.
+    """Timeline details of one try of a step.
 
-    host: the one that got a command. waits: names of awaited events, each with the time when the wait began. phases:
-    as the host's agent has reported them.
+    host: the host that received a command. waits: names of the awaited events, each with the time when the wait began.
+    phases: the phase timings that the host's agent reported.
     """
 
     host: str = ""
@@ -34,7 +34,7 @@ class Activity(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Period(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One try of a step, or of its undo.
+    """A timeline entry: one try of a step, or of its undo.
 
     result: "done", "failed", "retried" (it failed and is tried again), "interrupted" (its conductor stopped), or
     "abandoned" (an undo was given up).
@@ -51,7 +51,7 @@ class Period(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def waiting(activity: Activity, event: str, now: int) -> Activity:
-    """Return the step waits for this event. Several waits for the same event in a row count as one."""
+    """Return the activity with a wait for `event` appended. Consecutive waits for the same event count as one."""
     if len(activity.waits) >= _MAX_WAITS or (activity.waits and activity.waits[-1][0] == event):
         return activity
     return msgspec.structs.replace(activity, waits=(*activity.waits, (event, now)))

@@ -1,4 +1,4 @@
-"""Timers: one thread calls functions at their due times. They must be quick, and leave long work to a thread pool."""
+"""Timers whose callbacks run in one thread. Callbacks must be quick, and leave long work to a thread pool."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Timer:
 
 
 class Timers(Protocol):
-    """Calls functions later. The engine uses a `TimerThread`, simulations a clock of their own."""
+    """A scheduler of delayed calls. The engine uses a `TimerThread`; simulations use a virtual clock."""
 
     def after(self, seconds: float, function: Callable[..., object], *arguments: Any) -> Timer: ...
 
@@ -56,7 +56,7 @@ class Heap:
             return timer, self._items[0][2] is timer
 
     def cancelled(self) -> None:
-        """Count a cancelled timer, and remove all cancelled ones when they are more than half."""
+        """Count a cancelled timer, and purge the cancelled timers once they are over 1000 and over half of the heap."""
         with self.lock:
             self._cancelled += 1
             if self._cancelled > 1000 and self._cancelled * 2 > len(self._items):
@@ -66,16 +66,16 @@ class Heap:
 
     def pop(self, now: float) -> list[tuple[Callable[..., object], tuple[Any, ...]]]:
         """Remove the timers that are due, and return their functions with the arguments, in order."""
-        found = []
+        calls = []
         with self.lock:
             while self._items and (self._items[0][0] <= now or self._items[0][2].function is None):
                 timer = heapq.heappop(self._items)[2]
                 if timer.function is None:
                     self._cancelled = max(0, self._cancelled - 1)
                 else:
-                    found.append((timer.function, timer.arguments))
+                    calls.append((timer.function, timer.arguments))
                     timer.function = None
-        return found
+        return calls
 
     def next_due(self) -> float | None:
         """Return the due time of the first timer."""
@@ -91,7 +91,7 @@ class Heap:
                 self.lock.wait(wait)
 
     def close(self) -> None:
-        """End `sleep`, now and for all later calls."""
+        """Wake the thread in `sleep`, and make all later `sleep` calls return immediately."""
         with self.lock:
             self.closed = True
             self.lock.notify_all()
@@ -104,7 +104,7 @@ class Heap:
 
 
 class TimerThread:
-    """Timers that a thread runs. It starts with the first timer."""
+    """A thread that runs timers. It is started when the first timer is added."""
 
     def __init__(self, name: str = "timers") -> None:
         self._heap = Heap()
@@ -112,7 +112,7 @@ class TimerThread:
         self._thread: threading.Thread | None = None
 
     def after(self, seconds: float, function: Callable[..., object], *arguments: Any) -> Timer:
-        """Call `function(*arguments)` in the timer thread after so many seconds."""
+        """Call `function(*arguments)` in the timer thread after `seconds`."""
         timer, first = self._heap.push(clock.monotonic() + max(0.0, seconds), function, arguments)
         if first:
             with self._heap.lock:
