@@ -1,0 +1,1 @@
+"""The scheduler service: selects hosts for servers with filters and weighers, and claims them in Placement."""

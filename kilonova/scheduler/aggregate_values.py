@@ -1,4 +1,4 @@
-"""Aggregate metadata in filters and weighers: verdicts cached per set of aggregates, and overrides of options."""
+"""Helpers for filters and weighers that read aggregate metadata: verdict caching and option overrides."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LOG = logging.getLogger(__name__)
 
 
 def cached_by_aggregates(check: Check) -> Check:
-    """Decorates a check that depends on the host's aggregates only: it runs once for all hosts in the same aggregates.
+    """Cache the verdicts of a check that depends only on the host's aggregates (a decorator).
 
     Hosts in the same aggregates share one tuple, whose id is the cache key. The cache also holds the tuple, so that its
     id is not reused.
@@ -32,7 +32,10 @@ def cached_by_aggregates(check: Check) -> Check:
 
 
 def aggregate_override(state: HostState, key: str, default: float, parse: Callable[[str], float] = float) -> float:
-    """The smallest number under a metadata key of the host's aggregates; `default` for none or an invalid one."""
+    """Return the smallest number that the host's aggregates set under a metadata key.
+
+    Returns `default` if the key is not set or one of its values is invalid.
+    """
     values = state.metadata(key)
     if not values:
         return default

@@ -1,4 +1,4 @@
-"""Attributes of a host by the names that extra specs and hints use (`capabilities:free_ram_mb`, `$stats.rack`)."""
+"""Host attributes under the names that extra specs and hints use (`capabilities:free_ram_mb`, `$stats.rack`)."""
 
 from __future__ import annotations
 
@@ -53,9 +53,9 @@ ATTRIBUTES: dict[str, Callable[[HostState], Any]] = {
 
 
 def value_at(state: HostState, path: Sequence[str]) -> Any:
-    """The host's value at a path: the name of an attribute or stat, then keys of nested maps. MISSING without one.
+    """Return the host's value at a path, or MISSING if the path does not exist.
 
-    A string on the way is parsed as JSON.
+    path: the name of an attribute or stat, then keys of nested maps. Intermediate strings are parsed as JSON.
     """
     first = path[0]
     getter = ATTRIBUTES.get(first)
@@ -75,8 +75,8 @@ def value_at(state: HostState, path: Sequence[str]) -> Any:
 def metrics_of(state: HostState) -> dict[str, float]:
     """Return the host's metrics by name, without those whose value is not a number."""
     rows = state.row.metrics if isinstance(state.row.metrics, list) else ()
-    found = {}
+    metrics = {}
     for row in rows:
         if isinstance(row, Mapping) and isinstance(value := row.get("value"), (int, float)):
-            found[str(row.get("name"))] = float(value)
-    return found
+            metrics[str(row.get("name"))] = float(value)
+    return metrics

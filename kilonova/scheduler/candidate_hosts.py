@@ -1,4 +1,4 @@
-"""The stages before the filters: request filters, allocation candidates, and the states of their hosts."""
+"""The first pipeline stages: run request filters, fetch allocation candidates and build host states."""
 
 from __future__ import annotations
 
@@ -32,9 +32,9 @@ LOG = logging.getLogger(__name__)
 def candidate_hosts(
     pipeline: Pipeline, request: Request, activity: HostActivity, trace: Trace
 ) -> tuple[Request, Candidates, list[HostState]]:
-    """Return the stages before the filters.
+    """Run the request filters, query Placement and build the state of each candidate host.
 
-    Returns the request with a current snapshot, the candidates and their states.
+    Returns the request with an up-to-date snapshot, the allocation candidates and the host states.
     """
     if _queries_devices(request):
         request = replace(request, spec=with_devices(request.spec))
@@ -64,9 +64,9 @@ def _request_filters(pipeline: Pipeline, request: Request, trace: Trace) -> Addi
 
 
 def _candidates(pipeline: Pipeline, request: Request, additions: Additions, trace: Trace) -> tuple[Request, Candidates]:
-    """Query Placement; the returned request has a snapshot that includes the hosts of the answer.
+    """Query Placement and return the candidates, with a request whose snapshot includes their hosts.
 
-    NoValidHost when there are no candidates.
+    Raises NoValidHost if there are no candidates.
     """
     spec, snapshot = request.spec, request.snapshot
     host, node, cell = requested_host(spec)
@@ -82,7 +82,7 @@ def _candidates(pipeline: Pipeline, request: Request, additions: Additions, trac
             aggregates=destination.aggregates, forbidden_aggregates=frozenset(destination.forbidden_aggregates)
         )
     unlimited = len(targets) > 1 or spec.group or any(hint in spec.scheduler_hints for hint in UNLIMITED_HINTS)
-    trace.query, answer = query_candidates(
+    trace.query, response = query_candidates(
         pipeline.client,
         spec,
         additions,
@@ -90,38 +90,38 @@ def _candidates(pipeline: Pipeline, request: Request, additions: Additions, trac
         in_tree=targets[0].uuid if len(targets) == 1 else None,
         limit=None if unlimited else request.settings.max_placement_results,
     )
-    return _read(pipeline, request, answer, trace)
+    return _read(pipeline, request, response, trace)
 
 
-def _read(pipeline: Pipeline, request: Request, answer: Answer | None, trace: Trace) -> tuple[Request, Candidates]:
-    """Return the candidates of a whole answer, and the request with a snapshot that includes their hosts.
+def _read(pipeline: Pipeline, request: Request, response: Answer | None, trace: Trace) -> tuple[Request, Candidates]:
+    """Parse Placement's full response and load any missing hosts.
 
-    NoValidHost.
+    Raises NoValidHost if there are no candidates.
     """
-    if answer is None:
+    if response is None:
         raise no_valid_host(trace, 1, 0)
-    if not answer.allocation_requests:
+    if not response.allocation_requests:
         LOG.info(
             "Got no allocation candidates from the Placement API. This could be due to insufficient resources or a "
             "temporary occurrence as compute nodes start up."
         )
         trace.shortage = shortage(trace.query, request.snapshot)
         raise no_valid_host(trace, 1, 0)
-    candidates = _parsed(request, answer, trace)
-    trace.candidates = len(answer.allocation_requests)
+    candidates = _parsed(request, response, trace)
+    trace.candidates = len(response.allocation_requests)
     return _with_hosts(pipeline, request, candidates.usages), candidates
 
 
-def _parsed(request: Request, answer: Answer, trace: Trace) -> Candidates:
+def _parsed(request: Request, response: Answer, trace: Trace) -> Candidates:
     try:
-        return Candidates(answer, keep_all=_queries_devices(request))
+        return Candidates(response, keep_all=_queries_devices(request))
     except msgspec.MsgspecError as error:
-        LOG.error("Placement's answer to the query %s cannot be read: %s", trace.query, error)
+        LOG.error("Failed to parse Placement's response to the query %s: %s", trace.query, error)
         raise no_valid_host(trace, 1, 0) from error
 
 
 def _with_hosts(pipeline: Pipeline, request: Request, usages: Mapping[str, object]) -> Request:
-    """Return the request with a snapshot that has the hosts of these providers, as far as they are compute nodes."""
+    """Return the request with a snapshot that includes every compute node among the given providers."""
     if usages.keys() <= request.snapshot.hosts.keys():
         return request
     unknown = [uuid for uuid in usages if uuid not in request.snapshot.hosts]
@@ -147,26 +147,26 @@ def _host_states(request: Request, candidates: Candidates, activity: HostActivit
 def listed_hosts(
     pipeline: Pipeline, lists: HostLists, request: Request, activity: HostActivity, trace: Trace, *, renew: bool
 ) -> tuple[Request, HostList]:
-    """The same stages and the filters, for a request whose hosts are in a list that it shares with equal requests.
+    """Return the filtered and weighed hosts for a request, reusing the cached list of identical requests.
 
-    Returns the request with a current snapshot, and the list as of now. renew: make the list anew in any case.
-    NoValidHost when there are no candidates.
+    Returns the request with an up-to-date snapshot, and the updated host list. renew: rebuild the list even if one is
+    cached. Raises NoValidHost if there are no candidates.
     """
     with trace.timed("request filters"):
         additions = _request_filters(pipeline, request, trace)
     trace.query = to_query(request.spec, additions, limit=request.settings.max_placement_results)
-    kind = lists.kind(trace.query, request)
-    known = None if renew else lists.get(kind)
-    answer = _changes(lists, None if known is None else known.position, trace)
-    found = None
-    if known is not None and answer is not None and answer.changed is not None:
-        request, found = _updated(pipeline, known, request, activity, answer, trace)
-        if found is None:
-            answer = _changes(lists, None, trace)
-    if found is None:
-        request, found = _made(pipeline, request, activity, answer, trace)
-    lists.keep(kind, found)
-    return request, found
+    key = lists.kind(trace.query, request)
+    cached = None if renew else lists.get(key)
+    response = _changes(lists, None if cached is None else cached.position, trace)
+    hosts = None
+    if cached is not None and response is not None and response.changed is not None:
+        request, hosts = _updated(pipeline, cached, request, activity, response, trace)
+        if hosts is None:
+            response = _changes(lists, None, trace)
+    if hosts is None:
+        request, hosts = _made(pipeline, request, activity, response, trace)
+    lists.keep(key, hosts)
+    return request, hosts
 
 
 def _changes(lists: HostLists, since: int | None, trace: Trace) -> Answer | None:
@@ -175,38 +175,38 @@ def _changes(lists: HostLists, since: int | None, trace: Trace) -> Answer | None
 
 
 def _updated(
-    pipeline: Pipeline, known: HostList, request: Request, activity: HostActivity, answer: Answer, trace: Trace
+    pipeline: Pipeline, cached: HostList, request: Request, activity: HostActivity, response: Answer, trace: Trace
 ) -> tuple[Request, HostList | None]:
-    """Return the list after the changes in the answer; None if it has to be made anew."""
+    """Apply Placement's changes to a cached host list; the returned list is None if it must be rebuilt."""
     with trace.timed("host states"):
-        candidates = _parsed(request, answer, trace)
+        candidates = _parsed(request, response, trace)
         request = _with_hosts(pipeline, request, candidates.usages)
-        found = known.updated(pipeline.filters, pipeline.weighers, request, activity, answer, candidates)
-    if found is None:
+        hosts = cached.updated(pipeline.filters, pipeline.weighers, request, activity, response, candidates)
+    if hosts is None:
         return request, None
-    trace.candidates, trace.listed_at, trace.looked_at = len(found.states), found.made_at, found.looked_at
+    trace.candidates, trace.listed_at, trace.looked_at = len(hosts.states), hosts.made_at, hosts.looked_at
     LOG.info(
-        "[instance: %s] %d of %d hosts pass the filters, by a list of %s; %d were looked at again",
+        "[instance: %s] %d of %d hosts pass the filters, using the cached list of %s; %d were re-evaluated",
         request.server,
-        len(found.filtered.passing),
-        len(found.states),
-        found.made_at,
-        found.looked_at,
+        len(hosts.filtered.passing),
+        len(hosts.states),
+        hosts.made_at,
+        hosts.looked_at,
     )
-    return request, found
+    return request, hosts
 
 
 def _made(
-    pipeline: Pipeline, request: Request, activity: HostActivity, answer: Answer | None, trace: Trace
+    pipeline: Pipeline, request: Request, activity: HostActivity, response: Answer | None, trace: Trace
 ) -> tuple[Request, HostList]:
-    """Return a new list of all hosts in a whole answer. NoValidHost when it has no candidates."""
+    """Build a new host list from Placement's full response. Raises NoValidHost if there are no candidates."""
     with trace.timed("candidates"):
-        request, candidates = _read(pipeline, request, answer, trace)
+        request, candidates = _read(pipeline, request, response, trace)
     with trace.timed("host states"):
         states = build_states(request.snapshot, candidates.usages, activity)
-    position = None if answer is None else answer.position
+    position = None if response is None else response.position
     with trace.timed("filters"):
-        made = host_list.make(
+        hosts = host_list.make(
             pipeline.filters, pipeline.weighers, request, activity, candidates, states, position, trace
         )
-    return request, made
+    return request, hosts

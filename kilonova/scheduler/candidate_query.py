@@ -1,4 +1,4 @@
-"""Queries Placement for allocation candidates; for pinned CPUs a second time, for hosts that do not report PCPU yet."""
+"""The allocation candidates query, with a VCPU fallback query for hosts that do not report PCPU yet."""
 
 from __future__ import annotations
 
@@ -25,18 +25,19 @@ def query_candidates(
     in_tree: str | None,
     limit: int | None,
 ) -> tuple[str, Answer | None]:
-    """(query string, Placement's answer). The answer is None after an error, which the client has logged.
+    """Query Placement for allocation candidates and return the query string and the response.
 
-    A flavor with pinned CPUs is queried as PCPU and again as VCPU, because hosts of older releases report all CPUs as
-    VCPU. The candidates of the second query come last.
+    The response is None after an error, which the client has logged. A flavor with pinned CPUs is queried as PCPU and
+    again as VCPU, because hosts of older releases report all CPUs as VCPU. The candidates of the second query come
+    last.
     """
     query = to_query(spec, additions, in_tree=in_tree, limit=limit)
-    answer = client.allocation_candidates(query, VERSION)
+    response = client.allocation_candidates(query, VERSION)
     if not pins_all_cpus(spec) or settings.disable_fallback_pcpu_query:
-        return query, answer
-    LOG.debug("Asking for VCPU too, because hosts of an older release report pinned CPUs as such")
+        return query, response
+    LOG.debug("Also querying for VCPU, because hosts of an older release report pinned CPUs as VCPU")
     fallback = to_query(spec, additions, in_tree=in_tree, limit=limit, pinned=False)
-    return query, _merged(answer, client.allocation_candidates(fallback, VERSION))
+    return query, _merged(response, client.allocation_candidates(fallback, VERSION))
 
 
 def _merged(first: Answer | None, second: Answer | None) -> Answer | None:

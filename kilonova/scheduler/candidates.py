@@ -1,6 +1,6 @@
-"""Allocation candidates by resource provider, and the usage of the root providers.
+"""Placement's allocation candidates response, indexed by resource provider.
 
-Placement's answer may name every host, so only the provider uuids of its allocation requests are decoded.
+The response may name every host, so only the provider uuids of its allocation requests are decoded.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class _Providers(msgspec.Struct, gc=False):
 
 
 class _Mappings(msgspec.Struct, gc=False):
-    """The part of an allocation request that says which providers serve which request group."""
+    """The part of an allocation request that maps request groups to providers."""
 
     mappings: dict[str, list[str]] = {}
 
@@ -34,41 +34,45 @@ _mappings = msgspec.json.Decoder(_Mappings).decode
 
 
 class Candidates:
-    """The allocation requests by provider, and the usages of the root providers, in the order of the answer."""
+    """Allocation requests by provider, and usages of the root providers, in the order of Placement's response."""
 
-    def __init__(self, answer: placement.Candidates, *, keep_all: bool = False) -> None:
-        """keep_all: keep all allocation requests of a provider, because they allocate different devices."""
+    def __init__(self, response: placement.Candidates, *, keep_all: bool = False) -> None:
+        """Index a response by provider.
+
+        keep_all: store every allocation request of a provider, not only the first, because they allocate different
+        devices.
+        """
         self._first: dict[str, msgspec.Raw] = {
             uuid: request
-            for request in reversed(answer.allocation_requests)  # later entries overwrite, so the first one stays
+            for request in reversed(response.allocation_requests)  # later entries overwrite, so the first one stays
             for uuid in _providers(request).allocations
         }
         self._all: dict[str, list[msgspec.Raw]] = {}
         if keep_all:
-            for request in answer.allocation_requests:
+            for request in response.allocation_requests:
                 for uuid in _providers(request).allocations:
                     self._all.setdefault(uuid, []).append(request)
-        self._summaries = answer.provider_summaries
+        self._summaries = response.provider_summaries
         self.usages: Mapping[str, Mapping[str, ProviderUsage]] = {
             uuid: summary.resources
-            for uuid, summary in answer.provider_summaries.items()
+            for uuid, summary in response.provider_summaries.items()
             if summary.root_provider_uuid in (uuid, None)
         }
 
     def updated(self, changed: Iterable[str], newer: Candidates) -> Candidates:
-        """The same with the allocation requests and usages of `newer` for the provider trees with these roots."""
-        found = copy(self)
+        """Return a copy in which the provider trees with the `changed` roots are replaced by the data in `newer`."""
+        merged = copy(self)
         requests, usages = dict(self._first), dict(self.usages)
         for root in changed:
             requests.pop(root, None)
             usages.pop(root, None)
-        found._first = requests | newer._first
-        found._summaries = {**self._summaries, **newer._summaries}
-        found.usages = {**usages, **newer.usages}
-        return found
+        merged._first = requests | newer._first
+        merged._summaries = {**self._summaries, **newer._summaries}
+        merged.usages = {**usages, **newer.usages}
+        return merged
 
     def usage(self, provider: str) -> Mapping[str, ProviderUsage]:
-        """Usage of a provider (root or nested) by resource class; empty when the answer does not name it."""
+        """Return a root or nested provider's usage by resource class; empty if the response does not list it."""
         summary = self._summaries.get(provider)
         return {} if summary is None else summary.resources
 
@@ -77,9 +81,12 @@ class Candidates:
         return provider in self._first
 
     def request(self, provider: str, number: int = 0) -> str:
-        """Return the provider's allocation request with this number, as JSON. KeyError without one."""
+        """Return the provider's allocation request at index `number` as JSON. Raises KeyError for unknown providers."""
         return bytes(self._all[provider][number] if number else self._first[provider]).decode()
 
     def mappings(self, provider: str) -> list[Mapping[str, list[str]]]:
-        """Per allocation request of the provider: request group to providers. Empty unless `keep_all` was set."""
+        """Return the mapping from request group to providers for each allocation request of the provider.
+
+        Empty unless `keep_all` was set.
+        """
         return [_mappings(request).mappings for request in self._all.get(provider, ())]

@@ -1,4 +1,4 @@
-"""Claims: allocations that the scheduler makes in Placement for servers, and removes when a decision fails."""
+"""Resource claims: the allocations that the scheduler creates in Placement, and rolls back on failure."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Doc = dict[str, Any]
 
 
 class PlacementClient(Protocol):
-    """The calls of Placement that the scheduler uses; `clients.placement` implements them."""
+    """The Placement calls that the scheduler uses; implemented by `clients.placement`."""
 
     def allocation_candidates(self, query: str, version: str = ...) -> Answer | None: ...
 
@@ -56,7 +56,10 @@ class PlacementClient(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """One try to claim a host for a server. index: the host's in the list of states. taken: whether it succeeded."""
+    """One attempt to claim a host for a server.
+
+    index: the host's position in the list of host states. taken: whether the claim succeeded.
+    """
 
     server: str
     index: int
@@ -65,32 +68,33 @@ class Attempt:
 
 
 def release(client: PlacementClient, servers: Iterable[str]) -> None:
-    """Delete the allocations of these servers. A failure is logged, and the other servers follow."""
+    """Delete the allocations of the servers. A failure is logged and does not stop the other deletions."""
     for server in servers:
         try:
             client.delete_allocations(server)
         except KilonovaError:
-            LOG.exception("The allocations of server %s could not be given back", server)
+            LOG.exception("Failed to release the allocations of server %s", server)
 
 
 class Claims:
-    """The claims of one decision, which can be undone together.
+    """The resource claims of one scheduling decision, which can be rolled back together.
 
-    moving: the servers move and have allocations on their present hosts. A claim adds to these, and `undo` restores
-    them.
+    moving: the servers are being moved and have allocations on their source hosts. A claim adds to those allocations,
+    and `undo` restores them.
     """
 
     def __init__(self, client: PlacementClient, spec: RequestSpec, *, moving: bool = False) -> None:
         self._client, self._spec, self._moving = client, spec, moving
         self._previous: dict[str, Doc] = {}
-        """Server to its allocations before the claim. Set before the call, because a claim may succeed without an
-        answer.
+        """Each server's allocations before the claim. Set before the call, because a claim may succeed although its
+        response is lost.
         """
 
     def claim_server(self, server: str, request: str) -> bool:
-        """Claim one allocation request (JSON); False when Placement refuses it and another host may do.
+        """Claim an allocation request (JSON) for a server; return False if Placement rejects it.
 
-        ConsumerConflict when the server's allocations changed meanwhile: another host would not help.
+        After a rejection another host can be tried. Raises ConsumerConflict if the server's allocations were changed
+        concurrently, in which case another host would not help.
         """
         client, spec = self._client, self._spec
         before = client.allocations(server).get("allocations", {}) if self._moving else {}
@@ -100,53 +104,53 @@ class Claims:
                 server, json.loads(request), spec.project_id, spec.user_id, version=VERSION, merge=self._moving
             )
         except ConsumerConflict:
-            LOG.error("AllocationUpdateFailed: the allocations of server %s were changed by somebody else", server)
+            LOG.error("AllocationUpdateFailed: the allocations of server %s were changed concurrently", server)
             del self._previous[server]
             raise
         if not claimed:
             del self._previous[server]
         return claimed
 
-    def claim_servers(self, wanted: Mapping[str, str]) -> bool:
-        """Claim an allocation request for each of several new servers in one call, all or none; False for none."""
+    def claim_servers(self, requests: Mapping[str, str]) -> bool:
+        """Claim resources for several new servers in one atomic call; return False if Placement rejects it."""
         spec = self._spec
         body = {
             server: json.loads(request)
             | {"project_id": spec.project_id, "user_id": spec.user_id, "consumer_generation": None}
-            for server, request in wanted.items()
+            for server, request in requests.items()
         }
-        self._previous.update({server: {} for server in wanted})
+        self._previous.update({server: {} for server in requests})
         try:
             self._client.post_allocations(body, VERSION)
         except (AllocationRefused, ConsumerConflict) as error:
-            LOG.debug("Claiming for %d servers at once was refused, they are tried singly: %s", len(body), error)
-            for server in wanted:
+            LOG.debug("Batch claim for %d servers was rejected; claiming one at a time: %s", len(body), error)
+            for server in requests:
                 del self._previous[server]
             return False
         return True
 
     def undo(self) -> None:
-        """Undo every claim. A failure is logged, and the other servers follow."""
+        """Roll back every claim. A failure is logged and does not stop the other rollbacks."""
         if self._previous:
             LOG.debug("Cleaning up allocations for %s", list(self._previous))
         for server, before in self._previous.items():
             try:
                 self._restore(server, before)
             except KilonovaError:
-                LOG.exception("The allocations of server %s could not be given back", server)
+                LOG.exception("Failed to release the allocations of server %s", server)
         self._previous = {}
 
     def _restore(self, server: str, before: Doc) -> None:
         if not before:
             self._client.delete_allocations(server)
             return
-        now = self._client.allocations(server)
-        kept = {uuid: {"resources": part["resources"]} for uuid, part in before.items()}
+        current = self._client.allocations(server)
+        allocations = {uuid: {"resources": part["resources"]} for uuid, part in before.items()}
         self._client.put_allocations(
             server,
-            kept,
+            allocations,
             self._spec.project_id,
             self._spec.user_id,
-            generation=now.get("consumer_generation"),
+            generation=current.get("consumer_generation"),
             version=VERSION,
         )

@@ -1,4 +1,4 @@
-"""Former names of the plug-in API whose successors take other arguments. Plug-ins reach them through `core.aliases`."""
+"""Adapters for old plug-in API names whose replacements have another signature; exposed by `core.aliases`."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def states_of(
     *,
     consumed: Mapping[str, UnreportedClaims] | None = None,
 ) -> list[HostState]:
-    """Call `build_states`. Release 66f92a6 passed the two fields of `activity` as `consumed` and `is_fresh`."""
+    """Call `build_states`, also accepting the arguments `consumed` and `is_fresh` of release 66f92a6."""
     if not isinstance(activity, HostActivity):
         if is_fresh is None:
             raise TypeError("states_of() needs either activity, or consumed and is_fresh")
@@ -53,5 +53,5 @@ def states_of(
 
 
 def override(state: HostState, key: str, default: float, read: Callable[[str], float] = float) -> float:
-    """Call `aggregate_override`, whose last parameter has another name."""
+    """Call `aggregate_override`, accepting the old name `read` for its parameter `parse`."""
     return aggregate_override(state, key, default, read)

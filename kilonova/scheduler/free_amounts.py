@@ -1,4 +1,4 @@
-"""Free amounts of resource providers, while hosts for several servers are chosen that are then claimed together."""
+"""Tracks free provider capacity while hosts are chosen for a batch of servers that is claimed in one call."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ _request = msgspec.json.Decoder(_Request).decode
 
 
 class FreeAmounts:
-    """Free amounts by provider and resource class, less those reserved for the servers that have a host already.
+    """Free capacity by provider and resource class, minus the reservations for servers that already have a host.
 
-    usage: usage of a provider by resource class. A class that it does not name counts as unlimited: Placement checks it
-    at the claim.
+    usage: returns a provider's usage by resource class. A class that it omits counts as unlimited, because Placement
+    checks that class at claim time.
     """
 
     def __init__(self, usage: Callable[[str], Mapping[str, ProviderUsage]]) -> None:
@@ -33,7 +33,7 @@ class FreeAmounts:
         self._parsed: dict[str, list[tuple[tuple[str, str], int]]] = {}  # by the JSON of an allocation request
 
     def reserve(self, request: str) -> bool:
-        """Subtract the amounts of an allocation request (JSON), if all of them are free; False otherwise."""
+        """Reserve the amounts of an allocation request (JSON) if all are free; return whether they were."""
         amounts = self._parsed.get(request)
         if amounts is None:
             amounts = self._parsed[request] = [

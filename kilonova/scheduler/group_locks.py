@@ -1,7 +1,7 @@
-"""One lock per server group: a process makes the decisions for members of one group one after the other.
+"""Per-group locks that serialise the scheduling of a server group's members within one process.
 
-In parallel they would choose the same host, and all but one would be refused and made again. These locks do not reach
-other processes; between those, `cells.group_hosts` refuses the decision that comes second.
+Concurrent decisions would choose the same host, and all but one would be rejected and retried. These locks do not cover
+other processes; between processes, `cells.group_hosts` rejects the later decision.
 """
 
 from __future__ import annotations
@@ -12,7 +12,10 @@ from contextlib import contextmanager
 
 
 class _GroupLock:
-    """The lock of one group. users: threads that hold it or wait for it."""
+    """The lock of one server group.
+
+    users: number of threads that hold the lock or wait for it.
+    """
 
     def __init__(self) -> None:
         self.lock = threading.Lock()
@@ -20,7 +23,7 @@ class _GroupLock:
 
 
 class GroupLocks:
-    """Locks by group uuid; a lock exists only while a thread uses it. Safe from any thread."""
+    """Locks by server group uuid; a lock exists only while a thread uses it. Thread-safe."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()

@@ -1,6 +1,7 @@
-"""The type of `GroupState.placed`: a set of pairs of member and host that can also be read as a mapping.
+"""The type of `GroupState.placed`: a set of (member, host) pairs that can also be read as a mapping.
 
-Plug-ins for release 66f92a6 read a mapping from member to host there, later ones a set of pairs. Both must work.
+Plug-ins written for release 66f92a6 expect a mapping from member to host; later plug-ins expect a set of pairs. Both
+must work.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from functools import cached_property
 
 
 class PlacedMember(tuple[str, str]):
-    """A pair of member and host, which is also equal to the member: iterating a mapping gives its keys."""
+    """A (member, host) pair that also compares equal to the member alone, so it can act as a mapping key."""
 
     __slots__ = ()
     __hash__ = tuple.__hash__
@@ -23,7 +24,10 @@ class PlacedMember(tuple[str, str]):
 
 
 class PlacedMembers(frozenset[tuple[str, str]]):
-    """Pairs of member and host. As a mapping it gives a member that is moving the first of its two hosts by name."""
+    """A set of (member, host) pairs that also works as a mapping from member to host.
+
+    A member that is being moved has two hosts; the mapping returns the first in alphabetical order.
+    """
 
     __hash__ = frozenset.__hash__
 
@@ -59,5 +63,5 @@ class PlacedMembers(frozenset[tuple[str, str]]):
         return self._host_of.values()
 
     def items(self) -> ItemsView[str, str]:
-        """Each member with one host."""
+        """Return (member, host) pairs with one host for each member."""
         return self._host_of.items()

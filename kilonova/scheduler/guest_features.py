@@ -1,7 +1,7 @@
-"""Resources and traits that a guest's features require of a host: pinned CPUs, encrypted memory, TPM, firmware …
+"""The resources and traits that guest features need from a host: pinned CPUs, encrypted memory, TPM and others.
 
-A feature is enabled by the flavor's extra spec `hw:x` or the image property `hw_x`. Where both are set the extra spec
-counts; the API has already refused requests in which they contradict each other.
+A feature is enabled by the flavor's extra spec `hw:x` or the image property `hw_x`. If both are set, the extra spec
+wins; the API has already rejected requests in which they conflict.
 """
 
 from __future__ import annotations
@@ -48,18 +48,21 @@ def is_true(value: object) -> bool:
 
 
 def requires(*traits: str) -> Need:
-    """Return a need for these traits alone."""
+    """Return a `Need` that requires the given traits and no resources."""
     return Need(required=frozenset(traits))
 
 
 def needs(spec: RequestSpec, *, pinned: bool = True) -> list[Need]:
-    """Return the needs of the request's features. pinned: False leaves out those of pinned CPUs."""
+    """Return the resources and traits that each enabled guest feature of the request needs.
+
+    pinned: if False, omit the needs of pinned CPUs.
+    """
     features = (*_PINNING, *_FEATURES) if pinned else _FEATURES
     return [need for feature in features if (need := feature(spec)) is not NOTHING]
 
 
 def pins_all_cpus(spec: RequestSpec) -> bool:
-    """Return whether each virtual CPU has a host CPU of its own."""
+    """Return whether every vCPU is pinned to a dedicated host CPU (`hw:cpu_policy=dedicated`)."""
     return setting(spec, "hw:cpu_policy") == "dedicated"
 
 

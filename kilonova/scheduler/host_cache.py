@@ -3,9 +3,9 @@
 It is refreshed by requests only, not in the background:
 
 - Aggregates are checked for changes at every request, because an outdated availability zone would misplace servers.
-- Hosts and heartbeats are checked at most once in `CHECK_EVERY` seconds; only changed rows are read. A cloud with a
-  seed checks them at every request.
-- A `hosts_changed` message, or a provider that only Placement knows, has hosts read at once.
+- Hosts and heartbeats are checked at most once in `CHECK_EVERY` seconds; only changed rows are read. A seeded
+  (deterministic) cloud checks them at every request.
+- A `hosts_changed` message, or a provider that only Placement knows, triggers an immediate read of hosts.
 - Everything is read again after `RELOAD_EVERY` seconds, in case a message was lost or clocks differ.
 """
 
@@ -52,17 +52,18 @@ class _Cell:
         self.seen: dict[str, datetime] = {}  # agent to last heartbeat
 
     def update(self, rows: Sequence[HostRow], read: Iterable[str]) -> bool:
-        """Add or replace rows; returns whether any differs. An equal row keeps its object, by which others compare it.
+        """Add or replace host rows, and return whether anything changed.
 
-        read: names of all hosts that were queried; those without a row are removed.
+        An unchanged row keeps its object, because callers compare rows by identity. read: names of all hosts that were
+        queried; any of them without a row is removed.
         """
         new = [row for row in rows if self.hosts.get(row.uuid) != row]
-        names = (*read, *(row.host for row in new))  # the latter because a host can have got a new node
-        gone = {uuid for name in names if (uuid := self.uuid_of.get(name))} - {row.uuid for row in rows}
-        if not new and not gone:
+        names = (*read, *(row.host for row in new))  # includes new rows: a host may have a new node
+        removed = {uuid for name in names if (uuid := self.uuid_of.get(name))} - {row.uuid for row in rows}
+        if not new and not removed:
             return False
         hosts = dict(self.hosts)  # a copy, because snapshots use the old one
-        for uuid in (*gone, *(row.uuid for row in new)):
+        for uuid in (*removed, *(row.uuid for row in new)):
             if (old := hosts.pop(uuid, None)) is not None:
                 self.uuid_of.pop(old.host, None)
         for row in new:
@@ -75,7 +76,7 @@ class _Cell:
 
 
 class HostCache:
-    """The snapshot of all hosts, and the claims that its rows do not show yet. Safe from any thread."""
+    """A cache of all hosts, plus recent claims that their compute node rows do not reflect yet. Thread-safe."""
 
     def __init__(self, databases: Databases) -> None:
         self._databases = databases
@@ -92,7 +93,7 @@ class HostCache:
         self._unreported: dict[str, UnreportedClaims] = {}
 
     def invalidate(self, hosts: Sequence[str]) -> None:
-        """Have these hosts read again before the next request; all hosts when none is named."""
+        """Mark hosts for reloading before the next request; an empty list means all hosts."""
         with self._lock:
             self._stale.update(hosts)
             if not hosts:
@@ -101,7 +102,7 @@ class HostCache:
                     cell.loaded = float("-inf")
 
     def snapshot(self) -> Snapshot:
-        """Return the current snapshot; refreshes the cache first if that is due."""
+        """Return the current snapshot of all hosts, refreshing the cache first if a refresh is due."""
         with self._lock:
             changed, self._interrupted = self._interrupted, True
             changed = self._refresh_aggregates() or changed
@@ -118,36 +119,37 @@ class HostCache:
             return self._snapshot
 
     def find_hosts(self, snapshot: Snapshot, providers: Iterable[str]) -> Snapshot:
-        """Refresh the hosts because `snapshot` lacks these providers. Without providers it always refreshes.
+        """Refresh the cache to find providers that are missing from `snapshot`, and return the new snapshot.
 
-        Providers that no compute service reports are remembered, and do not cause another refresh.
+        With no providers it always refreshes. Providers that no compute service reports are remembered and do not cause
+        another refresh.
         """
         requested = frozenset(providers)
-        wanted = requested
+        needed = requested
         with self._lock:
             if self._snapshot is not snapshot:  # another thread has refreshed the cache in the meantime
                 snapshot = self._snapshot
-                wanted = requested - snapshot.hosts.keys()
-            if requested and wanted <= self._unknown:
+                needed = requested - snapshot.hosts.keys()
+            if requested and needed <= self._unknown:
                 return snapshot
             now, self._checked = clock.monotonic(), float("-inf")
             changed, self._interrupted = self._interrupted, True
             if self._refresh_hosts(now) or changed:
                 self._snapshot = self._build_snapshot()
             self._checked, self._interrupted = now, False
-            missing = wanted - self._snapshot.hosts.keys()
+            missing = needed - self._snapshot.hosts.keys()
             if missing - self._unknown:
                 LOG.warning("No compute service record found for the providers %s", sorted(missing)[:20])
             self._unknown = missing
             return self._snapshot
 
     def unreported(self) -> Mapping[str, UnreportedClaims]:
-        """Claims that the compute nodes' rows do not show yet, by provider."""
+        """Return the claims that the compute node rows do not reflect yet, by provider uuid."""
         with self._lock:
             return dict(self._unreported)
 
     def add_claims(self, providers: Iterable[str], flavor: FlavorSpec, guest: HardwareRequest = NO_HARDWARE) -> None:
-        """Add a claimed server of this flavor for each provider; one that got several servers is named several times.
+        """Record one claimed server of this flavor for each entry in `providers`, which may contain duplicates.
 
         guest: NUMA topology and PCI requests of each server.
         """
@@ -155,19 +157,19 @@ class HostCache:
         with self._lock:
             for uuid in providers:
                 row = self._snapshot.hosts.get(uuid)
-                known = self._unreported.get(uuid)
-                if known is None or (row is not None and row.changed_at > known.at):
-                    known = UnreportedClaims(now)
-                self._unreported[uuid] = known.plus(flavor, now, guest)
+                claims = self._unreported.get(uuid)
+                if claims is None or (row is not None and row.changed_at > claims.at):
+                    claims = UnreportedClaims(now)
+                self._unreported[uuid] = claims.plus(flavor, now, guest)
 
     def hosts_of(self, servers: Iterable[str]) -> dict[str, str]:
-        """Server to host, for those of these servers that have a host."""
-        wanted, found = sorted(set(servers)), dict[str, str]()
-        for uuid in self._cell_uuids() if wanted else ():
+        """Return the host of each given server; servers without a host are omitted."""
+        uuids, host_by_server = sorted(set(servers)), dict[str, str]()
+        for uuid in self._cell_uuids() if uuids else ():
             with skip_unreadable_cell(uuid):
-                hosts = server_rows.hosts_of(self._databases.database(uuid), wanted)
-                found |= {server: host for server, host in hosts.items() if host is not None}
-        return found
+                hosts = server_rows.hosts_of(self._databases.database(uuid), uuids)
+                host_by_server |= {server: host for server, host in hosts.items() if host is not None}
+        return host_by_server
 
     def _cell_uuids(self) -> list[str]:
         with self._lock:
@@ -222,12 +224,12 @@ class HostCache:
             cell.newest = max((row.changed_at for row in cell.hosts.values()), default=None)
         return changed or updated
 
-    def _warn_about_serviceless(self, cell: str, found: Iterable[tuple[str, str]]) -> None:
+    def _warn_about_serviceless(self, cell: str, nodes: Iterable[tuple[str, str]]) -> None:
         """Log nodes without a compute service: once per node, until it gets a service and loses it again."""
-        now, before = set(found), self._serviceless.get(cell, set())
-        for host, node in sorted(now - before):
+        current, before = set(nodes), self._serviceless.get(cell, set())
+        for host, node in sorted(current - before):
             LOG.warning("No compute service record found for host %s: its node %s gets no servers", host, node)
-        self._serviceless[cell] = now
+        self._serviceless[cell] = current
 
     def _read_stale(self) -> bool:
         names, changed = set(self._stale), False
@@ -239,7 +241,7 @@ class HostCache:
         return changed
 
     def _expire_unreported(self) -> None:
-        """Forget old claims, and those that the host's row shows now."""
+        """Drop claims that have expired or that the compute node row now reflects."""
         oldest, hosts = clock.utcnow() - UNREPORTED_FOR, self._snapshot.hosts
         self._unreported = {
             uuid: claims
@@ -267,9 +269,9 @@ def _warn_about_disk(row: HostRow) -> None:
 
 @contextmanager
 def skip_unreadable_cell(cell: str) -> Iterator[None]:
-    """Log an exception of the block as a warning about the cell, so that the other cells are still read.
+    """Log and suppress an error in reading a cell, so that the other cells are still read.
 
-    An error of this machine (no memory, no file descriptors) is raised.
+    A local error (out of memory or file descriptors) is re-raised.
     """
     try:
         yield
@@ -280,5 +282,5 @@ def skip_unreadable_cell(cell: str) -> Iterator[None]:
 
 
 def _counts(mark: queries.Mark) -> tuple[object, ...]:
-    """Return the numbers of rows in a mark of `queries.host_mark`: every third value."""
+    """Return the row counts in a change marker from `queries.host_mark`, which are every third value."""
     return tuple(mark[::3])

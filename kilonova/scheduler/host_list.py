@@ -1,11 +1,11 @@
-"""The hosts of one kind of request, filtered and weighed, which later requests of the same kind begin with.
+"""A cached list of filtered and weighed hosts, which later identical requests update incrementally.
 
-A list is immutable. `updated` makes the next one, in which only those hosts were filtered and weighed again that have
-changed since: their provider trees in Placement, their rows, their service's liveness, or their unreported claims. It
-gives up when too much has changed, or something that concerns all hosts. Then a new list is made of all hosts.
+A list is immutable. `HostList.refresh` returns its successor, in which only changed hosts are filtered and weighed
+again: those whose provider tree in Placement, compute node row, service liveness or unreported claims have changed. It
+gives up if too many hosts have changed, or if a change affects all hosts. The list is then rebuilt from all hosts.
 
-Where the number of candidates is limited, a list can have fewer of them than Placement's whole answer would: hosts that
-have filled up keep their places until they are a tenth of the list.
+If the number of candidates is limited, a list can have fewer of them than Placement's full response would: hosts that
+have filled up keep their places until they make up a tenth of the list.
 """
 
 from __future__ import annotations
@@ -29,25 +29,25 @@ from kilonova.scheduler.verdict import Verdict, fail
 from kilonova.scheduler.weighing import Ranking
 
 LASTS = 60.0
-"""Seconds for which a list is updated, before it is made anew."""
+"""Maximum age of a list in seconds; an older list is rebuilt instead of updated."""
 COMPARE_EVERY = 1.0
 """Seconds after which all hosts are compared with their rows again, because a service can go down without a change."""
 _FEW = 20
-"""Number of changed hosts that are always updated; beyond that, at most a quarter of the list."""
+"""A list is updated incrementally if at most this many hosts have changed, or at most a quarter of the list."""
 
 WITHDRAWN = "allocation candidates"
-"""The name under which a decision lists hosts that Placement offered when the list was made, and does not any more."""
+"""The filter name under which a decision reports hosts that have stopped being candidates since the list was built."""
 _NOT_OFFERED = fail("it is no candidate any more: its resources, traits, aggregates or service have changed")
 
 Refusal = tuple[int, Verdict]
-"""The number of the filter that dropped a host, from 0, and its verdict."""
+"""The index of the filter that rejected a host, and its verdict."""
 
 
 @dataclass(frozen=True, slots=True)
 class Filtered:
-    """The results of the filters in the form in which a decision records them. The fields are those of `Trace`.
+    """The results of all filters, in the form that a `Trace` records them.
 
-    passing: indices of the hosts that passed.
+    passing: indices of the hosts that passed. The other fields mean the same as in `Trace`.
     """
 
     hosts: tuple[str, ...]
@@ -58,11 +58,12 @@ class Filtered:
 
 @dataclass(frozen=True, slots=True)
 class HostList:
-    """See the module's docstring. Hosts are identified by their index in `states`.
+    """The filtered and weighed hosts shared by identical requests. Hosts are identified by index in `states`.
 
-    made_at: when all hosts were looked at. looked_at: number of hosts that the last update looked at. position: of
-    Placement's answer, None if the list cannot be updated. limit: maximum number of candidates. snapshot, around,
-    activity: what the hosts were compared with last; compared: when. index_of: by provider. refusals: by host.
+    made_at: when the list was built from all hosts. looked_at: number of hosts that the last update re-evaluated.
+    position: change position of Placement's response; None if the list cannot be updated. limit: maximum number of
+    candidates. snapshot, around, activity: the data that the hosts were last compared with. compared: monotonic time of
+    that comparison. index_of: host index by provider uuid. refusals: rejections by host index.
     """
 
     made_at: datetime
@@ -81,7 +82,7 @@ class HostList:
     ranking: Ranking
 
     def note(self, trace: Trace) -> None:
-        """Record the results of the filters in the trace of a decision that begins with this list."""
+        """Copy the list's filter results into the trace of a decision that uses the list."""
         filtered = self.filtered
         trace.hosts, trace.filters = filtered.hosts, list(filtered.filters)
         trace.dropped_by = bytearray(filtered.dropped_by)
@@ -92,48 +93,48 @@ class HostList:
         weighers: Sequence[Weigher],
         request: Request,
         activity: HostActivity,
-        answer: placement.Candidates,
+        response: placement.Candidates,
         candidates: Candidates,
     ) -> HostList | None:
-        """Return the list as of now, or None if it has to be made anew.
+        """Return the list with all changes applied, or None if it must be rebuilt.
 
-        answer: Placement's changes since `position`. candidates: those of the answer.
+        response: Placement's changes since `position`. candidates: the candidates parsed from that response.
         """
         snapshot = request.snapshot
         if snapshot.aggregates is not self.snapshot.aggregates or request.around != self.around:
             return None
         now = clock.monotonic()
         compare = snapshot is not self.snapshot or now - self.compared >= COMPARE_EVERY
-        changed = {*(answer.changed or ()), *_with_other_claims(self.activity, activity)}
+        changed = {*(response.changed or ()), *_with_other_claims(self.activity, activity)}
         if compare:
             changed.update(_with_other_rows(self.states, snapshot, activity))
             if len(self.states) < self.limit:  # candidates whose compute service was not known yet
                 changed.update((self.candidates.usages.keys() - self.index_of.keys()) & snapshot.hosts.keys())
         if len(changed) > max(_FEW, len(self.states) // 4):
             return None
-        found = replace(
+        refreshed = replace(
             self,
             looked_at=len(changed),
-            position=answer.position,
+            position=response.position,
             snapshot=snapshot,
             activity=activity,
             compared=now if compare else self.compared,
-            candidates=self.candidates.updated(answer.changed, candidates) if answer.changed else self.candidates,
+            candidates=self.candidates.updated(response.changed, candidates) if response.changed else self.candidates,
         )
-        return found._renewed(filters, weighers, request, sorted(changed)) if changed else found
+        return refreshed._renewed(filters, weighers, request, sorted(changed)) if changed else refreshed
 
     def _renewed(
         self, filters: Sequence[Filter], weighers: Sequence[Weigher], request: Request, changed: Iterable[str]
     ) -> HostList | None:
-        """Return the list after these providers were looked at again; None if it has to be made anew."""
+        """Filter and weigh the changed providers again; return the new list, or None if it must be rebuilt."""
         usages = {uuid: usage for uuid in changed if (usage := self.candidates.usages.get(uuid)) is not None}
-        now = {state.uuid: state for state in build_states(self.snapshot, usages, self.activity)}
+        new_states = {state.uuid: state for state in build_states(self.snapshot, usages, self.activity)}
         states, refusals, ranking = list(self.states), dict(self.refusals), self.ranking.copy()
         checks = prepare(filters, request)
         for uuid in changed:
             if (index := self.index_of.get(uuid)) is None:
                 continue
-            state = now.pop(uuid, None)
+            state = new_states.pop(uuid, None)
             refusals.pop(index, None)
             if state is None:
                 refusals[index] = len(filters), _NOT_OFFERED
@@ -147,25 +148,25 @@ class HostList:
         withdrawn = sum(number == len(filters) for number, _ in refusals.values())
         if withdrawn > len(states) // 10:  # other hosts may take their places
             return None
-        found = replace(self, states=states, refusals=refusals, ranking=ranking)
-        more = list(now.values())[: max(0, self.limit - len(states))]
-        longer = found._with_more(weighers, request, checks, more) if more else found
-        return None if longer is None else longer._summarised(filters, self)
+        updated = replace(self, states=states, refusals=refusals, ranking=ranking)
+        new_hosts = list(new_states.values())[: max(0, self.limit - len(states))]
+        extended = updated._with_more(weighers, request, checks, new_hosts) if new_hosts else updated
+        return None if extended is None else extended._summarised(filters, self)
 
     def _with_more(
-        self, weighers: Sequence[Weigher], request: Request, checks: Checks, more: Sequence[HostState]
+        self, weighers: Sequence[Weigher], request: Request, checks: Checks, new_hosts: Sequence[HostState]
     ) -> HostList | None:
-        """Return the list with these hosts added; None if other weighers apply to them."""
-        first, ranking = len(self.states), Ranking(weighers, request, more)
+        """Return the list with more hosts appended; None if a different set of weighers applies to them."""
+        first, ranking = len(self.states), Ranking(weighers, request, new_hosts)
         if ranking.weighers != self.ranking.weighers:
             return None
         refusals = {
-            index: refusal for index, state in enumerate(more, first) if (refusal := first_refusal(checks, state))
+            index: refusal for index, state in enumerate(new_hosts, first) if (refusal := first_refusal(checks, state))
         }
         return replace(
             self,
-            states=[*self.states, *more],
-            index_of={**self.index_of, **{state.uuid: index for index, state in enumerate(more, first)}},
+            states=[*self.states, *new_hosts],
+            index_of={**self.index_of, **{state.uuid: index for index, state in enumerate(new_hosts, first)}},
             refusals={**self.refusals, **refusals},
             ranking=self.ranking.followed_by(ranking),
         )
@@ -181,15 +182,15 @@ Checks = list[tuple[str, Check | None]]
 
 def prepare(filters: Iterable[Filter], request: Request) -> Checks:
     """Return the name of each filter and its check for this request; None for a filter that every host passes."""
-    found: Checks = []
+    checks: Checks = []
     for row in filters:
         with as_no_valid_host("Filter", row.name):
-            found.append((row.name, row.prepare(request)))
-    return found
+            checks.append((row.name, row.prepare(request)))
+    return checks
 
 
 def first_refusal(checks: Checks, state: HostState) -> Refusal | None:
-    """Return the first filter that drops the host, and why; None if it passes all of them."""
+    """Return the index and verdict of the first filter that rejects the host; None if all filters pass it."""
     for number, (name, check) in enumerate(checks):
         if check is not None:
             with as_no_valid_host("Filter", name):
@@ -200,7 +201,7 @@ def first_refusal(checks: Checks, state: HostState) -> Refusal | None:
 
 
 class PresentState:
-    """Checks hosts of a list again before they are claimed: with all filters, and whether their service is up now."""
+    """A final check of hosts from a cached list before they are claimed: all filters, with current liveness."""
 
     def __init__(self, filters: Iterable[Filter], request: Request, activity: HostActivity, trace: Trace) -> None:
         self._checks, self._trace = prepare(filters, request), trace
@@ -208,18 +209,18 @@ class PresentState:
         self._results: dict[int, bool] = {}
 
     def passes(self, index: int, state: HostState) -> bool:
-        """Return whether the host still passes. A refusal is recorded in the trace."""
-        found = self._results.get(index)
-        if found is None:
-            refusal = first_refusal(self._checks, change(state, alive=self._is_alive(state.row)))
-            found = self._results[index] = refusal is None
-            if refusal is not None:
-                number, verdict = refusal
-                left = self._trace.filters[-1].after if self._trace.filters else len(self._trace.hosts)
-                result = FilterResult(self._checks[number][0], left, left - 1)
+        """Return whether the host still passes all filters. A rejection is recorded in the trace."""
+        passed = self._results.get(index)
+        if passed is None:
+            rejection = first_refusal(self._checks, change(state, alive=self._is_alive(state.row)))
+            passed = self._results[index] = rejection is None
+            if rejection is not None:
+                number, verdict = rejection
+                remaining = self._trace.filters[-1].after if self._trace.filters else len(self._trace.hosts)
+                result = FilterResult(self._checks[number][0], remaining, remaining - 1)
                 self._trace.filters.append(result)
                 self._trace.drop(result, [(index, state.host, verdict)])
-        return found
+        return passed
 
 
 def make(
@@ -232,7 +233,10 @@ def make(
     position: int | None,
     trace: Trace,
 ) -> HostList:
-    """Filter and weigh all hosts. position: of Placement's answer, None if the list cannot be updated later."""
+    """Build a host list by filtering and weighing all hosts.
+
+    position: change position of Placement's response; None if the list cannot be updated later.
+    """
     trace.hosts, trace.dropped_by = tuple([state.row.host for state in states]), bytearray(len(states))
     passing = run_filters(filters, request, states, list(range(len(states))), trace)
     refusals = {
@@ -264,11 +268,11 @@ def _filtered(names: Sequence[str], states: Sequence[HostState], refusals: Mappi
     for index, (number, verdict) in sorted(refusals.items()):
         verdicts[number].append((states[index].host, verdict))
         dropped_by[index] = min(number + 1, 255)
-    results, left = [], len(states)
+    results, remaining = [], len(states)
     for name, dropped in zip((*names, WITHDRAWN), verdicts, strict=True):
-        if left and (dropped or name != WITHDRAWN):
-            results.append(FilterResult(name, left, left - len(dropped), dropped))
-            left -= len(dropped)
+        if remaining and (dropped or name != WITHDRAWN):
+            results.append(FilterResult(name, remaining, remaining - len(dropped), dropped))
+            remaining -= len(dropped)
     passing = [index for index, number in enumerate(dropped_by) if not number]
     return Filtered(tuple([state.row.host for state in states]), passing, tuple(results), bytes(dropped_by))
 
@@ -278,7 +282,7 @@ def _dropped(dropped_by: bytearray, number: int) -> Iterable[int]:
 
 
 def _with_other_claims(before: HostActivity, now: HostActivity) -> Iterable[str]:
-    """Return the providers whose unreported claims differ."""
+    """Return the providers whose unreported claims have changed."""
     old, new = before.unreported, now.unreported
     return [uuid for uuid in {**old, **new} if old.get(uuid) is not new.get(uuid)]
 

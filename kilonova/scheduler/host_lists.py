@@ -1,7 +1,8 @@
-"""The host lists of recent requests, by kind of request: equal requests begin with what the last one found out.
+"""An LRU cache of host lists, which lets identical scheduling requests reuse filter and weigher results.
 
-Two requests are of one kind if Placement gets the same query for them and the filters and weighers cannot tell them
-apart. Requests that name hosts, servers or devices, or have a server group, have no list: few of them are equal.
+Two requests share a cache key if they produce the same Placement query and the filters and weighers cannot distinguish
+them. Requests that name hosts, servers or devices, or that have a server group, are not cached, because few of them are
+identical.
 """
 
 from __future__ import annotations
@@ -48,13 +49,16 @@ _encode = msgspec.msgpack.Encoder(order="deterministic").encode
 
 
 class UpdatingPlacement(PlacementClient, Protocol):
-    """A Placement client that can ask for the changes of an earlier answer; `clients.placement` implements it."""
+    """A Placement client that can fetch the changes since an earlier response; see `clients.placement`."""
 
     def candidate_changes(self, query: str, since: int | None, version: str = ...) -> Candidates | None: ...
 
 
 class HostLists:
-    """Keeps the most recently used lists. Safe from any thread. plugins: the enabled filters and weighers."""
+    """A thread-safe LRU cache of host lists.
+
+    plugins: the enabled filters and weighers.
+    """
 
     def __init__(self, client: UpdatingPlacement, plugins: Collection[Filter | Weigher]) -> None:
         names = {row.name for row in plugins}
@@ -66,38 +70,41 @@ class HostLists:
         self._lists: OrderedDict[Kind, HostList] = OrderedDict()
 
     def kind(self, query: str, request: Request) -> Kind:
-        """Return the kind of a request. query: the one to Placement."""
-        spec, around = request.spec, request.around
+        """Return the cache key of a request.
+
+        query: the request's allocation candidates query.
+        """
+        spec, context = request.spec, request.around
         if self._built_in:
             image = ImageSpec(id=spec.image.id if self._by_image else None, properties=spec.image.properties)
             project = spec.project_id if self._by_project else ""
             spec = replace(spec, **UNREAD, project_id=project, image=image)
-        return query, _encode(spec), around.project_tags, around.compute_zones
+        return query, _encode(spec), context.project_tags, context.compute_zones
 
-    def get(self, kind: Kind) -> HostList | None:
-        """Return the newest list of this kind, unless it is too old."""
+    def get(self, key: Kind) -> HostList | None:
+        """Return the cached host list for a key; None if there is none or it has expired."""
         with self._lock:
-            found = self._lists.get(kind)
-            if found is None or clock.age(found.made_at) >= LASTS:
+            cached = self._lists.get(key)
+            if cached is None or clock.age(cached.made_at) >= LASTS:
                 return None
-            self._lists.move_to_end(kind)
-            return found
+            self._lists.move_to_end(key)
+            return cached
 
-    def keep(self, kind: Kind, hosts: HostList) -> None:
-        """Keep a list for the next request, if it can be updated and has hosts that pass the filters."""
+    def keep(self, key: Kind, hosts: HostList) -> None:
+        """Cache a host list, provided that it can be updated later and has hosts that pass the filters."""
         with self._lock:
-            self._lists.pop(kind, None)
+            self._lists.pop(key, None)
             if hosts.position is not None and hosts.filtered.passing:
-                self._lists[kind] = hosts
+                self._lists[key] = hosts
                 while len(self._lists) > 1 and (len(self._lists) > MOST_LISTS or self._hosts() > MOST_HOSTS):
                     self._lists.popitem(last=False)
 
     def _hosts(self) -> int:
-        return sum(len(found.states) for found in self._lists.values())
+        return sum(len(cached.states) for cached in self._lists.values())
 
 
 def has_list(request: Request) -> bool:
-    """Return whether a request can begin with a list. All of its conditions must be in its kind."""
+    """Return whether a request may use a cached host list: the cache key must cover all of its constraints."""
     spec, hints = request.spec, request.spec.scheduler_hints
     return not (
         spec.group
@@ -108,13 +115,13 @@ def has_list(request: Request) -> bool:
         or spec.requested_resources
         or any(hint in hints for hint in UNLIMITED_HINTS)
         or any(entry.get("resource_request") for entry in spec.requested_networks)
-        or pins_all_cpus(spec)  # asks Placement twice
+        or pins_all_cpus(spec)  # needs two Placement queries
         or _needs_hardware(spec)
     )
 
 
 def _needs_hardware(spec: RequestSpec) -> bool:
-    """Return whether the servers have a NUMA topology or PCI devices, be it an invalid one."""
+    """Return whether the request has a NUMA topology or PCI devices. An invalid topology also counts."""
     try:
         return bool(requested_hardware(spec))
     except KilonovaError:

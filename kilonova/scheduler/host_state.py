@@ -1,6 +1,6 @@
-"""Host states: for each candidate host its compute node row, with the usage from Placement's answer, which is newer.
+"""Host states for filters and weighers: each compute node's row combined with newer usage from Placement.
 
-`Snapshot` holds the rows of all hosts; `host_cache` reads them. This module must not know databases.
+`Snapshot` holds the rows of all hosts; `host_cache` loads them. This module must not access databases.
 """
 
 from __future__ import annotations
@@ -28,9 +28,10 @@ from kilonova.db.queries.host_states import AggregateRow, HostRow
 class HostState(msgspec.Struct, frozen=True, gc=False):
     """The state of one hypervisor during one request. Memory and disk in MiB; free values may be negative.
 
-    num_io_ops: servers that are building, resizing or being snapshotted. left: the free NUMA cells and PCI devices,
-    once a server of this request or an unreported claim uses some; None before. offers: per allocation candidate of the
-    host, PCI request id to the providers of its devices; empty unless devices are in Placement.
+    num_io_ops: servers that are building, resizing or being snapshotted. left: the NUMA cells and PCI devices that
+    remain free after servers of this request or unreported claims took some; None until then. offers: for each
+    allocation candidate of the host, the device providers by PCI request id; empty unless devices are tracked in
+    Placement.
     """
 
     row: HostRow
@@ -48,7 +49,7 @@ class HostState(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def uuid(self) -> str:
-        """The compute node's and the root provider's uuid."""
+        """The uuid of the compute node, which is also the uuid of its root resource provider."""
         return self.row.uuid
 
     @property
@@ -68,7 +69,7 @@ class HostState(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def limits(self) -> Limits:
-        """The allocation ratios up to which its NUMA cells may be over-committed."""
+        """The CPU and RAM allocation ratios up to which the host's NUMA cells may be overcommitted."""
         return Limits(self.row.cpu_allocation_ratio, self.row.ram_allocation_ratio)
 
     @property
@@ -83,7 +84,7 @@ class HostState(msgspec.Struct, frozen=True, gc=False):
         return {row.metadata[key] for row in self.aggregates if key in row.metadata}
 
     def merged_metadata(self, key: str) -> set[str]:
-        """Return the same, with each value split on commas and trimmed."""
+        """Return the values of an aggregate metadata key for this host, each split on commas and stripped."""
         return {part.strip() for value in self.metadata(key) for part in value.split(",")}
 
 
@@ -91,16 +92,16 @@ _NO_ROOM = Room()
 
 
 def read_room(topology: str | None, pools: str | None) -> Room:
-    """Return the free cells and devices from the columns `numa_topology` and `pci_stats` of a compute node."""
+    """Parse a compute node's `numa_topology` and `pci_stats` columns into its free NUMA cells and PCI devices."""
     if topology is None and pools is None:
         return _NO_ROOM
     return Room(None if topology is None else read_host(topology), () if pools is None else read_pools(pools))
 
 
 class UnreportedClaims(msgspec.Struct, frozen=True):
-    """Sums of the servers claimed on a host since its compute node row was last written. at: time of the last claim.
+    """The total resources claimed on a host since its compute node row was last written.
 
-    guests: NUMA topologies and PCI requests of those servers that have any.
+    at: time of the last claim. guests: NUMA topologies and PCI requests of the claimed servers that have any.
     """
 
     at: datetime
@@ -111,7 +112,7 @@ class UnreportedClaims(msgspec.Struct, frozen=True):
     guests: tuple[HardwareRequest, ...] = ()
 
     def plus(self, flavor: FlavorSpec, at: datetime, guest: HardwareRequest = NO_HARDWARE) -> UnreportedClaims:
-        """Return the sums with one more server of this flavor."""
+        """Return the totals with one more server of this flavor added."""
         return UnreportedClaims(
             at,
             self.servers + 1,
@@ -123,10 +124,10 @@ class UnreportedClaims(msgspec.Struct, frozen=True):
 
 
 class HostActivity(msgspec.Struct, frozen=True):
-    """Recent facts about hosts that the snapshot's rows do not have.
+    """Host data that is newer than the snapshot: unreported claims and the service liveness check.
 
-    unreported: claims that are not in the compute node's row yet, by provider. is_fresh: whether a service with this
-    last heartbeat counts as up.
+    unreported: claims that are not in the compute node's row yet, by provider. is_fresh: returns whether a service with
+    the given last heartbeat counts as up.
     """
 
     unreported: Mapping[str, UnreportedClaims]
@@ -134,8 +135,10 @@ class HostActivity(msgspec.Struct, frozen=True):
 
 
 class Aggregates:
-    """All aggregates, oldest first. by_host: the aggregates of each host; hosts in the same ones share one tuple, which
-    filters use as a cache key. keys: every metadata key in use.
+    """All host aggregates, oldest first, indexed by host.
+
+    by_host: the aggregates of each host; hosts in the same aggregates share one tuple, which filters use as a cache
+    key. keys: every metadata key in use.
     """
 
     def __init__(self, rows: Iterable[AggregateRow] = ()) -> None:
@@ -146,8 +149,8 @@ class Aggregates:
                 indices.setdefault(host, []).append(index)
         shared: dict[tuple[int, ...], tuple[AggregateRow, ...]] = {}
         self.by_host: Mapping[str, tuple[AggregateRow, ...]] = {
-            host: shared.setdefault(tuple(found), tuple([self.rows[index] for index in found]))
-            for host, found in indices.items()
+            host: shared.setdefault(tuple(host_indices), tuple([self.rows[index] for index in host_indices]))
+            for host, host_indices in indices.items()
         }
         self.keys = frozenset(key for row in self.rows for key in row.metadata)
 
@@ -165,39 +168,39 @@ class Snapshot:
 
     @cached_property
     def _by_name(self) -> dict[str, list[HostRow]]:
-        found: dict[str, list[HostRow]] = {}
+        by_name: dict[str, list[HostRow]] = {}
         for row in self.hosts.values():
-            found.setdefault(row.host.lower(), []).append(row)
-        return found
+            by_name.setdefault(row.host.lower(), []).append(row)
+        return by_name
 
     @cached_property
     def _by_node(self) -> dict[str, list[HostRow]]:
-        found: dict[str, list[HostRow]] = {}
+        by_node: dict[str, list[HostRow]] = {}
         for row in self.hosts.values():
-            found.setdefault(row.node, []).append(row)
-        return found
+            by_node.setdefault(row.node, []).append(row)
+        return by_node
 
     def heard_from(self, row: HostRow) -> datetime | None:
         """Return the time of the last heartbeat of a host's compute service, or of the agent that serves the host."""
         return self.seen.get(row.agent, row.last_seen_up) if row.agent is not None else row.last_seen_up
 
     def nodes(self, host: str | None, node: str | None, cell: str | None = None) -> list[HostRow]:
-        """Return the hypervisors with this host name (in any case), node name and cell, as far as they are given."""
+        """Return the compute nodes that match the given host name (case-insensitive), node name and cell."""
         if host:
-            found = [row for row in self._by_name.get(host.lower(), ()) if not node or row.node == node]
+            matches = [row for row in self._by_name.get(host.lower(), ()) if not node or row.node == node]
         else:
-            found = list(self._by_node.get(node or "", ()))
-        return [row for row in found if not cell or row.cell_uuid == cell]
+            matches = list(self._by_node.get(node or "", ()))
+        return [row for row in matches if not cell or row.cell_uuid == cell]
 
 
 def build_states(
     snapshot: Snapshot, usages: Mapping[str, Mapping[str, ProviderUsage]], activity: HostActivity
 ) -> list[HostState]:
-    """Host states for those providers in `usages` that are known compute nodes, in that order.
+    """Build a host state for each provider in `usages` that is a known compute node, in the same order.
 
     usages: by provider uuid and resource class.
     """
-    found = []
+    states = []
     rows, by_host, unreported = snapshot.hosts, snapshot.aggregates.by_host, activity.unreported
     is_alive = liveness(snapshot, activity)
     for uuid, usage in usages.items():
@@ -207,12 +210,12 @@ def build_states(
         state = _state(row, usage, by_host.get(row.host, ()), is_alive(row))
         if uuid in unreported:
             state = _subtract_claims(state, usage, unreported[uuid])
-        found.append(state)
-    return found
+        states.append(state)
+    return states
 
 
 def liveness(snapshot: Snapshot, activity: HostActivity) -> Callable[[HostRow], bool]:
-    """Return a function that says whether a host's compute service is up. It looks at each time of a heartbeat once."""
+    """Return a function that checks whether a host's compute service is up, cached per heartbeat time."""
     heard_from, is_fresh = snapshot.heard_from, activity.is_fresh
     fresh: dict[datetime | None, bool] = {}
 
@@ -229,7 +232,7 @@ def liveness(snapshot: Snapshot, activity: HostActivity) -> Callable[[HostRow], 
 def _state(
     row: HostRow, usage: Mapping[str, ProviderUsage], aggregates: tuple[AggregateRow, ...], alive: bool
 ) -> HostState:
-    """Return the state from the compute node's row and Placement's usage.
+    """Build a host state from the compute node's row and Placement's usage.
 
     Runs for thousands of hosts, so it avoids calls.
     """
@@ -280,26 +283,27 @@ def _count(stat: object, default: int) -> int:
 
 
 def _free(usage: ProviderUsage, ratio: float) -> int:
-    """Return the free amount of the physical capacity: without the allocation ratio, and less the usage."""
+    """Return the free physical capacity: the capacity without the allocation ratio, minus the usage."""
     if ratio == 1.0 or ratio <= 0:
         return usage.capacity - usage.used
     return int(usage.capacity / ratio) - usage.used
 
 
 def consume(state: HostState, flavor: FlavorSpec, guest: HardwareRequest = NO_HARDWARE) -> HostState:
-    """The state after one server of this flavor was placed on the host. guest: its NUMA topology and PCI requests.
+    """Return the host state after one server of this flavor is placed on the host.
 
-    The flavor's root disk is subtracted even when the server boots from a volume.
+    guest: the server's NUMA topology and PCI requests. The flavor's root disk is subtracted even when the server boots
+    from a volume.
     """
     return add_servers(_subtract_hardware(state, guest), flavor, 1)
 
 
 def _subtract_hardware(state: HostState, guest: HardwareRequest) -> HostState:
-    """The state without the NUMA cells and PCI devices that the guest gets; unchanged when the guest does not fit."""
+    """Return the state minus the NUMA cells and PCI devices that the guest takes; unchanged if it does not fit."""
     if not guest:
         return state
-    found, _ = fit_guest(state, guest)
-    return replace(state, left=found.left) if isinstance(found, Fitted) else state
+    result, _ = fit_guest(state, guest)
+    return replace(state, left=result.left) if isinstance(result, Fitted) else state
 
 
 def fit_guest(
@@ -315,10 +319,10 @@ def fit_guest(
         return fit(room, guest, state.limits, pack=pack), 0
     for number, offer in enumerate(state.offers):
         addresses = addresses_of(state.uuid, offer, room.pools)
-        found = fit(room, guest, state.limits, providers=addresses, pack=pack)
-        if isinstance(found, Fitted):
-            return found, number
-    return found, 0
+        result = fit(room, guest, state.limits, providers=addresses, pack=pack)
+        if isinstance(result, Fitted):
+            return result, number
+    return result, 0
 
 
 def add_servers(state: HostState, flavor: FlavorSpec, servers: int) -> HostState:
@@ -334,7 +338,7 @@ def add_servers(state: HostState, flavor: FlavorSpec, servers: int) -> HostState
 
 
 def host_names(states: Iterable[HostState], limit: int = 20) -> str:
-    """`(host, node), …` for a log line, cut after `limit`."""
+    """Format hosts as `[(host, node), …]` for a log line, truncated after `limit` hosts."""
     listed = list(states)
     shown = ", ".join(f"({state.host}, {state.node})" for state in listed[:limit])
     return f"[{shown}{f', … {len(listed) - limit} more' if len(listed) > limit else ''}]"

@@ -1,8 +1,8 @@
-"""Hosts that running decisions of this process have chosen, before Placement's answers show the allocations.
+"""Shares the host choices of concurrent scheduling decisions in one process before Placement reflects them.
 
-Decisions that run at the same time get the same free amounts from Placement, and would all choose the same best host.
-So each decision adds its choice here before it claims. The others subtract it from their host states, and add it again
-if the claim fails.
+Concurrent decisions get the same free amounts from Placement, and would all choose the same best host. So each decision
+publishes its choice here before it claims. The other decisions subtract the choice from their host states, and add it
+back if the claim fails.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ Change = tuple[str, FlavorSpec, int]
 
 
 class InFlightClaims:
-    """The claims of all running decisions. Safe from any thread."""
+    """The claims of all scheduling decisions that are running in this process. Thread-safe."""
 
     def __init__(self) -> None:
         self.lock = threading.Lock()
@@ -26,7 +26,10 @@ class InFlightClaims:
 
     @contextmanager
     def decision(self) -> Iterator[DecisionClaims]:
-        """The claims of one decision; enter before asking Placement. An exception withdraws all of them."""
+        """Register a decision for the duration of the block, and yield its claims.
+
+        Enter the block before querying Placement. An exception withdraws all claims of the decision.
+        """
         claims = DecisionClaims(self)
         with self.lock:
             for other in self.running:
@@ -43,9 +46,10 @@ class InFlightClaims:
 
 
 class DecisionClaims:
-    """The claims of one decision. Others get them as changes.
+    """The in-flight claims of one scheduling decision, which are published to concurrent decisions.
 
-    changes: by other decisions, not yet applied by this one. pending: added here and not yet claimed in Placement.
+    changes: claims and withdrawals by other decisions that this decision has not applied yet. pending: claims added
+    here that are not in Placement yet.
     """
 
     def __init__(self, in_flight: InFlightClaims) -> None:
@@ -56,18 +60,18 @@ class DecisionClaims:
 
     @contextmanager
     def exclusive(self) -> Iterator[list[Change]]:
-        """Lock out the other decisions for the block; yields their changes since the last time."""
+        """Lock out the other decisions for the block, and yield the changes they made since the previous call."""
         with self._in_flight.lock:
             changes, self.changes = self.changes, []
             yield changes
 
     def add(self, provider: str, flavor: FlavorSpec) -> None:
-        """Add a claim that is about to be made. Only within `exclusive`."""
+        """Publish a claim that is about to be sent to Placement. Call only inside `exclusive`."""
         self.pending.append((provider, flavor))
         self._publish([(provider, flavor, 1)])
 
     def confirm(self) -> None:
-        """The pending claims are in Placement now, whose answers show them to decisions that begin later."""
+        """Mark the pending claims as stored in Placement, where later decisions will see them."""
         with self._in_flight.lock:
             self._confirmed += self.pending
             self.pending = []

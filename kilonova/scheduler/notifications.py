@@ -29,13 +29,13 @@ _IMAGE_FIELDS: Final = (
 
 @dataclass(frozen=True, slots=True)
 class DecisionNotifications:
-    """Sends the notifications of the scheduler on `host`."""
+    """The sender of `scheduler.select_destinations` notifications for the scheduler on `host`."""
 
     notifications: Notifications
     host: str
 
     def send(self, phase: Literal["start", "end"], ctx: Context, message: SelectDestinations) -> None:
-        """Queue the notification, in both formats. Does not block or raise."""
+        """Queue the notification in the versioned and the unversioned format. Does not block or raise."""
         spec, server, event = message.spec, message.servers[0], f"{_EVENT}.{phase}"
         send = self.notifications.send
         send(event, lambda: unversioned_payload(spec, server), f"scheduler.{self.host}", versioned=False, ctx=ctx)
@@ -127,7 +127,7 @@ def unversioned_payload(spec: RequestSpec, server: str) -> dict[str, Any]:
 
 
 def _image(image: ImageSpec) -> dict[str, Any]:
-    """Return the image's fields. Those that request specs do not keep are empty."""
+    """Return the image's payload fields. Fields that a request spec does not store are empty."""
     return {name: getattr(image, name) for name in _IMAGE_FIELDS} | dict.fromkeys(_EMPTY_IMAGE_FIELDS) | {"tags": []}
 
 
@@ -160,9 +160,9 @@ def _destination(destination: Destination | None) -> Mapping[str, Any] | None:
 
 
 def _topology(spec: RequestSpec) -> GuestTopology | None:
-    """Return the guest's NUMA topology.
+    """Return the guest's NUMA topology; None if it has none or its extra specs are invalid.
 
-    None also for invalid extra specs: the decision itself fails because of them.
+    Invalid extra specs make the scheduling decision itself fail.
     """
     try:
         return requested_hardware(spec).topology

@@ -44,8 +44,8 @@ def compile_requirement(requirement: str) -> Test:
     operator = words[0] if words else ""
     operands = words[1:]
     if operator == "<or>":
-        wanted = frozenset(operands[0::2])
-        return lambda value: value in wanted
+        choices = frozenset(operands[0::2])
+        return lambda value: value in choices
     if operator == "<all-in>":
         return lambda value: bool(operands) and all(word in value for word in operands)
     compare = _COMPARE.get(operator)

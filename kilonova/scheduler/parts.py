@@ -1,4 +1,4 @@
-"""The parts that all scheduling decisions share: the enabled plug-ins, the Placement client and the host cache."""
+"""The components that all scheduling decisions share: enabled plug-ins, Placement client and host cache."""
 
 from __future__ import annotations
 
@@ -16,16 +16,17 @@ TakeGroupHosts = Callable[[str, Mapping[str, str]], None]
 
 
 def ignore_group_hosts(_group: str, _hosts: Mapping[str, str]) -> None:
-    """A `take_group_hosts` that records nothing, for simulated decisions."""
+    """Do nothing; replaces `Pipeline.take_group_hosts` in dry runs."""
 
 
 @dataclass(frozen=True, slots=True)
 class Pipeline:
-    """See the module's docstring.
+    """The enabled plug-ins, Placement client and callbacks with which scheduling decisions run.
 
-    find_hosts: reads hosts again when Placement names providers that the snapshot does not have; returns the new
-    snapshot. take_group_hosts: records the hosts of a server group's members (server to host); raises HostRefused when
-    the group's policy forbids one. lists: shared by equal requests; None if each decision looks at all hosts itself.
+    find_hosts: reloads hosts when Placement names providers that the snapshot lacks; returns the new snapshot.
+    take_group_hosts: records the hosts of a server group's members (server to host); raises HostRefused if the group's
+    policy forbids a host. lists: the cache of host lists for identical requests; None if each decision evaluates all
+    hosts.
     """
 
     request_filters: tuple[RequestFilter, ...]

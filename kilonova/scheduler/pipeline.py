@@ -3,7 +3,7 @@
     request filters → candidates → host states → filters → weighers → claim → alternates
 
 The service passes in a snapshot of the hosts, the settings and a Placement client, and gets selections or an error; the
-trace is filled in either case. The pipeline must not know databases, the bus or the configuration file.
+trace is filled in either case. The pipeline must not access databases, the bus or the configuration.
 """
 
 from __future__ import annotations
@@ -44,27 +44,29 @@ def select_destinations(
 ) -> Selections:
     """Choose and claim a host for every server. Each selection is the host, followed by its alternates.
 
-    in_flight: exchanges claims with decisions that run at the same time; None when there are none. moving: the servers
-    keep their present allocations beside the new ones. renew: look at all hosts again, even if there is a list of them.
+    in_flight: shares claims with concurrent decisions; None if there are none. moving: the servers keep their current
+    allocations in addition to the new ones. renew: evaluate all hosts even if a cached host list exists.
 
-    Raises NoValidHost when a server finds no host, HostRefused when other members of the group got hosts meanwhile, and
-    the errors of the claim. All claims are undone then.
+    Raises NoValidHost if a server finds no host, HostRefused if other members of the group were placed concurrently,
+    and any error of the claim. All claims are then rolled back.
     """
     trace.all_hosts = len(request.snapshot.hosts)
-    start: HostList | None = None
+    cached_hosts: HostList | None = None
     if pipeline.lists is not None and not moving and has_list(request):
         first = request.placing(servers[0])
-        request, start = listed_hosts(pipeline, pipeline.lists, first, activity, trace, renew=renew)
-        candidates, states = start.candidates, list(start.states)
+        request, cached_hosts = listed_hosts(pipeline, pipeline.lists, first, activity, trace, renew=renew)
+        candidates, states = cached_hosts.candidates, list(cached_hosts.states)
     else:
         request, candidates, states = candidate_hosts(pipeline, request, activity, trace)
     claims = Claims(pipeline.client, request.spec, moving=moving)
     in_flight = in_flight or DecisionClaims(InFlightClaims())
-    placing = Placing(pipeline.filters, pipeline.weighers, claims, in_flight, request, states, candidates, trace, start)
+    selector = Placing(
+        pipeline.filters, pipeline.weighers, claims, in_flight, request, states, candidates, trace, cached_hosts
+    )
     try:
-        _place(placing, servers, trace, together=not moving)
+        _place(selector, servers, trace, together=not moving)
         with trace.timed("alternates"):
-            selections = placing.selections(servers, alternates=alternates)
+            selections = selector.selections(servers, alternates=alternates)
         if request.group is not None:
             with trace.timed("claim"):
                 pipeline.take_group_hosts(request.group.uuid, trace.winners)
@@ -77,9 +79,9 @@ def select_destinations(
 def check_rebuild(
     pipeline: Pipeline, request: Request, server: str, activity: HostActivity, trace: Trace
 ) -> Selections:
-    """Return the server's present host, if the filters with `on_rebuild` accept it for the new image; else NoValidHost.
+    """Return the server's current host if the `on_rebuild` filters accept it for the new image.
 
-    Placement is not queried and nothing is claimed.
+    Raises NoValidHost otherwise. Placement is not queried and nothing is claimed.
     """
     nodes = target_nodes(request.spec, request.snapshot)
     with trace.timed("host states"):
@@ -89,21 +91,21 @@ def check_rebuild(
     trace.candidates = len(states)
     filters = [row for row in pipeline.filters if row.on_rebuild]
     with trace.timed("filters"):
-        alive = run_filters(filters, request.placing(server), states, list(range(len(states))), trace)
-    if not alive:
+        passing = run_filters(filters, request.placing(server), states, list(range(len(states))), trace)
+    if not passing:
         raise no_valid_host(trace, 1, 0)
-    state = states[alive[0]]
+    state = states[passing[0]]
     trace.winners[server] = state.host
     return ((Selection(state.host, state.node, state.uuid, state.cell_uuid, allocation_request=""),),)
 
 
-def _place(placing: Placing, servers: Sequence[str], trace: Trace, *, together: bool) -> None:
-    """Claim a host for each server, in batches if possible. NoValidHost when one of them finds none."""
+def _place(selector: Placing, servers: Sequence[str], trace: Trace, *, together: bool) -> None:
+    """Claim a host for each server, in batches if possible. Raises NoValidHost if a server finds no host."""
     for start in range(0, len(servers), CLAIM_BATCH):
         batch = servers[start : start + CLAIM_BATCH]
-        if together and len(batch) > 1 and placing.place_together(batch):
+        if together and len(batch) > 1 and selector.place_together(batch):
             continue
-        for got, server in enumerate(batch, start):
-            if not placing.place(server):
-                LOG.debug("There are %d hosts available but %d requested", got, len(servers))
-                raise no_valid_host(trace, len(servers), got)
+        for placed, server in enumerate(batch, start):
+            if not selector.place(server):
+                LOG.debug("There are %d hosts available but %d requested", placed, len(servers))
+                raise no_valid_host(trace, len(servers), placed)

@@ -1,4 +1,4 @@
-"""Places the servers of one request one after the other: filter, weigh and claim, on what the servers before left."""
+"""Selects hosts for the servers of one request in turn: filter, weigh, claim, and update the host states."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ Selections = tuple[tuple[Selection, ...], ...]
 
 
 class Placing:
-    """The working state of one request. Hosts are identified by their index in `states`."""
+    """The host selection state of one request. Hosts are identified by their index in `states`."""
 
     def __init__(
         self,
@@ -41,7 +41,11 @@ class Placing:
         trace: Trace,
         start: HostList | None = None,
     ) -> None:
-        """start: the list that `states` and `candidates` are from, whose hosts are filtered and weighed already."""
+        """Set up host selection for a request.
+
+        start: the cached host list that `states` and `candidates` come from, whose hosts are already filtered and
+        weighed.
+        """
         self._filters = filters
         self._weighers = weighers
         self._claims = claims
@@ -59,7 +63,7 @@ class Placing:
         self._order: list[int] = list(range(len(states)))  # hosts that passed the filters, best first
         self._ranked_for = ""  # the server for which `_order` was made
         self._applied: list[Change] = []  # changes by other decisions that `_states` include
-        self._free_amounts: FreeAmounts | None = FreeAmounts(candidates.usage)  # None after `place_together` failed
+        self._free_amounts: FreeAmounts | None = FreeAmounts(candidates.usage)  # None after `place_batch` failed
         self._hardware = requested_hardware(request.spec)
         self._allocation_requests: dict[str, str] = {}  # server to the JSON that is claimed for it
 
@@ -70,15 +74,15 @@ class Placing:
         with trace.timed("filters"):
             with self._in_flight.exclusive() as changes:
                 self._apply_changes(changes)
-            alive = self._filter(request)
-        index = self._claim_best(server, request, alive)
+            passing = self._filter(request)
+        index = self._claim_best(server, request, passing)
         if index is None:
             LOG.debug("Unable to successfully claim against any host for server %s", server)
             return False
         self._consume(server, index)
         return True
 
-    def _claim_best(self, server: str, request: Request, alive: list[int]) -> int | None:
+    def _claim_best(self, server: str, request: Request, passing: list[int]) -> int | None:
         """Claim the best host for which Placement accepts the claim; None when it refuses all of them.
 
         After a refusal the other hosts are ranked again only if other decisions changed host states in the meantime.
@@ -86,7 +90,7 @@ class Placing:
         trace, tried = self._trace, set[int]()
         while True:
             with trace.timed("weighers"):
-                index = self._choose_host(request, alive, tried)
+                index = self._choose_host(request, passing, tried)
             if index is None:
                 return None
             state = self._states[index]
@@ -102,18 +106,18 @@ class Placing:
             tried.add(index)
 
     def _choose_host(
-        self, request: Request, alive: list[int], tried: Container[int], free_amounts: FreeAmounts | None = None
+        self, request: Request, passing: list[int], tried: Container[int], free_amounts: FreeAmounts | None = None
     ) -> int | None:
         """Rank the hosts, and add the best one that has an allocation candidate to the in-flight claims.
 
-        Other decisions are locked out meanwhile. tried: hosts to pass over. free_amounts: from which the candidate's
-        amounts are reserved; a host without enough is passed over.
+        Other decisions are locked out meanwhile. tried: hosts to skip. free_amounts: the capacity from which the
+        candidate's amounts are reserved; a host without enough is skipped.
         """
-        if not alive:
+        if not passing:
             return None
         with self._in_flight.exclusive() as changes:
             if self._apply_changes(changes) or self._ranked_for != request.server:
-                self._order, self._ranked_for = self._rank(request, alive), request.server
+                self._order, self._ranked_for = self._rank(request, passing), request.server
             for index in self._refused_last(self._order):
                 state = self._states[index]
                 if index in tried:
@@ -132,11 +136,11 @@ class Placing:
         return None
 
     def _refused_last(self, order: list[int]) -> list[int]:
-        """Return the hosts with those last on which a claim for an equal server was refused before."""
+        """Move the hosts on which Placement has already rejected a claim of this request to the end of the order."""
         return sorted(order, key=self._refused.__contains__) if self._refused else order
 
     def _apply_changes(self, changes: Sequence[Change]) -> bool:
-        """Apply the claims of other decisions to the host states and the ranking; True when a host changed."""
+        """Apply the claims of other decisions to the host states and ranking; return whether a host changed."""
         if not changes:
             return False
         self._applied += changes
@@ -153,8 +157,9 @@ class Placing:
     def place_together(self, servers: Sequence[str]) -> bool:
         """Choose hosts for several new servers and claim them all in one call.
 
-        False when a server finds no host or Placement refuses. Then this object is as before, except that every later
-        call returns False at once: Placement's usages are out of date, so the servers have to be placed singly.
+        Returns False if a server finds no host or Placement rejects the claim. The selection state is then restored,
+        and every later call returns False at once: Placement's usages are stale, so the servers must be placed one at a
+        time.
         """
         if self._free_amounts is None:
             return False
@@ -165,9 +170,9 @@ class Placing:
             request = self._request.placing(server)
             self._trace.next_round(server)
             with self._trace.timed("filters"):
-                alive = self._filter(request)
+                passing = self._filter(request)
             with self._trace.timed("weighers"):
-                index = self._choose_host(request, alive, (), self._free_amounts)
+                index = self._choose_host(request, passing, (), self._free_amounts)
             if index is None:
                 break
             self._consume(server, index)
@@ -181,10 +186,10 @@ class Placing:
         return False
 
     def _claim_together(self, chosen: Mapping[str, int]) -> bool:
-        wanted = {server: self._allocation_requests[server] for server in chosen}
-        LOG.debug("Attempting to claim resources for %d servers at once", len(wanted))
+        requests = {server: self._allocation_requests[server] for server in chosen}
+        LOG.debug("Attempting to claim resources for %d servers at once", len(requests))
         with self._trace.timed("claim"):
-            if not self._claims.claim_servers(wanted):
+            if not self._claims.claim_servers(requests):
                 return False
         self._in_flight.confirm()
         self._trace.attempts += [
@@ -196,45 +201,45 @@ class Placing:
         """Return the hosts that pass the filters. After the first server, only filters with `once=False` run again."""
         if self._start is not None and not self._winners:
             self._start.note(self._trace)
-            alive = self._start.filtered.passing
+            passing = self._start.filtered.passing
         else:
-            alive = self._run_filters(request)
+            passing = self._run_filters(request)
         if LOG.isEnabledFor(logging.DEBUG):
-            LOG.debug("Filtered %s", host_names(self._states[index] for index in alive))
-        return alive
+            LOG.debug("Filtered %s", host_names(self._states[index] for index in passing))
+        return passing
 
     def _run_filters(self, request: Request) -> list[int]:
-        alive = self._order
+        passing = self._order
         if not self._winners:
-            alive, self._skip_filters = restrict_to_named_hosts(request, self._states, alive, self._trace)
+            passing, self._skip_filters = restrict_to_named_hosts(request, self._states, passing, self._trace)
         filters = self._filters
         if self._skip_filters and not (filters := group_policies.enforcing_filters(request.group, filters)):
-            return alive
+            return passing
         if self._winners:
             filters = [row for row in filters if not row.once]
-        return run_filters(filters, request, self._states, alive, self._trace)
+        return run_filters(filters, request, self._states, passing, self._trace)
 
-    def _rank(self, request: Request, alive: list[int]) -> list[int]:
+    def _rank(self, request: Request, passing: list[int]) -> list[int]:
         if self._ranking is None:
             self._ranking = Ranking(self._weighers, request, self._states)
-        scores, parts = self._ranking.scores(alive)
-        order = pick_order(alive, scores, request.settings)
+        scores, parts = self._ranking.scores(passing)
+        order = pick_order(passing, scores, request.settings)
         if not self._winners:
-            self._note_scores(alive, scores, parts)
+            self._note_scores(passing, scores, parts)
         return order
 
-    def _note_scores(self, alive: list[int], scores: Floats, parts: Floats) -> None:
+    def _note_scores(self, passing: list[int], scores: Floats, parts: Floats) -> None:
         ranking = self._ranking
         if ranking is None:
             return
         self._trace.weighers = tuple(row.name for row in ranking.weighers)
         best = (-scores).argsort(kind="stable")[:SCORES].tolist()
         self._trace.scores = [
-            (self._states[alive[place]].host, float(scores[place]), tuple(parts[:, place].tolist())) for place in best
+            (self._states[passing[place]].host, float(scores[place]), tuple(parts[:, place].tolist())) for place in best
         ]
         if LOG.isEnabledFor(logging.DEBUG):
             for number, row in enumerate(ranking.weighers):
-                raw = ranking.raw[number, alive[:SCORES]].tolist()
+                raw = ranking.raw[number, passing[:SCORES]].tolist()
                 LOG.debug("%s: raw %s, normalised and multiplied %s", row.name, raw, parts[number, :SCORES].tolist())
             weighed = (f"WeighedHost [host: {host}, weight: {total}]" for host, total, _ in self._trace.scores)
             LOG.debug("Weighed [%s]", ", ".join(weighed))
@@ -258,20 +263,20 @@ class Placing:
             self._ranking.update(self._request, index, self._states[index])
 
     def selections(self, servers: Sequence[str], *, alternates: bool) -> Selections:
-        """Per server its host, then its alternates: up to `max_attempts` - 1 unused hosts of the same cell."""
-        wanted = self._request.settings.max_attempts - 1 if alternates else 0
-        order = self._order_for_alternates(servers[-1]) if wanted > 0 else []
+        """Return each server's host followed by its alternates: up to `max_attempts` - 1 unused hosts of its cell."""
+        max_alternates = self._request.settings.max_attempts - 1 if alternates else 0
+        order = self._order_for_alternates(servers[-1]) if max_alternates > 0 else []
         by_cell: dict[str, tuple[Selection, ...]] = {}
-        found = []
+        selections = []
         for server in servers:
             winner = self._selection(self._winners[server], self._allocation_requests[server])
             cell = winner.cell_uuid
             if cell not in by_cell:
-                spare = islice(self._spare_hosts(order, cell), wanted)
+                spare = islice(self._spare_hosts(order, cell), max_alternates)
                 by_cell[cell] = tuple(self._selection(index) for index in spare)
-            found.append((winner, *by_cell[cell]))
-        self._trace.alternates = tuple(dict.fromkeys(row.host for rows in found for row in rows[1:]))
-        return tuple(found)
+            selections.append((winner, *by_cell[cell]))
+        self._trace.alternates = tuple(dict.fromkeys(row.host for rows in selections for row in rows[1:]))
+        return tuple(selections)
 
     def _order_for_alternates(self, last: str) -> list[int]:
         """Return the hosts, best first; after several servers they are filtered and weighed once more."""
@@ -281,7 +286,7 @@ class Placing:
         return self._rank(self._request, self._filter(self._request.placing(last)))
 
     def _spare_hosts(self, order: Sequence[int], cell: str) -> Iterator[int]:
-        """Hosts of the cell that no server of the request uses and that have an allocation candidate, in this order."""
+        """Yield, in the given order, the cell's hosts that have an allocation candidate and were not selected."""
         winners = frozenset(self._winners.values())
         for index in order:
             row = self._states[index].row
@@ -291,9 +296,9 @@ class Placing:
                 yield index
 
     def _selection(self, index: int, claimed: str = "") -> Selection:
-        """Return the host as returned to the caller.
+        """Build the `Selection` for a host.
 
-        claimed: its allocation request; for an alternate it is looked up.
+        claimed: the allocation request that was claimed; for an alternate it is looked up.
         """
         state = self._states[index]
         zones = state.metadata("availability_zone")

@@ -1,4 +1,4 @@
-"""Turns an unexpected exception of a plug-in into a failure of its request that names the plug-in."""
+"""Converts an unexpected exception in a plug-in into a NoValidHost error that names the plug-in."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ LOG = logging.getLogger(__name__)
 
 @contextmanager
 def as_no_valid_host(kind: str, name: str) -> Iterator[None]:
-    """Log an unexpected exception of the block and raise NoValidHost, with the plug-in's kind and name, in its place.
+    """Log an unexpected exception in the block, and raise NoValidHost with the plug-in's kind and name instead.
 
-    A KilonovaError is raised as it is.
+    A KilonovaError is re-raised unchanged.
     """
     try:
         yield

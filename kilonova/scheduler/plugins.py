@@ -1,4 +1,4 @@
-"""The three kinds of scheduler plug-in: filters, weighers and request filters. Each is a row with name and function.
+"""The three types of scheduler plug-in: filters, weighers and request filters. Each has a name and a function.
 
 `registry` lists the built-in ones; other packages add theirs by entry points. A plug-in's function depends on its
 arguments alone: it uses no database, clock or service.
@@ -47,16 +47,19 @@ class Apply(Protocol):
     """A request filter's function. It runs once per request, before the allocation candidates query."""
 
     def __call__(self, request: Request, /) -> Additions | None:
-        """Traits and aggregates to add to the query, or None. Raises RequestFilterFailed when no host can match."""
+        """Return the traits and aggregates to add to the query, or None.
+
+        Raises RequestFilterFailed if no host can match.
+        """
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Filter:
-    """One filter.
+    """A host filter plug-in.
 
-    once: it runs only for the first server of a request, because placed servers do not change its result. on_rebuild:
-    it also runs when a server is rebuilt on its host.
+    once: the filter runs only for the first server of a request, because placed servers do not change its result.
+    on_rebuild: the filter also runs when a server is rebuilt on its host.
     """
 
     name: str
@@ -67,7 +70,7 @@ class Filter:
 
 @dataclass(frozen=True, slots=True)
 class Weigher:
-    """One weigher.
+    """A host weigher plug-in.
 
     multiplier: a number, or the name of the option that has it; it is multiplied by `sign`. key: aggregate metadata key
     that overrides the multiplier, by default the option's name. minimum, maximum: fixed ends of the scale; weights
@@ -90,7 +93,7 @@ class Weigher:
 
 @dataclass(frozen=True, slots=True)
 class Additions:
-    """Additions of a request filter to the allocation candidates query: traits of the root provider, and aggregates.
+    """The root provider traits and aggregates that a request filter adds to the allocation candidates query.
 
     aggregates: the host must be in at least one aggregate (uuid) of each inner tuple.
     """
@@ -117,7 +120,10 @@ class Additions:
 
 @dataclass(frozen=True, slots=True)
 class RequestFilter:
-    """One request filter. enabled: whether the settings enable it."""
+    """A request filter plug-in, which adds constraints to the allocation candidates query.
+
+    enabled: returns whether the settings enable the filter.
+    """
 
     name: str
     enabled: Callable[[SchedulerSettings], bool]

@@ -1,7 +1,7 @@
-"""The built-in filters, weighers and request filters under Nova's names, and the look-up of those that are enabled.
+"""The built-in filters, weighers and request filters under Nova's names, and the lookup of enabled plug-ins.
 
-Other packages add plug-ins by entry points of the groups in `core.public_api`. The entry point's name goes into the
-configuration; its object is a row of `plugins`.
+Other packages add plug-ins through entry points in the groups listed in `core.public_api`. The configuration uses the
+entry point's name; its object is a `Filter`, `Weigher` or `RequestFilter`.
 """
 
 from __future__ import annotations
@@ -135,9 +135,9 @@ Row = TypeVar("Row", Filter, Weigher, RequestFilter)
 
 
 def enabled_filters(settings: SchedulerSettings) -> tuple[Filter, ...]:
-    """Return the filters of the option `enabled_filters`, in that order.
+    """Return the filters named by the option `enabled_filters`, in that order.
 
-    UnknownPlugin for a name that does not exist or that `available_filters` does not include.
+    Raises UnknownPlugin for a name that does not exist or that `available_filters` does not include.
     """
     offered = {name.rpartition(".")[2] for name in settings.available_filters}
     if not _ALL_FILTERS & {*settings.available_filters}:
@@ -150,29 +150,35 @@ def enabled_filters(settings: SchedulerSettings) -> tuple[Filter, ...]:
 
 
 def enabled_request_filters(settings: SchedulerSettings) -> tuple[RequestFilter, ...]:
-    """Return the built-in request filters, then those of other packages that `request_filters` names. UnknownPlugin."""
+    """Return the built-in request filters, then the external ones named by the option `request_filters`.
+
+    Raises UnknownPlugin for a name that does not exist.
+    """
     group = public_api.REQUEST_FILTERS
     others = (_lookup(name, {}, group, "request_filters", RequestFilter) for name in settings.request_filters)
     return (*REQUEST_FILTERS, *others)
 
 
 def enabled_weighers(settings: SchedulerSettings) -> tuple[Weigher, ...]:
-    """Return the weighers of `weight_classes`, where `all_weighers` means all built-in ones. UnknownPlugin."""
-    found: dict[str, Weigher] = {}
+    """Return the weighers named by the option `weight_classes`, where `all_weighers` means all built-in ones.
+
+    Raises UnknownPlugin for a name that does not exist.
+    """
+    weighers: dict[str, Weigher] = {}
     for name in settings.weight_classes:
         rows = (
             WEIGHERS.values()
             if name in _ALL_WEIGHERS
             else (_lookup(name, WEIGHERS, public_api.WEIGHERS, "weight_classes", Weigher),)
         )
-        found.update({row.name: row for row in rows})
-    return tuple(found.values())
+        weighers.update({row.name: row for row in rows})
+    return tuple(weighers.values())
 
 
-def _lookup(name: str, ours: Mapping[str, Row], entry_group: str, option: str, kind: type[Row]) -> Row:
+def _lookup(name: str, built_in: Mapping[str, Row], entry_group: str, option: str, kind: type[Row]) -> Row:
     short = name.rpartition(".")[2]  # Nova's option also takes a dotted path to the class
-    if short in ours:
-        return ours[short]
+    if short in built_in:
+        return built_in[short]
     for entry in entry_points(group=entry_group, name=name):
         try:
             row = entry.load()
@@ -181,5 +187,5 @@ def _lookup(name: str, ours: Mapping[str, Row], entry_group: str, option: str, k
         if not isinstance(row, kind):
             raise PluginBroken(option=option, name=name, reason=f"it is a {type(row).__name__}, not a {kind.__name__}")
         return row
-    known = sorted({*ours, *entry_points(group=entry_group).names})
+    known = sorted({*built_in, *entry_points(group=entry_group).names})
     raise UnknownPlugin(option=option, name=name, known=", ".join(known) or "none installed")

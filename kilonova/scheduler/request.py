@@ -28,10 +28,10 @@ _OLD_NAMES = {
 
 @dataclass(frozen=True, slots=True)
 class GroupState:
-    """The server group of the request.
+    """The policy of the request's server group and the hosts of its members.
 
-    placed: pairs of member and host; a member that is moving has two hosts. `placed.get(member)` gives one of them.
-    count: number of members by host, without hosts that have none. hosts: those that have a member.
+    placed: (member, host) pairs; a member that is being moved has two hosts, and `placed.get(member)` returns one of
+    them. count: number of members by host, omitting hosts without members. hosts: the hosts that have a member.
     """
 
     uuid: str
@@ -56,12 +56,12 @@ class GroupState:
 
 @dataclass(frozen=True, slots=True)
 class SchedulingContext:
-    """Data from other services and tables that some plug-ins need. A field is empty when no enabled plug-in reads it.
+    """Data from other services and tables that some plug-ins need. A field is empty if no enabled plug-in reads it.
 
     project_tags: tags of the caller's project. compute_zones: availability zones to which that project is restricted;
-    empty for no restriction. interfaces: per requested network interface the aggregates whose hosts have its segment.
-    bad_segment: a network segment without an aggregate. lowest_compute: lowest version of all compute services.
-    alike: per host, image property (name, value) to the number of servers that have it.
+    empty for no restriction. interfaces: for each requested network interface, the aggregates whose hosts reach its
+    segment. bad_segment: a network segment without an aggregate. lowest_compute: lowest version of all compute
+    services. alike: for each host, the number of servers with each image property (name, value).
     """
 
     project_tags: frozenset[str] = frozenset()
@@ -74,10 +74,10 @@ class SchedulingContext:
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """A scheduling request.
+    """A scheduling request, as filters and weighers see it.
 
-    server: uuid of the server that is being placed, one of several equal ones. hosts_of: server
-    to host, for the servers that scheduler hints name. around: data from other services.
+    server: uuid of the server that is being placed; a request may have several identical servers. hosts_of: the host of
+    each server named in scheduler hints. around: data from other services.
     """
 
     spec: RequestSpec
@@ -97,18 +97,21 @@ class Request:
         return value
 
     def placing(self, server: str) -> Request:
-        """Return the same request for another one of its servers."""
+        """Return a copy of the request for placing the given server."""
         return replace(self, server=server)
 
     def placed(self, server: str, host: str) -> Request:
-        """Return the request after this server got a host: the server counts as a placed member of the group."""
+        """Return a copy of the request in which the server counts as a group member on the given host."""
         if self.group is None:
             return self
         return replace(self, group=group_of(self.spec, self.group.placed | {(server, host)}))
 
 
 def group_of(spec: RequestSpec, placed: Iterable[tuple[str, str]] | Mapping[str, str]) -> GroupState | None:
-    """Return the state of the spec's server group, None without one. placed: pairs of member and host, or a mapping."""
+    """Return the state of the spec's server group, or None if it has no group.
+
+    placed: (member, host) pairs, or a mapping from member to host.
+    """
     if spec.group is None:
         return None
     pairs = frozenset(placed.items() if isinstance(placed, Mapping) else placed)

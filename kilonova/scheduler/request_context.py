@@ -1,7 +1,7 @@
-"""Loads data from other services and tables that filters and weighers need, because these may not do it themselves.
+"""Loads the data from other services and tables that filters and weighers need, since plug-ins may not do I/O.
 
-Only data for enabled plug-ins is loaded. Counts of image properties are cached for `IMAGES_FOR` seconds; the lowest
-version of the compute services for `VERSIONS_FOR`, and for good once it is high enough.
+Only data for enabled plug-ins is loaded. Counts of image properties are cached for `IMAGE_CACHE_TTL` seconds. The
+lowest compute service version is cached for `VERSION_CACHE_TTL` seconds, and permanently once it is high enough.
 """
 
 from __future__ import annotations
@@ -33,13 +33,13 @@ Doc = dict[str, Any]
 
 
 class Identity(Protocol):
-    """The call to the identity service; None when there is no such project."""
+    """The Keystone call that the scheduler uses. `project` returns None if the project does not exist."""
 
     def project(self, project_id: str) -> Doc | None: ...
 
 
 class Network(Protocol):
-    """The calls to the network service."""
+    """The Neutron calls that the scheduler uses."""
 
     def show_port(self, port: str) -> Doc: ...
 
@@ -47,14 +47,14 @@ class Network(Protocol):
 
 
 class Aggregates(Protocol):
-    """The call to Placement: (aggregates, generation) of a resource provider. NotFound."""
+    """The Placement call that returns a provider's (aggregates, generation), or raises NotFound."""
 
     def aggregates(self, uuid: str) -> tuple[list[str], int]: ...
 
 
 @dataclass(frozen=True, slots=True)
 class ExternalServices:
-    """Clients of the services that are called; None for a service that the deployment does not have."""
+    """The clients for Keystone, Neutron and Placement; None for a service that the deployment does not have."""
 
     identity: Identity | None = None
     network: Network | None = None
@@ -62,7 +62,10 @@ class ExternalServices:
 
 
 class ContextLoader:
-    """Loads the context of requests. plugins: names of the enabled filters and weighers. Safe from any thread."""
+    """The loader of each request's `SchedulingContext`. Thread-safe.
+
+    plugins: names of the enabled filters and weighers.
+    """
 
     def __init__(
         self, databases: Databases, services: ExternalServices, settings: SchedulerSettings, plugins: Iterable[str]
@@ -77,10 +80,11 @@ class ContextLoader:
         self._lowest: tuple[float, int | None] = (float("-inf"), None)
 
     def load(self, ctx: Context, spec: RequestSpec) -> SchedulingContext:
-        """The context of a request. Its project is the caller's, even when an administrator moves another's server.
+        """Load the data that the enabled plug-ins need for a request.
 
-        NoValidHost when the project is needed, and it or the identity service does not exist. Errors of the services'
-        clients are passed on.
+        Project data is that of the caller's project, even when an administrator moves another project's server. Raises
+        NoValidHost if project data is needed and the project or the identity service does not exist. Errors of the
+        service clients propagate.
         """
         needs_project = self._needs_tags or self._needs_zones
         project = self._project(ctx.project_id or spec.project_id) if needs_project else {}
@@ -97,57 +101,60 @@ class ContextLoader:
     def _project(self, project_id: str) -> Doc:
         if self._services.identity is None:
             raise NoValidHost(reason="The scheduler knows no identity service, which its filters need.")
-        found = self._services.identity.project(project_id)
-        if found is None:
+        project = self._services.identity.project(project_id)
+        if project is None:
             raise NoValidHost(reason=f"The identity service has no project {project_id}.")
-        return found
+        return project
 
     def _interfaces(self, spec: RequestSpec) -> tuple[tuple[tuple[str, ...], ...], str]:
-        """(per interface the aggregates of its segments, "") or, if a segment has no aggregate, ((), that segment)."""
+        """Return the aggregates of each requested interface's network segments, and an empty string.
+
+        If a segment has no aggregate, returns an empty tuple and the id of that segment instead.
+        """
         network, placement = self._services.network, self._services.placement
         if network is None or placement is None:
             return (), ""
-        wanted: list[tuple[str, ...]] = []
+        per_interface: list[tuple[str, ...]] = []
         for entry in spec.requested_networks:
             aggregates: dict[str, None] = {}
             for segment in _segments(network, entry):
                 try:
-                    found = placement.aggregates(segment)[0]
+                    uuids = placement.aggregates(segment)[0]
                 except NotFound:
-                    found = []
-                if not found:
+                    uuids = []
+                if not uuids:
                     return (), segment
-                aggregates[found[0]] = None
-            wanted.append(tuple(aggregates))
-        return tuple(wanted), ""
+                aggregates[uuids[0]] = None
+            per_interface.append(tuple(aggregates))
+        return tuple(per_interface), ""
 
     def _lowest_compute(self) -> int | None:
         read_at, lowest = self._lowest
         now = clock.monotonic()
         if (lowest is not None and lowest >= NEEDED) or now - read_at < VERSIONS_FOR:
             return lowest
-        found = self._read_cells(request_context.lowest_compute_version)
-        lowest = min((version for version in found if version is not None), default=None)
+        versions = self._read_cells(request_context.lowest_compute_version)
+        lowest = min((version for version in versions if version is not None), default=None)
         self._lowest = (now, lowest)
         return lowest
 
     def _image_properties(self) -> Mapping[str, Counter[tuple[str, str]]]:
-        """Per host, image property (name, value) to the number of its servers that have it."""
+        """Return, for each host, the number of its servers with each image property (name, value)."""
         read_at, counts = self._images
         if clock.monotonic() - read_at < IMAGES_FOR:
             return counts
         merged: dict[str, Counter[tuple[str, str]]] = {}
-        for found in self._read_cells(request_context.image_properties):
-            merged.update(found)
+        for cell_counts in self._read_cells(request_context.image_properties):
+            merged.update(cell_counts)
         self._images = (clock.monotonic(), merged)
         return merged
 
     def _read_cells(self, read: Any) -> list[Any]:
-        answers = []
+        results = []
         for uuid in host_states.enabled_cells(self._databases.api):
             with skip_unreadable_cell(uuid):
-                answers.append(read(self._databases.database(uuid)))
-        return answers
+                results.append(read(self._databases.database(uuid)))
+        return results
 
 
 def _segments(network: Network, entry: Mapping[str, Any]) -> list[str]:

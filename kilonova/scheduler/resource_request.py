@@ -75,10 +75,10 @@ def to_query(
 
 def resource_amounts(spec: RequestSpec) -> dict[str, int]:
     """Return the amounts that a server needs, by resource class, over all request groups."""
-    found: Counter[str] = Counter()
+    totals: Counter[str] = Counter()
     for group in _groups(spec)[0].values():
-        found.update(group.resources)
-    return dict(found)
+        totals.update(group.resources)
+    return dict(totals)
 
 
 def requested_traits(spec: RequestSpec) -> set[str]:
@@ -109,15 +109,18 @@ def _groups(spec: RequestSpec, *, pinned: bool = True) -> tuple[dict[str, GroupD
         group.resources = {name: amount for name, amount in group.resources.items() if amount}
     named = [suffix for suffix, group in groups.items() if suffix and group]
     if len(named) > 1 and policy is None:
-        LOG.warning("%d groups of resources with names, and no group_policy in flavor %s", len(named), spec.flavor.name)
+        LOG.warning("There are %d named request groups, but no group_policy in flavor %s", len(named), spec.flavor.name)
         if named_by_flavor <= 1:  # the flavor's author cannot know of the groups that ports and devices add
-            LOG.info("group_policy is none for flavor %s, because it has not several groups itself", spec.flavor.name)
+            LOG.info("Using group_policy=none for flavor %s, which has at most one named group", spec.flavor.name)
             policy = "none"
     return groups, policy
 
 
 def _add_requested(groups: dict[str, GroupDraft], spec: RequestSpec) -> None:
-    """Add the groups of ports and devices. ValueError for a group that is empty, or whose name is missing or taken."""
+    """Add the request groups of ports and devices.
+
+    Raises ValueError if a group is empty or its name is missing or already used.
+    """
     rows = [group for entry in spec.requested_networks for group in groups_of(entry)]
     for row in (*rows, *spec.requested_resources):
         if not row.requester or not (row.resources or row.required or row.forbidden):
@@ -134,7 +137,7 @@ def _from_extra_specs(flavor: FlavorSpec) -> tuple[dict[str, GroupDraft], str | 
         if key == "group_policy":
             policy = value if value in _POLICIES else None
             if policy is None:
-                LOG.warning("Ignoring group_policy=%s of flavor %s: it is none or isolate", value, flavor.name)
+                LOG.warning("Ignoring group_policy=%s of flavor %s: it must be none or isolate", value, flavor.name)
             continue
         match = _KEY.match(key)
         if match is None:

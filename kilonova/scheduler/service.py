@@ -1,6 +1,6 @@
-"""The scheduler service: handlers of its RPC calls, which run the pipeline on the cached hosts.
+"""The scheduler service's RPC handlers, which run the pipeline on the cached hosts.
 
-It must not know its callers, nor how servers are built.
+This module must not depend on its callers, nor on how servers are built.
 """
 
 from __future__ import annotations
@@ -57,11 +57,11 @@ GROUP_ATTEMPTS = 100
 
 
 class Scheduler:
-    """Handlers of the calls with topic `scheduler` (`bus/calls.py`). Safe from any thread.
+    """The RPC handlers for the topic `scheduler` (see `bus/calls.py`). Thread-safe.
 
-    find_deleted: returns those of the given servers that are deleted or being deleted. That can happen during a
-    decision if this process is suspended and its caller asks another scheduler. The claims for such servers are
-    released. traces: gets the trace of every decision. services: their data is read for the filters that need it.
+    find_deleted: returns the given servers that are deleted or being deleted, whose claims are then released. A server
+    can be deleted during a decision if this process is suspended and its caller asks another scheduler. traces:
+    receives the trace of every decision. services: clients of the services whose data some filters need.
     """
 
     def __init__(
@@ -88,7 +88,10 @@ class Scheduler:
         self._notifications = notifications
 
     def select_destinations(self, ctx: Context, message: SelectDestinations) -> Destinations:
-        """Find and claim hosts for a number of equal servers, for all or none. NoValidHost, and errors of the claim."""
+        """Find and claim hosts for a number of identical servers, either for all of them or for none.
+
+        Raises NoValidHost if there are not enough hosts, and any error of the claim.
+        """
         if not message.servers:
             return Destinations(())
         LOG.debug("Starting to schedule for instances: %s", message.servers)
@@ -101,13 +104,13 @@ class Scheduler:
         return Destinations(selections)
 
     def _decide_for_group(self, ctx: Context, message: SelectDestinations, group: str) -> Selections:
-        """Decide for members of a server group; repeated when other members got hosts meanwhile."""
+        """Schedule members of a server group, retrying if other members were placed concurrently."""
         with self._group_locks.hold(group):
             for _ in range(GROUP_ATTEMPTS):
                 try:
                     return self._decide(ctx, message)
                 except HostRefused as refusal:
-                    LOG.info("Members of the group got hosts meanwhile, deciding again: %s", refusal)
+                    LOG.info("Other members of the group were placed concurrently; retrying: %s", refusal)
             return self._decide(ctx, message)
 
     def _decide(self, ctx: Context, message: SelectDestinations) -> Selections:
@@ -133,7 +136,7 @@ class Scheduler:
         except NoValidHost:
             if trace.listed_at is None:
                 raise
-        trace.restart()  # a list of earlier requests can lack a host: only a look at all hosts shows that there is none
+        trace.restart()  # a cached list can miss a host, so evaluate all hosts before giving up
         return self._select_once(ctx, message, trace, renew=True)
 
     def _select_once(
@@ -161,12 +164,12 @@ class Scheduler:
 
     def _release_deleted(self, message: SelectDestinations) -> None:
         """Release the claims for servers that were deleted during the decision."""
-        gone = list(self._find_deleted(message.servers))
-        if gone:
-            LOG.warning("Servers %s are gone while hosts were chosen for them", ", ".join(gone))
-            release(self._client, gone)
+        deleted = list(self._find_deleted(message.servers))
+        if deleted:
+            LOG.warning("Servers %s were deleted while they were being scheduled", ", ".join(deleted))
+            release(self._client, deleted)
             if message.spec.group is not None:
-                group_hosts.release(self._databases.api, gone)
+                group_hosts.release(self._databases.api, deleted)
 
     def _request(self, ctx: Context, spec: RequestSpec, loader: ContextLoader | None = None) -> Request:
         loader = loader or self._context
@@ -183,30 +186,33 @@ class Scheduler:
         return HostActivity(self._hosts.unreported(), partial(liveness.is_up, now=clock.utcnow(), down_time=self._down))
 
     def _switched(self, filters: Mapping[str, bool]) -> tuple[parts.Pipeline, ContextLoader]:
-        """Return the pipeline of a dry run with these filters on or off, and the loader of the data that it needs."""
+        """Return a dry-run pipeline with the given filters enabled or disabled, and a matching context loader."""
         if not filters:
             return self._pipeline, self._context
         changed, settings = filter_overrides.switched(self._pipeline, self._settings, filters)
         return changed, ContextLoader(self._databases, self._services, settings, parts.plugin_names(changed))
 
     def simulate(self, ctx: Context, message: Simulate) -> Simulated:
-        """Return a dry run: the decision that these servers would get now. Nothing is claimed or stored."""
+        """Return the decision that the scheduler would make for these servers now. Nothing is claimed or stored."""
         trace = Trace(ctx.request_id, tuple(f"server-{number + 1}" for number in range(message.count)), message.spec)
         dry, loader = self._switched(message.filters)
         simulation.simulate(dry, lambda: self._request(ctx, message.spec, loader), self._activity, trace)
         return Simulated(decision_of(trace, clock.utcnow()))
 
     def plan_moves(self, ctx: Context, message: PlanMoves) -> PlannedMoves:
-        """Return a dry run for servers that move one after the other."""
+        """Choose destination hosts for a series of server moves, without claiming them."""
         return move_plan.plan(self._pipeline, message.specs, partial(self._request, ctx), self._activity())
 
     def capacity(self, ctx: Context, message: MeasureCapacity) -> Capacity:
-        """How many more servers like these fit. Nothing is claimed."""
+        """Return how many more servers with this request spec fit. Nothing is claimed."""
         dry, loader = self._switched(message.filters)
         return capacity.measure(dry, self._request(ctx, message.spec, loader), self._activity())
 
     def compute_board(self, ctx: Context, message: ComputeBoard) -> Board:
-        """Which hosts of each aggregate accept each request. Raises BoardBusy, UnknownAggregate and UnknownPlugin."""
+        """Compute the eligibility matrix: which hosts of each aggregate accept each request.
+
+        Raises BoardBusy if another matrix is being computed, and UnknownAggregate or UnknownPlugin for an unknown name.
+        """
         dry, loader = self._switched(message.filters)
 
         def check(spec: RequestSpec) -> eligibility.Rejected:
@@ -221,7 +227,7 @@ class Scheduler:
         )
 
     def filters(self, _ctx: Context, _message: ListFilters) -> FilterList:
-        """Return the filters and request filters that a dry run can switch."""
+        """List the filters and request filters that a dry run can enable or disable."""
         return FilterList(filter_overrides.positions(self._pipeline, self._settings))
 
     def reload(self) -> None:
@@ -229,7 +235,7 @@ class Scheduler:
         self._hosts.invalidate(())
 
     def hosts_changed(self, _ctx: Context, changed: HostsChanged) -> None:
-        """Read these hosts again before the next decision; all hosts when none is named."""
+        """Mark the named hosts for reloading before the next decision; an empty list means all hosts."""
         self._hosts.invalidate(changed.hosts)
 
     def _group(self, spec: RequestSpec) -> GroupState | None:

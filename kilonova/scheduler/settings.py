@@ -91,12 +91,12 @@ def from_conf(conf: Any) -> SchedulerSettings:
 
 
 def ratios(option: str, parts: Sequence[str]) -> tuple[tuple[str, float], ...]:
-    """Parse a list of `name=number`. Invalid items are logged and left out."""
-    found: list[tuple[str, float]] = []
+    """Parse a list of `name=number` items. Invalid items are logged and skipped."""
+    pairs: list[tuple[str, float]] = []
     for part in parts:
         name, _, number = part.partition("=")
         try:
-            found.append((name.strip(), float(number)))
+            pairs.append((name.strip(), float(number)))
         except ValueError:
-            LOG.error("Ignoring %r in %s: it is to be name=number", part, option)
-    return tuple(found)
+            LOG.error("Ignoring %r in %s: expected name=number", part, option)
+    return tuple(pairs)

@@ -26,7 +26,7 @@ LOG = logging.getLogger(__name__)
 
 
 def requested_host(spec: RequestSpec) -> tuple[str | None, str | None, str | None]:
-    """(host, node, cell) from the requested destination or the forced hosts and nodes; None for what is not given."""
+    """Return the (host, node, cell) of the requested destination or forced host; None for each unset part."""
     destination = spec.requested_destination or Destination()
     host = destination.host or (spec.force_hosts[0] if spec.force_hosts else None)
     node = destination.node or (spec.force_nodes[0] if spec.force_nodes else None)
@@ -40,14 +40,17 @@ def destination_cell(spec: RequestSpec) -> str | None:
 
 
 def target_nodes(spec: RequestSpec, snapshot: Snapshot) -> list[HostRow]:
-    """Return the hypervisors that the request names; empty when it names none. NoValidHost when they do not exist."""
+    """Return the compute nodes that the request names as its destination; empty if it names none.
+
+    Raises NoValidHost if no such node exists.
+    """
     host, node, cell = requested_host(spec)
     if host is None and node is None:
         return []
-    found = snapshot.nodes(host, node, cell)
-    if not found:
+    nodes = snapshot.nodes(host, node, cell)
+    if not nodes:
         raise NoValidHost(reason=f"No such host - host: {host} node: {node}.")
-    return found
+    return nodes
 
 
 def pin_destination(spec: RequestSpec, node: HostRow) -> RequestSpec:
@@ -59,7 +62,7 @@ def pin_destination(spec: RequestSpec, node: HostRow) -> RequestSpec:
 
 
 def restrict_to_named_hosts(
-    request: Request, states: Sequence[HostState], alive: list[int], trace: Trace
+    request: Request, states: Sequence[HostState], passing: list[int], trace: Trace
 ) -> tuple[list[int], bool]:
     """Keep the hosts that the request allows by name, before any filter runs.
 
@@ -67,129 +70,129 @@ def restrict_to_named_hosts(
     requested destination, ignored hosts, forced hosts, forced nodes.
     """
     spec = request.spec
-    alive = _only_destination(spec, states, alive, trace)
-    if spec.ignore_hosts and alive:
+    passing = _only_destination(spec, states, passing, trace)
+    if spec.ignore_hosts and passing:
         ignored = {host.lower() for host in spec.ignore_hosts}
-        kept = [index for index in alive if states[index].host.lower() not in ignored]
+        remaining = [index for index in passing if states[index].host.lower() not in ignored]
         LOG.info("Host filter ignoring hosts: %s", ", ".join(spec.ignore_hosts))
-        alive = _record_restriction("ignore_hosts", "the request excludes it", states, alive, kept, trace)
-    if spec.force_hosts and alive:
+        passing = _record_restriction("ignore_hosts", "the request excludes it", states, passing, remaining, trace)
+    if spec.force_hosts and passing:
         forced = {host.lower() for host in spec.force_hosts}
-        kept = [index for index in alive if states[index].host.lower() in forced]
-        _log_forced("hosts", spec.force_hosts, states, kept)
-        alive = _record_restriction("force_hosts", "another host is forced", states, alive, kept, trace)
-    if spec.force_nodes and alive:
-        kept = [index for index in alive if states[index].node in spec.force_nodes]
-        _log_forced("nodes", spec.force_nodes, states, kept)
-        alive = _record_restriction("force_nodes", "another node is forced", states, alive, kept, trace)
-    return alive, bool(spec.force_hosts or spec.force_nodes)
+        remaining = [index for index in passing if states[index].host.lower() in forced]
+        _log_forced("hosts", spec.force_hosts, states, remaining)
+        passing = _record_restriction("force_hosts", "another host is forced", states, passing, remaining, trace)
+    if spec.force_nodes and passing:
+        remaining = [index for index in passing if states[index].node in spec.force_nodes]
+        _log_forced("nodes", spec.force_nodes, states, remaining)
+        passing = _record_restriction("force_nodes", "another node is forced", states, passing, remaining, trace)
+    return passing, bool(spec.force_hosts or spec.force_nodes)
 
 
-def _only_destination(spec: RequestSpec, states: Sequence[HostState], alive: list[int], trace: Trace) -> list[int]:
+def _only_destination(spec: RequestSpec, states: Sequence[HostState], passing: list[int], trace: Trace) -> list[int]:
     destination = spec.requested_destination
     if destination is None or not (destination.host or destination.node):
-        return alive
+        return passing
     host, node = (destination.host or "").lower(), destination.node
-    kept = [
+    remaining = [
         index
-        for index in alive
+        for index in passing
         if (not host or states[index].host.lower() == host) and (not node or states[index].node == node)
     ]
-    if kept:
+    if remaining:
         LOG.info("Host filter only checking host %s and node %s", destination.host, node)
     else:
         LOG.info("No hosts matched due to not matching requested destination (%s, %s)", destination.host, node)
-    return _record_restriction("requested_destination", "another host is asked for", states, alive, kept, trace)
+    return _record_restriction("requested_destination", "another host is asked for", states, passing, remaining, trace)
 
 
-def _log_forced(kind: str, wanted: Sequence[str], states: Sequence[HostState], kept: Sequence[int]) -> None:
-    if kept:
-        LOG.info("Host filter forcing available hosts to %s", host_names(states[index] for index in kept))
+def _log_forced(kind: str, names: Sequence[str], states: Sequence[HostState], remaining: Sequence[int]) -> None:
+    if remaining:
+        LOG.info("Host filter forcing available hosts to %s", host_names(states[index] for index in remaining))
     else:
-        LOG.info("No hosts matched due to not matching 'force_%s' value of '%s'", kind, ", ".join(wanted))
+        LOG.info("No hosts matched due to not matching 'force_%s' value of '%s'", kind, ", ".join(names))
 
 
 def _record_restriction(
-    name: str, reason: str, states: Sequence[HostState], before: Sequence[int], kept: list[int], trace: Trace
+    name: str, reason: str, states: Sequence[HostState], before: Sequence[int], remaining: list[int], trace: Trace
 ) -> list[int]:
-    """Add the restriction to the trace like a filter; returns `kept`."""
-    result = FilterResult(name, len(before), len(kept))
+    """Record a host name restriction in the trace as if it were a filter, and return `remaining`."""
+    result = FilterResult(name, len(before), len(remaining))
     trace.filters.append(result)
-    if len(kept) < len(before):
+    if len(remaining) < len(before):
         verdict = Verdict(False, reason)
-        keep = frozenset(kept)
+        keep = frozenset(remaining)
         trace.drop(result, ((index, states[index].host, verdict) for index in before if index not in keep))
-    return kept
+    return remaining
 
 
 def run_filters(
-    filters: Sequence[Filter], request: Request, states: Sequence[HostState], alive: list[int], trace: Trace
+    filters: Sequence[Filter], request: Request, states: Sequence[HostState], passing: list[int], trace: Trace
 ) -> list[int]:
-    """Return the hosts that pass every filter, in the order given.
+    """Return the indices of the hosts that pass every filter, in the given order.
 
-    The first filter that leaves none is the last to run.
+    Stops at the first filter that rejects all remaining hosts.
     """
-    if not alive:
-        return alive
+    if not passing:
+        return passing
     start = len(trace.filters)
     for row in filters:
-        before = len(alive)
+        before = len(passing)
         result = FilterResult(row.name, before, before)
         trace.filters.append(result)
         with as_no_valid_host("Filter", row.name):
             check = row.prepare(request)
             if check is not None:
-                alive = _run_filter(check, result, states, alive, trace)
-        result.after = len(alive)
-        _log_filter(row.name, request, states, alive)
-        if not alive:
+                passing = _run_filter(check, result, states, passing, trace)
+        result.after = len(passing)
+        _log_filter(row.name, request, states, passing)
+        if not passing:
             break
-    if not alive:
+    if not passing:
         LOG.info(
             "Filtering removed all hosts for the request with instance ID '%s'. Filter results: %s",
             request.server,
             [f"{row.name}: (start: {row.before}, end: {row.after})" for row in trace.filters[start:]],
         )
-    return alive
+    return passing
 
 
-def _log_filter(name: str, request: Request, states: Sequence[HostState], alive: Sequence[int]) -> None:
+def _log_filter(name: str, request: Request, states: Sequence[HostState], passing: Sequence[int]) -> None:
     if not LOG.isEnabledFor(logging.INFO):
         return
-    if not alive:
+    if not passing:
         LOG.info("[instance: %s] Filter %s returned 0 hosts", request.server, name)
         return
-    most = request.settings.log_hosts
-    shown = ", ".join(states[index].host for index in alive[:most])
-    more = len(alive) - most
+    limit = request.settings.log_hosts
+    shown = ", ".join(states[index].host for index in passing[:limit])
+    more = len(passing) - limit
     text = f"{shown} … and {more} more" if more > 0 else shown
-    LOG.info("[instance: %s] Filter %s returned %d hosts [%s]", request.server, name, len(alive), text)
+    LOG.info("[instance: %s] Filter %s returned %d hosts [%s]", request.server, name, len(passing), text)
 
 
 def _run_filter(
-    check: Check, result: FilterResult, states: Sequence[HostState], alive: list[int], trace: Trace
+    check: Check, result: FilterResult, states: Sequence[HostState], passing: list[int], trace: Trace
 ) -> list[int]:
-    kept, dropped = [], []
-    for index in alive:
+    remaining, dropped = [], []
+    for index in passing:
         state = states[index]
         verdict = check(state)
         if verdict is PASS or verdict.passed:
-            kept.append(index)
+            remaining.append(index)
         else:
             dropped.append((index, state.row.host, verdict))
     if not dropped:
-        return alive
+        return passing
     trace.drop(result, dropped)
-    return kept
+    return remaining
 
 
-def pick_order(alive: list[int], scores: Floats, settings: SchedulerSettings) -> list[int]:
+def pick_order(passing: list[int], scores: Floats, settings: SchedulerSettings) -> list[int]:
     """Return the hosts in the order in which they are tried: by score, best first.
 
     With `shuffle_best_same_weighed_hosts`, hosts that share the best score are shuffled. With a `host_subset_size`
-    above one, a random host among the first so many is moved to the front.
+    above one, a random host among that many best hosts is moved to the front.
     """
-    order = ordered(alive, scores)
+    order = ordered(passing, scores)
     if settings.shuffle_best_same_weighed_hosts and len(order) > 1:
         best = float(scores.max())
         tied = int((scores == best).sum())
@@ -201,11 +204,13 @@ def pick_order(alive: list[int], scores: Floats, settings: SchedulerSettings) ->
     return order
 
 
-def no_valid_host(trace: Trace, wanted: int, got: int) -> NoValidHost:
-    """Return the error for `wanted` servers of which `got` found a host.
+def no_valid_host(trace: Trace, requested: int, placed: int) -> NoValidHost:
+    """Build the NoValidHost error for a request in which only `placed` of `requested` servers found a host.
 
-    Its detail `explanation` is for administrators.
+    The error's `explanation` detail is meant for administrators.
     """
-    cause, for_owner = cause_of(trace, wanted, got)
+    cause, for_owner = cause_of(trace, requested, placed)
     reason = f"There are not enough hosts available. Reason: {for_owner}."
-    return NoValidHost(reason=reason, explanation=explanation(trace, wanted, got), cause=cause, owner_cause=for_owner)
+    return NoValidHost(
+        reason=reason, explanation=explanation(trace, requested, placed), cause=cause, owner_cause=for_owner
+    )

@@ -15,17 +15,23 @@ from kilonova.scheduler.host_state import HostState, fit_guest
 
 
 def requested_hardware(spec: RequestSpec) -> HardwareRequest:
-    """Return the NUMA topology and PCI requests of the server; false when it has neither. TopologyInvalid."""
+    """Return the server's NUMA topology and PCI requests; the result is falsy if it has neither.
+
+    Raises TopologyInvalid if the requested topology is invalid.
+    """
     return hardware_request(spec.flavor, spec.image.properties, spec.pci_requests)
 
 
 def with_devices(spec: RequestSpec) -> RequestSpec:
-    """Return the spec with a Placement request group for each of its PCI devices. AliasAmbiguous."""
+    """Return the spec with a Placement request group for each of its PCI devices.
+
+    Raises AliasAmbiguous if a PCI alias is ambiguous.
+    """
     return replace(spec, requested_resources=(*spec.requested_resources, *groups(spec.pci_requests)))
 
 
 def with_offers(states: Sequence[HostState], spec: RequestSpec, candidates: Candidates) -> list[HostState]:
-    """Return the states with `offers`: the device providers of each of their allocation candidates."""
+    """Return the host states with `offers` set to the device providers of each of their allocation candidates."""
     return [
         replace(state, offers=tuple(providers_of(spec.pci_requests, row) for row in candidates.mappings(state.uuid)))
         for state in states
@@ -33,7 +39,7 @@ def with_offers(states: Sequence[HostState], spec: RequestSpec, candidates: Cand
 
 
 def offer_of(state: HostState, guest: HardwareRequest) -> int:
-    """Return the number of the host's allocation candidate whose devices fit the guest."""
+    """Return the index of the host's first allocation candidate whose PCI devices fit the guest."""
     return fit_guest(state, guest)[1] if state.offers else 0
 
 

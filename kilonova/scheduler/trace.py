@@ -1,7 +1,7 @@
 """The trace of a scheduling decision: hosts, filter verdicts, scores and claims, recorded while the decision is made.
 
 Recording must be cheap. So it keeps one byte per host (the number of the filter that dropped it), the verdicts
-unformatted, and only the best `SCORES` scores. `decision_report` formats a trace when it is stored or shown.
+unformatted, and only the best `MAX_SCORES` scores. `decision_report` formats a trace to store or show it.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ KEPT = 100
 
 @dataclass(slots=True, eq=False)
 class FilterResult:
-    """One run of a filter: numbers of hosts before and after, and the verdicts on the dropped ones, by host."""
+    """The result of one filter run: host counts before and after, and the verdict for each rejected host."""
 
     name: str
     before: int
@@ -37,7 +37,7 @@ class FilterResult:
 
     @property
     def reasons(self) -> list[tuple[str, Verdict]]:
-        """The first `REASONS` verdicts."""
+        """The first `MAX_REASONS` verdicts, each with its host name."""
         return self.verdicts[:REASONS]
 
 
@@ -52,13 +52,13 @@ class Round:
 
 @dataclass(slots=True)
 class Trace:
-    """One decision.
+    """The record of one scheduling decision, filled in by each pipeline stage.
 
-    filters, dropped_by: results of the filters for `server`, the one placed last. dropped_by has a byte per host in
-    `hosts`: 0 if it passed, else the number (from 1) of the filter that dropped it. first: the results for the first
-    server, once another one follows. scores: host, total, share of each weigher. seconds: duration by stage. shortage:
-    missing resources by host, when Placement has no candidates. listed_at: when the list of hosts was made, if the
-    decision began with that of earlier requests; looked_at: number of its hosts that were looked at again.
+    filters, dropped_by: filter results for `server`, the server placed last. dropped_by has a byte per host in `hosts`:
+    0 if it passed, else the number (from 1) of the filter that rejected it. first: the results for the first server,
+    once a second one follows. scores: host, total, and each weigher's share. seconds: duration by stage. shortage:
+    missing resources by host, if Placement has no candidates. listed_at: when the cached host list was built, if the
+    decision used one. looked_at: number of that list's hosts that were re-evaluated.
     """
 
     request_id: str | None
@@ -89,10 +89,10 @@ class Trace:
     owner_cause: str = ""
 
     def restart(self) -> None:
-        """Forget everything but the durations, because the decision is made again."""
+        """Reset everything except the timings, before the decision is retried."""
         fresh = Trace(self.request_id, self.servers, self.spec, seconds=self.seconds)
-        for each in fields(fresh):
-            setattr(self, each.name, getattr(fresh, each.name))
+        for trace_field in fields(fresh):
+            setattr(self, trace_field.name, getattr(fresh, trace_field.name))
 
     def next_round(self, server: str) -> None:
         """Start the filter results of another server. Of the earlier ones only the first server's are kept."""
@@ -119,7 +119,7 @@ class Trace:
             self.seconds[stage] = self.seconds.get(stage, 0.0) + clock.monotonic() - started
 
     def why(self) -> list[str]:
-        """Return one line per filter that dropped hosts, with the first reasons."""
+        """Return one line for each filter that rejected hosts, with its first reasons."""
         return [
             f"{row.name}: {row.before} → {row.after}" + "".join(f"; {host}: {verdict}" for host, verdict in row.reasons)
             for row in self.filters
@@ -153,13 +153,13 @@ def record_failure(trace: Trace, error: BaseException) -> None:
 
 
 class TraceSink(Protocol):
-    """Receives the traces of decisions. `add` is called before the reply is sent, so it must not block or raise."""
+    """A receiver of decision traces. `add` is called before the reply is sent, so it must not block or raise."""
 
     def add(self, trace: Trace) -> None: ...
 
 
 class RecentTraces:
-    """Keeps the newest traces in memory, for a scheduler that does not store them."""
+    """An in-memory buffer of the newest traces, for a scheduler that does not store them."""
 
     def __init__(self, size: int = KEPT) -> None:
         self._traces: deque[Trace] = deque(maxlen=size)

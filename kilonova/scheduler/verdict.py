@@ -8,7 +8,10 @@ import msgspec
 
 
 class Verdict(msgspec.Struct, frozen=True):
-    """reason: a format string for `numbers`; empty for a host that passes."""
+    """A filter's result for one host: passed, or rejected with a reason.
+
+    reason: a format string for `numbers`; empty for a host that passes.
+    """
 
     passed: bool
     reason: str = ""
@@ -22,5 +25,8 @@ PASS = Verdict(True)
 
 
 def fail(reason: str, *numbers: Any) -> Verdict:
-    """Return the verdict that drops a host. reason: a sentence with `{}` for each number."""
+    """Return a verdict that rejects a host.
+
+    reason: a format string with `{}` for each of `numbers`.
+    """
     return Verdict(False, reason, numbers)

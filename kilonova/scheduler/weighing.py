@@ -68,7 +68,7 @@ class Ranking:
         self._reset()
 
     def _reset(self) -> None:
-        """Have all values scaled anew."""
+        """Discard the scaled weights, so that all of them are recomputed."""
         count = len(self.weighers)
         self._weighted: Floats = np.zeros_like(self.raw)  # scaled and multiplied
         self._scaled_between: tuple[Floats, Floats] = np.full(count, math.nan), np.full(count, math.nan)
@@ -81,7 +81,7 @@ class Ranking:
         return other
 
     def followed_by(self, more: Ranking) -> Ranking:
-        """Return the weights of these hosts and then of those of another ranking for an equal request."""
+        """Return a ranking of this ranking's hosts followed by the hosts of `more`, for an identical request."""
         other = copy(self)
         other.raw = np.concatenate([self.raw, more.raw], axis=1)
         if self.multipliers.shape[1] > 1 or more.multipliers.shape[1] > 1:
@@ -98,11 +98,11 @@ class Ranking:
             self.raw[number, index] = values[0] if values is not None else 0.0
         self._changed.add(index)
 
-    def scores(self, alive: Sequence[int]) -> tuple[Floats, Floats]:
-        """(score per host, its share per weigher and host) for the hosts at these indices. A single host gets 0."""
-        if len(alive) < 2 or not self.weighers:
-            return np.zeros(len(alive)), np.zeros((len(self.weighers), len(alive)))
-        picked = np.asarray(alive, dtype=np.intp)
+    def scores(self, passing: Sequence[int]) -> tuple[Floats, Floats]:
+        """Return the total score of each host at these indices, and each weigher's share. A single host scores 0."""
+        if len(passing) < 2 or not self.weighers:
+            return np.zeros(len(passing)), np.zeros((len(self.weighers), len(passing)))
+        picked = np.asarray(passing, dtype=np.intp)
         self._rescale(picked)
         parts = self._weighted[:, picked]
         return np.asarray(parts.sum(axis=0)), parts
@@ -126,9 +126,9 @@ class Ranking:
             self._weighted[rows] = parts
 
 
-def ordered(alive: Sequence[int], scores: Floats) -> list[int]:
-    """Return the indices, best score first; equal scores keep their order."""
-    return [alive[position] for position in np.argsort(-scores, kind="stable").tolist()]
+def ordered(passing: Sequence[int], scores: Floats) -> list[int]:
+    """Sort host indices by score, best first; equal scores keep their order."""
+    return [passing[position] for position in np.argsort(-scores, kind="stable").tolist()]
 
 
 def _nan_for_none(values: Sequence[float | None]) -> Floats:
@@ -151,7 +151,7 @@ def _multipliers(weighers: Sequence[Weigher], request: Request, states: Sequence
 
 
 def _overridden(key: str, default: float, states: Sequence[HostState]) -> list[float]:
-    """Return the multiplier per host. It is read once for all hosts in the same aggregates, which share one tuple."""
+    """Return each host's multiplier after aggregate overrides, read once per distinct set of aggregates."""
     keys = [id(state.aggregates) for state in states]
     example = dict(zip(keys, states, strict=True))
     multipliers = {aggregates: aggregate_override(state, key, default) for aggregates, state in example.items()}

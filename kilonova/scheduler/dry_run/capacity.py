@@ -1,9 +1,9 @@
-"""Remaining capacity: how many more servers like a request's fit. Each host is filled in memory until it is full.
+"""Capacity estimate: counts how many more servers of a request fit, by filling each host in memory.
 
 Free amounts come from Placement's allocation candidates. Filters that depend on a host's load (`once=False`) run again
-before each simulated server. The number of I/O operations stays as it is, because building and resizing servers are a
-passing load. Hosts that share a resource provider are filled one after the other: the total is right, but the first of
-these hosts gets all that is shared.
+before each simulated server. The number of I/O operations is not increased, because builds and resizes are a temporary
+load. Hosts that share a resource provider are filled one after the other: the total is correct, but the first of these
+hosts gets all of the shared capacity.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ from kilonova.scheduler.stages import no_valid_host, restrict_to_named_hosts, ru
 from kilonova.scheduler.topology import requested_hardware
 from kilonova.scheduler.trace import Trace
 
-_CANDIDATES: Final = 1_000_000  # in the place of max_placement_results: every host counts
-_SERVER: Final = "a server to come"  # its name in log lines, in the place of a uuid
+_CANDIDATES: Final = 1_000_000  # replaces max_placement_results, so that every host is counted
+_SERVER: Final = "a server to come"  # shown in log lines instead of a server uuid
 
 
 @dataclass(frozen=True, slots=True)
 class _HostCapacity:
-    """How many servers fit on a host, and the resource class or filter that keeps out one more."""
+    """The number of servers that fit on a host, and the resource class or filter that limits this number."""
 
     state: HostState
     fits: int
@@ -44,21 +44,21 @@ class _HostCapacity:
 
 
 def with_all_hosts(request: Request) -> Request:
-    """Return the request for an imagined server, without a limit on the number of allocation candidates."""
+    """Return the request for a hypothetical server, with no limit on the number of allocation candidates."""
     return replace(request, settings=replace(request.settings, max_placement_results=_CANDIDATES), server=_SERVER)
 
 
 def measure(live: Pipeline, request: Request, activity: HostActivity) -> Capacity:
-    """Return the capacity for servers like the request's. Nothing is claimed."""
+    """Return how many more servers with this request spec fit. Nothing is claimed."""
     placement = DryRunPlacement(live.client)
     request = with_all_hosts(request)
     trace = Trace(None, (_SERVER,), request.spec)
     try:
         request, _, states = candidate_hosts(replace(live, client=placement), request, activity, trace)
-        alive, forced = restrict_to_named_hosts(request, states, list(range(len(states))), trace)
+        passing, forced = restrict_to_named_hosts(request, states, list(range(len(states))), trace)
         filters: Sequence[Filter] = () if forced else live.filters
-        alive = run_filters(filters, request, states, alive, trace)
-        if not alive:
+        passing = run_filters(filters, request, states, passing, trace)
+        if not passing:
             raise no_valid_host(trace, 1, 0)
     except NoValidHost as error:
         cause = str(error.details.get("cause") or error.details["reason"]).rstrip(".")
@@ -67,7 +67,8 @@ def measure(live: Pipeline, request: Request, activity: HostActivity) -> Capacit
     requests = _requests_by_root(placement)
     load_filters = [row for row in filters if not row.once]
     hosts = [
-        _fill(states[index], requests.get(states[index].uuid, ()), placement, load_filters, request) for index in alive
+        _fill(states[index], requests.get(states[index].uuid, ()), placement, load_filters, request)
+        for index in passing
     ]
     if request.group is not None and request.group.policy == AFFINITY:  # all members share one host
         hosts = [max(hosts, key=lambda row: row.fits)]
@@ -75,15 +76,15 @@ def measure(live: Pipeline, request: Request, activity: HostActivity) -> Capacit
 
 
 def _requests_by_root(placement: DryRunPlacement) -> Mapping[str, list[dict[str, Any]]]:
-    found: dict[str, list[dict[str, Any]]] = {}
-    for answer in placement.answers:
-        for raw in answer.allocation_requests:
+    by_root: dict[str, list[dict[str, Any]]] = {}
+    for response in placement.answers:
+        for raw in response.allocation_requests:
             request = json.loads(bytes(raw))
-            summaries = answer.provider_summaries
+            summaries = response.provider_summaries
             roots = {summaries[uuid].root_provider_uuid or uuid for uuid in request["allocations"]}
             for root in roots:
-                found.setdefault(root, []).append(request)
-    return found
+                by_root.setdefault(root, []).append(request)
+    return by_root
 
 
 def _fill(
@@ -93,19 +94,19 @@ def _fill(
     filters: Sequence[Filter],
     request: Request,
 ) -> _HostCapacity:
-    """Subtract one server after the other from the host, with each allocation request of the host in turn."""
+    """Place simulated servers on the host until it is full, using each of its allocation requests in turn."""
     fits, limit, io_ops, hardware = 0, "", state.num_io_ops, requested_hardware(request.spec)
     checks = [(row.name, check) for row in filters if (check := row.prepare(request)) is not None]
-    members = _room_in_group(request, state.host)
+    free_slots = _room_in_group(request, state.host)
     for allocation_request in requests:
-        wanted = amounts(allocation_request)
-        if not checks and members is None:  # only resources count, so one division gives the answer
-            fits += placement.take_all(wanted)
-        while not (exhausted := placement.exhausted(wanted)):
-            refusing = next((name for name, check in checks if not check(state).passed), "")
-            if refusing or fits == members:
-                return _HostCapacity(state, fits, refusing or ANTI_AFFINITY)
-            placement.take(wanted)
+        requested = amounts(allocation_request)
+        if not checks and free_slots is None:  # only resources count, so one division gives the result
+            fits += placement.take_all(requested)
+        while not (exhausted := placement.exhausted(requested)):
+            rejecting_filter = next((name for name, check in checks if not check(state).passed), "")
+            if rejecting_filter or fits == free_slots:
+                return _HostCapacity(state, fits, rejecting_filter or ANTI_AFFINITY)
+            placement.take(requested)
             state = changed(consume(state, request.spec.flavor, hardware), num_io_ops=io_ops)
             fits += 1
         limit = exhausted[0]
@@ -113,7 +114,7 @@ def _fill(
 
 
 def _room_in_group(request: Request, host: str) -> int | None:
-    """How many more members anti-affinity allows on a host; None without that policy."""
+    """Return how many more group members anti-affinity allows on a host; None for any other policy."""
     group = request.group
     if group is None or group.policy != ANTI_AFFINITY:
         return None
@@ -142,9 +143,9 @@ def _total(hosts: Sequence[_HostCapacity], default_zone: str) -> Capacity:
 
 
 def _shares(parts: Mapping[str, Iterable[_HostCapacity]]) -> tuple[Share, ...]:
-    found = []
+    shares = []
     for name, rows in sorted(parts.items()):
         rows = list(rows)
         commonest = Counter(row.limit for row in rows).most_common(1)[0][0]
-        found.append(Share(name, sum(row.fits > 0 for row in rows), sum(row.fits for row in rows), commonest))
-    return tuple(found)
+        shares.append(Share(name, sum(row.fits > 0 for row in rows), sum(row.fits for row in rows), commonest))
+    return tuple(shares)

@@ -1,7 +1,8 @@
-"""Computes the board "who may land where": each row's request runs through the pipeline up to the weighers.
+"""The eligibility matrix: which hosts of each aggregate (column) would accept each request (row).
 
-A row costs one query to Placement and one run of the filters, whatever the number of aggregates. A scheduler computes
-one board at a time, lets other threads work between the rows, and starts no row after `SECONDS`.
+Each row's request runs through the pipeline up to the weighers. A row costs one Placement query and one run of the
+filters, regardless of the number of aggregates. A scheduler computes one matrix at a time, yields to other threads
+between rows, and starts no row after `TIME_LIMIT` seconds.
 """
 
 from __future__ import annotations
@@ -40,33 +41,37 @@ Columns = Sequence[tuple[Column, Sequence[str]]]
 
 
 def columns_of(snapshot: Snapshot, names: Sequence[str] | None) -> tuple[Columns, int]:
-    """Return the named aggregates, or the first ones, then the hosts in none; and the number of aggregates left out.
+    """Return the columns of the matrix, and the number of aggregates omitted because of the column limit.
 
-    Raises UnknownAggregate.
+    There is a column for each named aggregate (each aggregate if `names` is None), and a last one for the hosts outside
+    all aggregates. Raises UnknownAggregate if a name does not exist.
     """
     hosts = {row.host for row in snapshot.hosts.values()}
     aggregates = {row.name: row for row in snapshot.aggregates.rows}
-    wanted = list(aggregates) if names is None else names
+    selected = list(aggregates) if names is None else names
     columns = []
-    for name in wanted[:MOST_COLUMNS]:
+    for name in selected[:MOST_COLUMNS]:
         if name not in aggregates:
             raise UnknownAggregate(name=name)
         members = sorted(hosts & aggregates[name].hosts)
         columns.append((Column(name, len(members), aggregates[name].metadata), members))
     others = sorted(hosts - snapshot.aggregates.by_host.keys())
-    return [*columns, (Column(None, len(others), {}), others)], len(wanted) - len(columns)
+    return [*columns, (Column(None, len(others), {}), others)], len(selected) - len(columns)
 
 
 @dataclass(frozen=True)
 class BoardRows:
-    """Computes the rows of one board at a time."""
+    """The calculator of eligibility matrix rows, which allows only one computation at a time."""
 
     _busy: threading.Lock = field(default_factory=threading.Lock)
 
     def compute(
         self, subjects: Sequence[Subject], columns: Columns, check: Callable[[RequestSpec], Rejected]
     ) -> tuple[Row, ...]:
-        """Return the rows for which there is time, at least one. Raises BoardBusy."""
+        """Compute rows until the time limit is reached, but at least one.
+
+        Raises BoardBusy if another computation is running.
+        """
         if not self._busy.acquire(blocking=False):
             raise BoardBusy
         try:
@@ -82,9 +87,10 @@ class BoardRows:
 
 
 def rejected_hosts(pipeline: Pipeline, request: Request, activity: HostActivity) -> Rejected:
-    """The hosts that would not get the server. Raises NoValidHost if the request fails before hosts are compared.
+    """Return the hosts that would reject the request, each with the rejecting filter and its verdict.
 
-    The filters also check the hosts that Placement does not offer, so that a full host does not hide a rule.
+    The filters also check hosts that Placement does not return, so that a lack of capacity does not hide a filter's
+    rejection. Raises NoValidHost if the request fails before any host is checked.
     """
     request = with_all_hosts(request)
     trace = Trace(None, (request.server,), request.spec)
@@ -102,26 +108,26 @@ def rejected_hosts(pipeline: Pipeline, request: Request, activity: HostActivity)
     trace.dropped_by = bytearray(len(states))
     alive = run_filters(pipeline.filters, request, states, list(range(len(states))), trace)
     results = [no_candidates.shortage(trace.query, snapshot), *trace.filters] if others else trace.filters
-    found = {host: (result.name, verdict) for result in results for host, verdict in result.verdicts}
+    rejections = {host: (result.name, verdict) for result in results for host, verdict in result.verdicts}
     for name, added in reversed(trace.additions):
-        found |= {host: (name, verdict) for host, verdict in _kept_out(added, others, snapshot).items()}
+        rejections |= {host: (name, verdict) for host, verdict in _kept_out(added, others, snapshot).items()}
     passing = {states[index].host for index in alive if index < len(offered)}
-    return {host: why for host, why in found.items() if host not in passing}
+    return {host: rejection for host, rejection in rejections.items() if host not in passing}
 
 
 def _kept_out(added: Additions, states: Sequence[HostState], snapshot: Snapshot) -> dict[str, Verdict]:
-    """The hosts that Placement does not offer because of the aggregates that a request filter added to the query."""
+    """Return a verdict for each host that is excluded by the aggregates a request filter added to the query."""
     aggregates = snapshot.aggregates.rows
-    found: dict[str, Verdict] = {}
+    verdicts: dict[str, Verdict] = {}
     for uuids in added.aggregates:
         allowed = [row for row in aggregates if row.uuid in uuids]
         verdict = fail("the request is confined to the aggregates {}", listed([row.name for row in allowed]))
-        found |= {state.host: verdict for state in states if not any(state.host in row.hosts for row in allowed)}
+        verdicts |= {state.host: verdict for state in states if not any(state.host in row.hosts for row in allowed)}
     if added.forbidden_aggregates:
         for state in states:
             if closed := [row.name for row in state.aggregates if row.uuid in added.forbidden_aggregates]:
-                found[state.host] = fail("its aggregate {} is reserved for other requests", closed[0])
-    return found
+                verdicts[state.host] = fail("its aggregate {} is reserved for other requests", closed[0])
+    return verdicts
 
 
 def _cells(subject: Subject, columns: Columns, check: Callable[[RequestSpec], Rejected]) -> tuple[Cell, ...]:
@@ -136,8 +142,8 @@ def _cells(subject: Subject, columns: Columns, check: Callable[[RequestSpec], Re
 
 
 def _all_blocked(columns: Columns, by: str, reason: str) -> tuple[Cell, ...]:
-    why = by, fail("{}", reason.rstrip("."))
-    return tuple(_cell(hosts, dict.fromkeys(hosts, why)) for _, hosts in columns)
+    rejection = by, fail("{}", reason.rstrip("."))
+    return tuple(_cell(hosts, dict.fromkeys(hosts, rejection)) for _, hosts in columns)
 
 
 def _cell(hosts: Sequence[str], rejected: Mapping[str, tuple[str, Verdict]]) -> Cell:
@@ -148,9 +154,13 @@ def _cell(hosts: Sequence[str], rejected: Mapping[str, tuple[str, Verdict]]) -> 
         verdicts.setdefault(by, []).append(verdict)
     if not verdicts:
         return Cell("allowed", len(hosts), "Every host has room and passes all filters.")
-    found = [Rejection(by, row.hosts, row.text) for by, own in verdicts.items() for row in grouped(own)]
-    reasons = tuple(sorted(found, key=lambda row: -row.hosts)[:_MOST_REASONS])
-    passing = len(hosts) - sum(row.hosts for row in found)
+    rejections = [
+        Rejection(by, row.hosts, row.text)
+        for by, filter_verdicts in verdicts.items()
+        for row in grouped(filter_verdicts)
+    ]
+    reasons = tuple(sorted(rejections, key=lambda row: -row.hosts)[:_MOST_REASONS])
+    passing = len(hosts) - sum(row.hosts for row in rejections)
     full = any(map(no_candidates.lacks_room, verdicts.get(no_candidates.NAME, ())))
     text = " ".join(f"{row.by} rejects {counted(row.hosts, 'host')}: {row.text}." for row in reasons[:2])
     return Cell("partly" if passing else "full" if full else "blocked", passing, text, reasons)

@@ -1,4 +1,4 @@
-"""Switches filters and request filters on and off for one dry run. The scheduler's own pipeline stays as it is."""
+"""Enables or disables filters and request filters for one dry run, without changing the live pipeline."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ _OPTIONS: Final = {
     "RestrictedZoneFilter": "restrict_zones",
     "routed_networks_filter": "query_placement_for_routed_network_aggregates",
 }
-"""Filters that get their data only if an option is set. It is switched with them."""
+"""Filters whose data is loaded only if an option is set, with that option. An override changes both."""
 
 
 def positions(pipeline: Pipeline, settings: SchedulerSettings) -> tuple[FilterSwitch, ...]:
-    """Return all request filters, and the built-in and configured filters, each with whether the pipeline runs it."""
+    """List all request filters and all built-in and configured filters, each with whether it is enabled."""
     return (
         *(FilterSwitch(row.name, "request filter", row.enabled(settings)) for row in pipeline.request_filters),
         *(FilterSwitch(name, "filter", row in pipeline.filters) for name, row in sorted(_filters(pipeline).items())),
@@ -31,7 +31,10 @@ def positions(pipeline: Pipeline, settings: SchedulerSettings) -> tuple[FilterSw
 def switched(
     pipeline: Pipeline, settings: SchedulerSettings, switches: Mapping[str, bool]
 ) -> tuple[Pipeline, SchedulerSettings]:
-    """Return a pipeline and settings with these filters on or off. Added filters run last. Raises UnknownPlugin."""
+    """Return a copy of the pipeline and settings with the given filters enabled or disabled.
+
+    Newly enabled filters run last. Raises UnknownPlugin if a filter name does not exist.
+    """
     enabled = {row.name: row.enabled for row in positions(pipeline, settings)}
     if unknown := switches.keys() - enabled.keys():
         raise UnknownPlugin(option="The request", name=min(unknown), known=", ".join(enabled))

@@ -1,4 +1,4 @@
-"""A dry run for servers that move one after the other: each finds the hosts as the earlier ones leave them."""
+"""Dry run of a series of server moves, in which each choice accounts for the moves planned before it."""
 
 from __future__ import annotations
 
@@ -24,48 +24,48 @@ from kilonova.scheduler.trace import Trace
 
 
 class _PlannedPlacement(DryRunPlacement):
-    """Its answers count the planned amounts as used, for the weighers."""
+    """A dry-run Placement client whose responses count planned moves as used resources, for the weighers."""
 
     def __init__(self, client: PlacementClient) -> None:
         super().__init__(client)
         self.planned: Counter[tuple[str, str]] = Counter()
 
     def allocation_candidates(self, query: str, version: str = VERSION) -> Candidates | None:
-        answer = super().allocation_candidates(query, version)
+        response = super().allocation_candidates(query, version)
         self.answers.clear()
-        if answer is None:
+        if response is None:
             return None
-        summaries = dict(answer.provider_summaries)
+        summaries = dict(response.provider_summaries)
         for (uuid, name), amount in self.planned.items():
             if uuid in summaries and (usage := summaries[uuid].resources.get(name)):
                 used = {name: ProviderUsage(usage.capacity, usage.used + amount)}
                 summaries[uuid] = replace(summaries[uuid], resources=summaries[uuid].resources | used)
-        return replace(answer, provider_summaries=summaries)
+        return replace(response, provider_summaries=summaries)
 
 
 def plan(
     live: Pipeline, specs: Mapping[str, RequestSpec], request_of: Callable[[RequestSpec], Request], now: HostActivity
 ) -> PlannedMoves:
-    """Choose a host for each server, in their order. Nothing is claimed."""
+    """Choose a destination host for each server, in the given order. Nothing is claimed."""
     client, unreported = _PlannedPlacement(live.client), dict(now.unreported)
     dry = dataclasses.replace(live, client=client, take_group_hosts=ignore_group_hosts, lists=None)
-    activity, found = replace(now, unreported=unreported), PlannedMoves({}, {})
+    activity, moves = replace(now, unreported=unreported), PlannedMoves({}, {})
     for server, spec in specs.items():
-        request, trace = _after(found.hosts, request_of(spec)), Trace(None, (server,), spec)
+        request, trace = _after(moves.hosts, request_of(spec)), Trace(None, (server,), spec)
         try:
             chosen = pipeline.select_destinations(dry, request, (server,), activity, trace, alternates=False)[0][0]
         except Invalid as error:
-            found.reasons[server] = f"{error.text} {error.details.get('explanation', '')}".strip()
+            moves.reasons[server] = f"{error.text} {error.details.get('explanation', '')}".strip()
             continue
-        found.hosts[server], at = chosen.host, clock.utcnow()
+        moves.hosts[server], at = chosen.host, clock.utcnow()
         client.planned.update(amounts(json.loads(chosen.allocation_request)))
         earlier = unreported.get(chosen.provider_uuid, UnreportedClaims(at))
         unreported[chosen.provider_uuid] = earlier.plus(spec.flavor, at, requested_hardware(spec))
-    return found
+    return moves
 
 
 def _after(moved: Mapping[str, str], request: Request) -> Request:
-    """Return the request with the members of its group, and the servers of its hints, on their planned hosts."""
+    """Return the request with its group members and hinted servers moved to their planned hosts."""
     placed = [(member, moved.get(member, host)) for member, host in (request.group.placed if request.group else ())]
     hinted = {server: moved.get(server, host) for server, host in request.hosts_of.items()}
     return dataclasses.replace(request, group=group_of(request.spec, placed), hosts_of=hinted)

@@ -21,7 +21,7 @@ VERSION = "1.36"
 
 
 class DryRunPlacement:
-    """A Placement client that passes on queries and only subtracts claims from the free amounts of their answers."""
+    """A Placement client for dry runs: queries go to Placement, but claims are only tracked in memory."""
 
     def __init__(self, client: PlacementClient) -> None:
         self._client = client
@@ -29,14 +29,14 @@ class DryRunPlacement:
         self.answers: list[Answer] = []
 
     def allocation_candidates(self, query: str, version: str = VERSION) -> Answer | None:
-        """Placement's answer, whose free amounts are remembered."""
-        answer = self._client.allocation_candidates(query, version)
-        if answer is not None:
-            self.answers.append(answer)
-            for uuid, summary in answer.provider_summaries.items():
+        """Query Placement and record the free amounts in its response."""
+        response = self._client.allocation_candidates(query, version)
+        if response is not None:
+            self.answers.append(response)
+            for uuid, summary in response.provider_summaries.items():
                 for name, usage in summary.resources.items():
                     self._free.setdefault((uuid, name), usage.capacity - usage.used)
-        return answer
+        return response
 
     def claim(
         self,
@@ -49,19 +49,19 @@ class DryRunPlacement:
         version: str = VERSION,
         merge: bool = False,
     ) -> bool:
-        """Subtract the amounts of the allocation request; False when they are not free."""
+        """Subtract the allocation request from the free amounts; return False if it does not fit."""
         return self.take(amounts(allocation_request))
 
     def post_allocations(self, body: dict[str, Any], version: str = VERSION) -> None:
-        """Subtract the amounts for several servers, all or none. AllocationRefused."""
-        wanted: Counter[tuple[str, str]] = Counter()
+        """Subtract the allocations of several servers atomically. Raises AllocationRefused if they do not fit."""
+        requested: Counter[tuple[str, str]] = Counter()
         for allocation_request in body.values():
-            wanted.update(amounts(allocation_request))
-        if not self.take(wanted):
+            requested.update(amounts(allocation_request))
+        if not self.take(requested):
             raise AllocationRefused(consumer=", ".join(body), reason="there is no room for all of them")
 
     def allocations(self, consumer: str) -> dict[str, Any]:
-        """Nothing: a simulated server has no allocations."""
+        """Return empty allocations, because a simulated server has none."""
         return {"allocations": {}}
 
     def put_allocations(
@@ -74,31 +74,31 @@ class DryRunPlacement:
         generation: int | None,
         version: str = VERSION,
     ) -> None:
-        """Does nothing: a simulated server has no allocations to restore."""
+        """Do nothing: a simulated server has no allocations to restore."""
 
-    def take(self, wanted: Mapping[tuple[str, str], int]) -> bool:
-        """Subtract these amounts, by provider and resource class, if all of them are free; False otherwise."""
-        if self.exhausted(wanted):
+    def take(self, requested: Mapping[tuple[str, str], int]) -> bool:
+        """Subtract the amounts (by provider and resource class) if all are free; return whether they were."""
+        if self.exhausted(requested):
             return False
-        for key, amount in wanted.items():
+        for key, amount in requested.items():
             self._free[key] -= amount
         return True
 
-    def take_all(self, wanted: Mapping[tuple[str, str], int]) -> int:
-        """Subtract these amounts as many times as they are free. Returns that number."""
-        times = max(0, min(self._free.get(key, 0) // amount for key, amount in wanted.items()))
+    def take_all(self, requested: Mapping[tuple[str, str], int]) -> int:
+        """Subtract the amounts as many times as they fit, and return that count."""
+        times = max(0, min(self._free.get(key, 0) // amount for key, amount in requested.items()))
         if times:
-            self.take({key: times * amount for key, amount in wanted.items()})
+            self.take({key: times * amount for key, amount in requested.items()})
         return times
 
     def delete_allocations(self, consumer: str) -> bool:
-        """Does nothing: the dry run ends with this object."""
+        """Do nothing: simulated claims are discarded with this object."""
         return True
 
-    def exhausted(self, wanted: Mapping[tuple[str, str], int]) -> list[str]:
-        """Return the resource classes with less free than these amounts, the scarcest first."""
-        short = [key for key, amount in wanted.items() if self._free.get(key, 0) < amount]
-        return [name for _, name in sorted(short, key=lambda key: self._free.get(key, 0) / wanted[key])]
+    def exhausted(self, requested: Mapping[tuple[str, str], int]) -> list[str]:
+        """Return the resource classes with less free capacity than requested, the scarcest first."""
+        short = [key for key, amount in requested.items() if self._free.get(key, 0) < amount]
+        return [name for _, name in sorted(short, key=lambda key: self._free.get(key, 0) / requested[key])]
 
 
 def amounts(allocation_request: dict[str, Any]) -> dict[tuple[str, str], int]:
@@ -113,7 +113,7 @@ def amounts(allocation_request: dict[str, Any]) -> dict[tuple[str, str], int]:
 def simulate(
     live: Pipeline, make_request: Callable[[], Request], activity: Callable[[], HostActivity], trace: Trace
 ) -> None:
-    """Make a decision for the trace's servers without effects. The trace gets the result, or the error."""
+    """Run a scheduling decision without side effects, and record its result or error in the trace."""
     dry = replace(live, client=DryRunPlacement(live.client), take_group_hosts=ignore_group_hosts, lists=None)
     try:
         with trace.timed("request"):

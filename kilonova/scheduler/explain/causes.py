@@ -1,7 +1,7 @@
-"""Says in one clause why a request found no host: once for administrators, and once for the server's owner.
+"""One-line explanations of a NoValidHost error: one for administrators, one for the server's owner.
 
-The owner's text is made of fixed words and the request's own values. It never quotes a verdict, because verdicts
-contain the names of hosts, their free resources and the notes of operators.
+The owner's text consists of fixed wording and values from the request. It never quotes a filter verdict, because
+verdicts contain host names, free resources and operators' notes.
 """
 
 from __future__ import annotations
@@ -41,23 +41,26 @@ _FOR_OWNERS: Final = {
     "SameHostFilter": "no host with room satisfies the hint same_host",
     "ignore_hosts": "no other host can take it",
 }
-"""By the filter that rejected the last host. Other filters are only named."""
+"""The owner's text, by the filter that rejected the last host. For other filters the text only names the filter."""
 
 
 class Cause(NamedTuple):
-    """Two clauses in which "it" is the server."""
+    """The reason for a scheduling failure, worded for administrators and for the owner; "it" means the server."""
 
     for_admin: str
     for_owner: str
 
 
-def cause_of(trace: Trace, wanted: int, got: int) -> Cause:
-    """Why the decision failed. wanted, got: how many servers were requested, and how many had found a host."""
+def cause_of(trace: Trace, requested: int, placed: int) -> Cause:
+    """Return the reason why a scheduling decision failed.
+
+    requested: number of servers in the request. placed: number of them that had found a host.
+    """
     cause = _cause(trace)
-    if not got:
+    if not placed:
         return cause
-    whole = f"only {got} of {wanted} servers fit, so none was placed. Server {got + 1}: "
-    return Cause(whole + cause.for_admin, whole + cause.for_owner)
+    prefix = f"only {placed} of {requested} servers fit, so none was placed. Server {placed + 1}: "
+    return Cause(prefix + cause.for_admin, prefix + cause.for_owner)
 
 
 def _cause(trace: Trace) -> Cause:
@@ -72,7 +75,7 @@ def _cause(trace: Trace) -> Cause:
         group = trace.spec.group if isinstance(trace.spec, RequestSpec) else None
         text = _BOUND_TO_HOST if group and group.policy == AFFINITY else _NO_ROOM
         return Cause(text, text)
-    if trace.winners and last.name in _GROUP_FILTERS:  # its numbers lack the hosts that earlier servers ruled out
+    if trace.winners and last.name in _GROUP_FILTERS:  # its counts omit hosts ruled out by earlier servers
         return Cause(_GROUP_FILTERS[last.name], _GROUP_FILTERS[last.name])
     reasons = "; ".join(_text(group) for group in _by_reason(last))
     rejected = f"{last.name} rejected {counted(last.before, 'remaining host')} ({reasons})"

@@ -1,6 +1,7 @@
-"""Turns the trace of a decision into the `Decision` that is stored and shown: verdicts are grouped and formatted.
+"""Converts a scheduling trace into the `Decision` record that is stored and shown to administrators.
 
-The recorder's thread does this after the caller has its answer. Only the short explanation of a failure is made before.
+Verdicts are grouped and formatted in the recorder's thread, after the caller has its response. Only the short
+explanation of a failure is built earlier.
 """
 
 from __future__ import annotations
@@ -19,7 +20,10 @@ _MAX_QUERY, _MAX_TEXT = 4000, 1000  # characters
 
 
 def decision_of(trace: Trace, at: datetime, scheduler: str = "") -> Decision:
-    """Return the decision of a trace. scheduler: name of the scheduler that decided."""
+    """Build the `Decision` record from a trace.
+
+    scheduler: name of the scheduler that made the decision.
+    """
     spec = trace.spec if isinstance(trace.spec, RequestSpec) else None
     return Decision(
         at=at,
@@ -59,18 +63,18 @@ def decision_of(trace: Trace, at: datetime, scheduler: str = "") -> Decision:
 
 
 def filtered(result: FilterResult) -> Filtered:
-    """Return one filter's numbers of hosts, with the reasons of its refusals."""
+    """Return a filter's host counts before and after it ran, with its reasons for rejecting hosts."""
     first = tuple(Refusal(host, shortened(str(verdict))) for host, verdict in result.reasons)
     return Filtered(result.name, result.before, result.after, reasons_of(result), first)
 
 
 def reasons_of(result: FilterResult) -> tuple[Reason, ...]:
-    """Return the refusals of a filter, grouped by reason."""
+    """Return a filter's rejections, grouped by reason."""
     return grouped(verdict for _, verdict in result.verdicts)
 
 
 def _rounds(trace: Trace) -> tuple[Round, ...]:
-    """Return the filter results of the first server, and of the last one if the decision failed at it."""
+    """Return the filter results for the first server and, if the decision failed, for the last one."""
     last = Round(trace.server, tuple(map(filtered, trace.filters)), bytes(trace.dropped_by))
     if trace.first is None:
         return (last,)
@@ -82,23 +86,23 @@ def _tries(attempts: Sequence[Attempt]) -> tuple[Try, ...]:
     return tuple(Try(row.server, row.host, row.taken) for row in attempts[-TRIES:])
 
 
-def explanation(trace: Trace, wanted: int, got: int) -> str:
-    """Why no host was found, in short: the stage or filter that left none, its reasons, and the nearest miss.
+def explanation(trace: Trace, requested: int, placed: int) -> str:
+    """Explain briefly why no host was found: the stage or filter responsible, its reasons and the nearest miss.
 
-    wanted, got: how many servers were requested, and how many of them have a host.
+    requested: number of servers in the request. placed: number of them that have a host.
     """
-    found = f"{got} of {wanted} servers found a host. " if wanted > 1 else ""
+    prefix = f"{placed} of {requested} servers found a host. " if requested > 1 else ""
     if not trace.candidates:
-        return found + _no_candidates(trace)
+        return prefix + _no_candidates(trace)
     if not trace.hosts:
-        return f"{found}Host states: no compute service is known for the {trace.candidates} candidates of Placement."
+        return f"{prefix}Host states: no compute service is known for the {trace.candidates} candidates of Placement."
     decisive = next((row for row in trace.filters if row.after == 0 and row.before), None)
     if decisive is not None:
-        return f"{found}Filters: {decisive.name} left none of {_hosts(decisive.before)}. {_reasons(decisive)}"
-    if got:
-        return f"{found}Claim: none of {_hosts(len(trace.hosts))} has room for one more."
+        return f"{prefix}Filters: {decisive.name} left none of {_hosts(decisive.before)}. {_reasons(decisive)}"
+    if placed:
+        return f"{prefix}Claim: none of {_hosts(len(trace.hosts))} has room for one more."
     tried = len({row.host for row in trace.attempts if not row.taken})
-    return f"{found}Claim: every host that passed was taken by somebody else in the meantime ({_hosts(tried)} tried)."
+    return f"{prefix}Claim: every host that passed was taken by somebody else in the meantime ({_hosts(tried)} tried)."
 
 
 def _no_candidates(trace: Trace) -> str:

@@ -1,6 +1,6 @@
 """Groups the verdicts of a filter by reason, and merges the numbers of each group into ranges.
 
-112 refusals become "112 hosts: it has 50 to 63 servers, the limit is 50".
+For example, 112 rejections become "112 hosts: it has 50 to 63 servers, the limit is 50".
 """
 
 from __future__ import annotations
@@ -21,19 +21,19 @@ _PLAIN = frozenset({int, str, datetime, type(None)})
 
 
 def grouped(verdicts: Iterable[Verdict]) -> tuple[Reason, ...]:
-    """Return the groups, largest first; the last one sums up all groups after the first `GROUPS`."""
+    """Group verdicts by reason, largest group first. Groups beyond `MAX_GROUPS` are merged into one."""
     numbers: dict[str, list[tuple[Any, ...]]] = {}
     for verdict in verdicts:
         numbers.setdefault(verdict.reason, []).append(verdict.numbers)
     groups = sorted(numbers.items(), key=lambda entry: -len(entry[1]))
-    found = [Reason(len(rows), sentence(template, rows)) for template, rows in groups[:GROUPS]]
+    reasons = [Reason(len(rows), sentence(template, rows)) for template, rows in groups[:GROUPS]]
     if rest := sum(len(rows) for _, rows in groups[GROUPS:]):
-        found.append(Reason(rest, "other reasons"))
-    return tuple(found)
+        reasons.append(Reason(rest, "other reasons"))
+    return tuple(reasons)
 
 
 def sentence(template: str, rows: Sequence[tuple[Any, ...]]) -> str:
-    """The template filled with the values of all rows: equal values once, numbers as a range, texts as a list."""
+    """Fill the template with the values of all rows: equal values once, numbers as a range, texts as a list."""
     shown = [_spread(column) for column in zip(*rows, strict=False)]
     return shortened((template or "it does not pass").format(*shown))
 
@@ -43,14 +43,15 @@ def shortened(text: str, longest: int = LONGEST) -> str:
     return text if len(text) <= longest else f"{text[: longest - 1]}…"
 
 
-def nearest(refused: Sequence[tuple[str, Verdict]]) -> tuple[str, str] | None:
-    """Return the refused host that came nearest to passing, with its reason; None without refusals.
+def nearest(rejected: Sequence[tuple[str, Verdict]]) -> tuple[str, str] | None:
+    """Return the rejected host that came closest to passing, with its reason; None if no host was rejected.
 
-    It is the one whose verdict has two numbers with the least relative difference, else the first host.
+    Closest means the smallest relative difference between the two numbers of a verdict. If no verdict has two numbers,
+    the first host is returned.
     """
-    if not refused:
+    if not rejected:
         return None
-    host, verdict = min(refused, key=lambda row: _distance(row[1].numbers))
+    host, verdict = min(rejected, key=lambda row: _distance(row[1].numbers))
     return host, shortened(str(verdict))
 
 

@@ -1,7 +1,8 @@
-"""Explains an empty list of allocation candidates: compares the query with each compute node's last report.
+"""Explains why Placement returned no candidates, by comparing the query with each compute node's last report.
 
-Placement gives no reasons. The rows of compute nodes and aggregates show missing CPUs, memory, disk and aggregates.
-They have no traits, reserved amounts or devices, so a host that lacks nothing by its row must lack one of these.
+Placement gives no reasons. The compute node and aggregate records reveal missing CPUs, memory, disk and aggregate
+membership. They contain no traits, reserved amounts or devices, so a host whose record satisfies the query must have
+failed on one of those.
 """
 
 from __future__ import annotations
@@ -71,30 +72,30 @@ class _Query:
 
 
 def shortage(query: str, snapshot: Snapshot) -> FilterResult:
-    """Return the probable reason for each known host, in the form of a filter's result."""
-    wanted = _Query(query)
+    """Return the likely reason why Placement excluded each known host, as a filter result."""
+    parsed = _Query(query)
     result = FilterResult(NAME, len(snapshot.hosts), 0)
     for row in snapshot.hosts.values():
-        result.verdicts.append((row.host, _verdict(row, wanted, snapshot)))
+        result.verdicts.append((row.host, _verdict(row, parsed, snapshot)))
     return result
 
 
-def _verdict(row: HostRow, wanted: _Query, snapshot: Snapshot) -> Verdict:
-    if wanted.in_tree is not None and wanted.in_tree != row.uuid:
+def _verdict(row: HostRow, parsed: _Query, snapshot: Snapshot) -> Verdict:
+    if parsed.in_tree is not None and parsed.in_tree != row.uuid:
         return fail("another host is asked for")
-    if wanted.member_of or wanted.not_member_of:
-        own = {aggregate.uuid for aggregate in snapshot.aggregates.by_host.get(row.host, ())}
-        if any(not own & uuids for uuids in wanted.member_of):
+    if parsed.member_of or parsed.not_member_of:
+        host_aggregates = {aggregate.uuid for aggregate in snapshot.aggregates.by_host.get(row.host, ())}
+        if any(not host_aggregates & uuids for uuids in parsed.member_of):
             return fail("it is in none of the aggregates asked for")
-        if own & wanted.not_member_of:
+        if host_aggregates & parsed.not_member_of:
             return fail("it is in an aggregate that the request keeps out of")
     if row.service_disabled:
         return fail("its compute service is disabled")
     for resource, (unit, reported) in _REPORTED.items():
-        amount, (total, ratio, used) = wanted.amounts.get(resource, 0), reported(row)
+        amount, (total, ratio, used) = parsed.amounts.get(resource, 0), reported(row)
         if amount > (free := max(int(total * (ratio or 1)) - used, 0)):
             return fail(_NOT_FREE.format(unit), amount, free)
         if amount > total:  # overcommit does not let one server be larger than its host
             return fail(_TOO_SMALL.format(unit), amount, total)
-    rest = "; ".join(filter(None, (wanted.traits and f"traits {wanted.traits}", wanted.unreported)))
+    rest = "; ".join(filter(None, (parsed.traits and f"traits {parsed.traits}", parsed.unreported)))
     return fail(TRAITS, rest) if rest else fail(CLAIMED)

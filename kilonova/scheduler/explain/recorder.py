@@ -29,19 +29,19 @@ _PRUNE_EVERY: Final = 60.0  # seconds
 
 @dataclass(frozen=True, slots=True)
 class Retention:
-    """How many decisions are kept, and for how many seconds (0: without limit)."""
+    """The retention limits for stored decisions: a maximum number, and an age in seconds (0: unlimited)."""
 
     number: int = 10000
     seconds: int = 604800
 
     @classmethod
     def from_conf(cls, conf: Any) -> Retention:
-        """From `[scheduler]`."""
+        """Read the retention limits from the `[scheduler]` options."""
         return cls(conf.scheduler.decisions_kept, conf.scheduler.decisions_kept_seconds)
 
 
 class Recorder:
-    """Accepts traces from any thread and writes them in its own, between `start` and `stop`."""
+    """The background writer of scheduling decisions. Any thread may add traces between `start` and `stop`."""
 
     def __init__(self, database: Database, retention: Retention, scheduler: str = "", queued: int = QUEUED) -> None:
         self._database, self._retention, self._scheduler = database, retention, scheduler
@@ -52,7 +52,7 @@ class Recorder:
             max_queued=queued,
             batch_size=_BATCH,
             pause=_PAUSE,
-            drop_warning="%d scheduling decisions could not be kept: the database is away or too slow",
+            drop_warning="%d scheduling decisions could not be stored: the database is unreachable or too slow",
         )
         self.start, self.stop = self._queue.start, self._queue.stop
 

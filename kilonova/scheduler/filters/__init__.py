@@ -1,1 +1,1 @@
-"""Filters, one file each; each has a FILTER row. `registry` lists them by the names operators configure."""
+"""The built-in host filters. Each module defines `Filter` objects, which `registry` lists by their Nova names."""

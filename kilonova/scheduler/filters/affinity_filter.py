@@ -1,4 +1,4 @@
-"""ServerGroupAffinityFilter: a host passes if members of the server group are on it, or if none has a host yet."""
+"""ServerGroupAffinityFilter: passes hosts that have a member of the group, or all if no member is placed yet."""
 
 from __future__ import annotations
 

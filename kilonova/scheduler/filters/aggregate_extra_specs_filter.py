@@ -17,17 +17,17 @@ _SCOPE = "aggregate_instance_extra_specs"
 
 
 def _prepare(request: Request) -> Check | None:
-    wanted: list[tuple[str, Test, str]] = []
+    requirements: list[tuple[str, Test, str]] = []
     for key, text in request.spec.flavor.extra_specs.items():
         scope, colon, rest = key.partition(":")
         if not colon or scope == _SCOPE:
-            wanted.append((rest if colon else key, compile_requirement(text), text))
-    if not wanted:
+            requirements.append((rest if colon else key, compile_requirement(text), text))
+    if not requirements:
         return None
 
     @cached_by_aggregates
     def check(state: HostState) -> Verdict:
-        for key, test, text in wanted:
+        for key, test, text in requirements:
             values = state.merged_metadata(key)
             if not any(test(value) for value in values):
                 return fail("its aggregates have {} = {}, wanted {}", key, ", ".join(sorted(values)) or "nothing", text)

@@ -23,25 +23,25 @@ def _prepare(request: Request) -> Check | None:
     namespace = settings.aggregate_image_properties_isolation_namespace
     prefix = f"{namespace}{settings.aggregate_image_properties_isolation_separator}" if namespace else ""
     if namespace:
-        LOG.warning("aggregate_image_properties_isolation_namespace is deprecated: it goes with a later release")
-    wanted: dict[str, str] = {}
+        LOG.warning("aggregate_image_properties_isolation_namespace is deprecated and will be removed")
+    image_values: dict[str, str] = {}
     for key in request.snapshot.aggregates.keys:
         name = key.removeprefix(prefix)
         if not key.startswith(prefix):
             continue
         if name not in PRESENT_NAMES:
             if prefix:
-                LOG.warning("The aggregates' %s is no property of images that compute knows; it isolates nothing", key)
+                LOG.warning("Aggregate metadata key %s is not a known image property; it isolates nothing", key)
             continue
         value = request.image_property(name)
         if value is not None:
-            wanted[key] = str(value)
-    if not wanted:
+            image_values[key] = str(value)
+    if not image_values:
         return None
 
     @cached_by_aggregates
     def check(state: HostState) -> Verdict:
-        for key, value in wanted.items():
+        for key, value in image_values.items():
             allowed = state.merged_metadata(key)
             if allowed and value not in allowed:
                 return fail("its aggregates take {} = {}, the image has {}", key, " or ".join(sorted(allowed)), value)

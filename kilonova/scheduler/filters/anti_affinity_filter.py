@@ -13,17 +13,17 @@ def _prepare(request: Request) -> Check | None:
     group = request.group
     if group is None or group.policy != ANTI_AFFINITY:
         return None
-    count, most = group.count, group.max_server_per_host
-    own = group.hosts_of(request.server)
-    if not count and most > 0:
+    count, limit = group.count, group.max_server_per_host
+    own_hosts = group.hosts_of(request.server)
+    if not count and limit > 0:
         return None
 
     def check(state: HostState) -> Verdict:
         host = state.row.host
         members = count.get(host, 0)
-        if members < most or host in own:
+        if members < limit or host in own_hosts:
             return PASS
-        return fail(FULL, members, most)
+        return fail(FULL, members, limit)
 
     return check
 

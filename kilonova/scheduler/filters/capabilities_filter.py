@@ -22,12 +22,12 @@ _MAXPHYSADDR = "hw:maxphysaddr_bits"
 
 
 def _prepare(request: Request) -> Check | None:
-    wanted = [row for key, text in request.spec.flavor.extra_specs.items() if (row := _requirement(key, text))]
-    if not wanted:
+    requirements = [row for key, text in request.spec.flavor.extra_specs.items() if (row := _requirement(key, text))]
+    if not requirements:
         return None
 
     def check(state: HostState) -> Verdict:
-        for path, scoped, test, text in wanted:
+        for path, scoped, test, text in requirements:
             value = value_at(state, path)
             if value is MISSING and not scoped:
                 continue
@@ -43,7 +43,10 @@ def _prepare(request: Request) -> Check | None:
 
 
 def _requirement(key: str, text: str) -> tuple[tuple[str, ...], bool, Test, str] | None:
-    """(path, whether the host must have it, test, its text); None for an extra spec that this filter ignores."""
+    """Parse an extra spec into (attribute path, whether the host must have it, test, requirement text).
+
+    Returns None for an extra spec that this filter ignores.
+    """
     if key == _MAXPHYSADDR:
         return ("cpu_info", "maxphysaddr", "bits"), True, compile_requirement(f">= {text}"), f">= {text}"
     scope, colon, rest = key.partition(":")

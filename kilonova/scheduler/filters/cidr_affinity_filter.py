@@ -27,7 +27,7 @@ def _prepare(request: Request) -> Check | None:
     def check(state: HostState) -> Verdict:
         try:
             near_enough = ip_address(state.row.host_ip or "") in network
-        except ValueError:  # none reported, or a name
+        except ValueError:  # the host reports no address, or a host name
             near_enough = False
         return PASS if near_enough else fail("its address {} is not in {}", state.row.host_ip, network)
 

@@ -38,13 +38,13 @@ def _prepare(request: Request) -> Check | None:
     architecture = _canonical(request.image_property("hw_architecture"), _ARCHITECTURES)
     if architecture is None:
         architecture = request.settings.image_properties_default_architecture
-    wanted = (
+    required = (
         architecture,
         _canonical(request.image_property("img_hv_type"), _HYPERVISORS),
         _canonical(request.image_property("hw_vm_mode"), _MODES),
     )
-    if any(wanted):
-        checks.append(partial(_check_supported, wanted))
+    if any(required):
+        checks.append(partial(_check_supported, required))
     predicate = request.image_property("img_hv_requested_version")
     if predicate:
         checks.append(partial(_check_version, str(predicate), _parse_predicate(str(predicate))))
@@ -63,11 +63,11 @@ def _canonical(value: Any, aliases: dict[str, str]) -> str | None:
     return aliases.get(text, text)
 
 
-def _check_supported(wanted: tuple[str | None, str | None, str | None], state: HostState) -> Verdict:
+def _check_supported(required: tuple[str | None, str | None, str | None], state: HostState) -> Verdict:
     for offered in state.row.supported_instances:
-        if all(want is None or want == have for want, have in zip(wanted, offered, strict=False)):
+        if all(want is None or want == have for want, have in zip(required, offered, strict=False)):
             return PASS
-    named = ", ".join(want for want in wanted if want)
+    named = ", ".join(want for want in required if want)
     return fail("none of the {} kinds of guest it runs is {}", len(state.row.supported_instances), named)
 
 
@@ -90,17 +90,17 @@ def _check_version(
         return fail("the image's {} is not a version predicate", text)
     number = state.row.hypervisor_version
     version = (number // 1_000_000, number // 1000 % 1000, number % 1000)
-    if all(compare(version, wanted) for compare, wanted in predicate):
+    if all(compare(version, required) for compare, required in predicate):
         return PASS
     return fail("its hypervisor's version is {}.{}.{}, wanted {}", *version, text)
 
 
 def _check_address_width(bits: int, state: HostState) -> Verdict:
-    known = state.row.cpu_info.get("maxphysaddr", {}) if isinstance(state.row.cpu_info, dict) else {}
-    has = known.get("bits") if isinstance(known, dict) else None
-    if not str(has).isdecimal() or bits <= int(str(has)):
+    maxphysaddr = state.row.cpu_info.get("maxphysaddr", {}) if isinstance(state.row.cpu_info, dict) else {}
+    host_bits = maxphysaddr.get("bits") if isinstance(maxphysaddr, dict) else None
+    if not str(host_bits).isdecimal() or bits <= int(str(host_bits)):
         return PASS
-    return fail("its physical addresses have {} bits, wanted {}", has, bits)
+    return fail("its physical addresses have {} bits, wanted {}", host_bits, bits)
 
 
 FILTER = Filter("ImagePropertiesFilter", _prepare, on_rebuild=True)

@@ -1,7 +1,7 @@
 """IoOpsFilter, NumInstancesFilter, and their variants AggregateIoOpsFilter and AggregateNumInstancesFilter.
 
-A host passes while its number is below the limit. For the variants, aggregate metadata with the option's name overrides
-the limit; of several values the smallest counts.
+A host passes while its count of I/O operations or servers is below the limit. For the aggregate variants, metadata with
+the option's name overrides the limit; if there are several values, the smallest applies.
 """
 
 from __future__ import annotations
@@ -18,7 +18,10 @@ from kilonova.scheduler.verdict import PASS, Verdict, fail
 def _below_limit(
     option: str, count: Callable[[HostState], int], unit: str, *, by_aggregate: bool
 ) -> Callable[[Request], Check]:
-    """Return a filter function that compares a host's count with the option. unit: of the count, for the verdict."""
+    """Return a filter function that passes hosts whose count is below the value of the option.
+
+    unit: the name of the counted things, for the verdict's text.
+    """
 
     def prepare(request: Request) -> Check:
         configured = int(getattr(request.settings, option))
@@ -26,8 +29,8 @@ def _below_limit(
 
         def check(state: HostState) -> Verdict:
             limit = aggregate_override(state, option, configured, int) if overridden else configured
-            has = count(state)
-            return PASS if has < limit else fail(f"it has {{}} {unit}, the limit is {{}}", has, limit)
+            current = count(state)
+            return PASS if current < limit else fail(f"it has {{}} {unit}, the limit is {{}}", current, limit)
 
         return check
 

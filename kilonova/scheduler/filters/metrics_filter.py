@@ -10,12 +10,12 @@ from kilonova.scheduler.verdict import PASS, Verdict, fail
 
 
 def _prepare(request: Request) -> Check | None:
-    wanted = frozenset(name for name, _ in request.settings.metrics_weight_setting)
-    if not wanted:
+    required = frozenset(name for name, _ in request.settings.metrics_weight_setting)
+    if not required:
         return None
 
     def check(state: HostState) -> Verdict:
-        missing = wanted - metrics_of(state).keys()
+        missing = required - metrics_of(state).keys()
         return fail("it does not report the metrics {}", ", ".join(sorted(missing))) if missing else PASS
 
     return check

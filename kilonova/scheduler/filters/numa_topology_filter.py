@@ -1,7 +1,7 @@
 """NUMATopologyFilter: the guest's NUMA cells, pinned CPUs, memory pages and PCI devices fit into the host's NUMA cells.
 
 A guest without a topology passes on every host; one with a topology fails on hosts that report none. Fitting is slow,
-so results are cached across requests: hosts with the same hardware and usage report the same texts, which are the cache
+so results are cached across requests: hosts with the same hardware and usage report the same JSON, which are the cache
 key.
 """
 
@@ -32,14 +32,14 @@ class _CacheKey:
 
 
 def _prepare(request: Request) -> Check | None:
-    wanted, pack = requested_hardware(request.spec), request.settings.packing_host_numa_cells_allocation_strategy
-    if wanted.topology is None:
+    hardware, pack = requested_hardware(request.spec), request.settings.packing_host_numa_cells_allocation_strategy
+    if hardware.topology is None:
         return None
-    key = _CacheKey(wanted, pack) if wanted.requests else _shared_key(wanted.topology, pack)
+    key = _CacheKey(hardware, pack) if hardware.requests else _shared_key(hardware.topology, pack)
 
     def check(state: HostState) -> Verdict:
         if state.left is not None or state.offers:
-            return _verdict(fit_guest(state, wanted, pack=pack)[0])
+            return _verdict(fit_guest(state, hardware, pack=pack)[0])
         row = state.row
         return _fit_reported(key, row.numa_topology, row.pci_stats, row.cpu_allocation_ratio, row.ram_allocation_ratio)
 
@@ -48,7 +48,7 @@ def _prepare(request: Request) -> Check | None:
 
 @lru_cache(maxsize=64)
 def _shared_key(topology: GuestTopology, pack: bool) -> _CacheKey:
-    """Return one key for all requests with this topology and no PCI devices."""
+    """Return the cache key shared by all requests with this topology and no PCI devices."""
     return _CacheKey(HardwareRequest(topology), pack)
 
 
@@ -56,12 +56,12 @@ def _shared_key(topology: GuestTopology, pack: bool) -> _CacheKey:
 def _fit_reported(
     key: _CacheKey, topology: str | None, pools: str | None, cpu_ratio: float, ram_ratio: float
 ) -> Verdict:
-    """Return the verdict on a host whose free cells and devices are exactly those that its compute node row has."""
+    """Return the verdict for a host whose free NUMA cells and devices are as its compute node last reported."""
     return _verdict(fit(read_room(topology, pools), key.wanted, Limits(cpu_ratio, ram_ratio), pack=key.pack))
 
 
-def _verdict(found: Fitted | Misfit | NoDevice) -> Verdict:
-    return PASS if isinstance(found, Fitted) else fail(found.reason, *found.numbers)
+def _verdict(result: Fitted | Misfit | NoDevice) -> Verdict:
+    return PASS if isinstance(result, Fitted) else fail(result.reason, *result.numbers)
 
 
 FILTER = Filter("NUMATopologyFilter", _prepare, once=False)

@@ -1,4 +1,4 @@
-"""DifferentHostFilter and SameHostFilter: another host than, or the same host as, the servers that a hint names."""
+"""DifferentHostFilter and SameHostFilter: avoid or require the hosts of the servers named in a scheduler hint."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ def _away(request: Request) -> Check | None:
     servers = request.spec.scheduler_hints.get(AWAY)
     if not servers:
         return None
-    taken = {request.hosts_of[server]: server for server in servers if server in request.hosts_of}
+    server_by_host = {request.hosts_of[server]: server for server in servers if server in request.hosts_of}
 
     def check(state: HostState) -> Verdict:
-        server = taken.get(state.host)
+        server = server_by_host.get(state.host)
         return PASS if server is None else fail("server {} is on it", server)
 
     return check
@@ -27,9 +27,9 @@ def _together(request: Request) -> Check | None:
     servers = request.spec.scheduler_hints.get(TOGETHER)
     if not servers:
         return None
-    wanted = {request.hosts_of[server] for server in servers if server in request.hosts_of}
+    hosts = {request.hosts_of[server] for server in servers if server in request.hosts_of}
     verdict = fail("none of the servers {} is on it", ", ".join(servers))
-    return lambda state: PASS if state.host in wanted else verdict
+    return lambda state: PASS if state.host in hosts else verdict
 
 
 DIFFERENT_HOST = Filter("DifferentHostFilter", _away)

@@ -10,15 +10,15 @@ from kilonova.scheduler.verdict import PASS, Verdict, fail
 
 
 def _prepare(request: Request) -> Check | None:
-    wanted = HardwareRequest(None, request.spec.pci_requests)
-    if not wanted:
+    hardware = HardwareRequest(None, request.spec.pci_requests)
+    if not hardware:
         return None
 
     def check(state: HostState) -> Verdict:
         if not state.room.pools:
             return fail("it has no free PCI device")
-        found, _ = fit_guest(state, wanted)
-        return PASS if isinstance(found, Fitted) else fail(found.reason, *found.numbers)
+        result, _ = fit_guest(state, hardware)
+        return PASS if isinstance(result, Fitted) else fail(result.reason, *result.numbers)
 
     return check
 

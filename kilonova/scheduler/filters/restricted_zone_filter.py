@@ -26,7 +26,7 @@ def _prepare(request: Request) -> Check | None:
         zones = state.merged_metadata("availability_zone") or default
         if allowed & zones:
             return PASS
-        LOG.debug("%s is in the zones %s, the project is kept to %s", state.host, sorted(zones), sorted(allowed))
+        LOG.debug("%s is in zones %s, the project is limited to %s", state.host, sorted(zones), sorted(allowed))
         return fail("it is in {}, the project is kept to {}", ", ".join(sorted(zones)), ", ".join(sorted(allowed)))
 
     return check

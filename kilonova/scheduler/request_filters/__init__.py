@@ -1,1 +1,1 @@
-"""Request filters, one file each; each has a REQUEST_FILTER row. `registry` has their order, which never changes."""
+"""The built-in request filters. Each module defines a REQUEST_FILTER; `registry` fixes their order."""

@@ -15,12 +15,12 @@ _PREFIX = "trait:"
 
 def _apply(request: Request) -> Additions | None:
     spec, snapshot = request.spec, request.snapshot
-    wanted = requested_traits(spec)
+    traits = requested_traits(spec)
     forbidden = frozenset(
         row.uuid
         for row in snapshot.aggregates.rows
         if any(
-            value == "required" and key.startswith(_PREFIX) and key.removeprefix(_PREFIX) not in wanted
+            value == "required" and key.startswith(_PREFIX) and key.removeprefix(_PREFIX) not in traits
             for key, value in row.metadata.items()
         )
     )

@@ -18,11 +18,11 @@ def _apply(request: Request) -> Additions | None:
     zone = spec.availability_zone
     if not zone:
         return None
-    found = tuple(row.uuid for row in snapshot.aggregates.rows if row.metadata.get("availability_zone") == zone)
-    if not found:
+    uuids = tuple(row.uuid for row in snapshot.aggregates.rows if row.metadata.get("availability_zone") == zone)
+    if not uuids:
         return None
-    LOG.debug("request filter map_az_to_placement_aggregate added aggregates %s for zone %s", found, zone)
-    return Additions(aggregates=(found,))
+    LOG.debug("request filter map_az_to_placement_aggregate added aggregates %s for zone %s", uuids, zone)
+    return Additions(aggregates=(uuids,))
 
 
 REQUEST_FILTER = RequestFilter("map_az_to_placement_aggregate", lambda _settings: True, _apply)

@@ -1,6 +1,6 @@
 """owner_nova_filter: requires the trait OWNER_NOVA, with which compute services mark their own resource providers.
 
-Services older than version `NEEDED` do not set the trait, so nothing is added while there is one.
+Services older than `MIN_SERVICE_VERSION` do not set the trait, so it is not required while such a service exists.
 """
 
 from __future__ import annotations

@@ -18,14 +18,14 @@ _PREFIX = "filter_tenant_id"
 
 def _apply(request: Request) -> Additions | None:
     spec, snapshot, settings = request.spec, request.snapshot, request.settings
-    found = tuple(
+    uuids = tuple(
         row.uuid
         for row in snapshot.aggregates.rows
         if any(value == spec.project_id and key.startswith(_PREFIX) for key, value in row.metadata.items())
     )
-    if found:
-        LOG.debug("request filter require_tenant_aggregate added aggregates %s for tenant %s", found, spec.project_id)
-        return Additions(aggregates=(found,))
+    if uuids:
+        LOG.debug("request filter require_tenant_aggregate added aggregates %s for tenant %s", uuids, spec.project_id)
+        return Additions(aggregates=(uuids,))
     if settings.placement_aggregate_required_for_tenants:
         LOG.warning("Placement aggregate is required for tenants and tenant %s has none", spec.project_id)
         raise RequestFilterFailed(reason=f"No aggregate is set up for project {spec.project_id}.")

@@ -15,14 +15,14 @@ LOG = logging.getLogger(__name__)
 
 
 def _apply(request: Request) -> Additions | None:
-    around = request.around
-    if around.bad_segment:
-        raise RequestFilterFailed(reason=f"Segment {around.bad_segment} has no aggregate in Placement.")
-    wanted = tuple(aggregates for aggregates in around.interfaces if aggregates)
-    if not wanted:
+    context = request.around
+    if context.bad_segment:
+        raise RequestFilterFailed(reason=f"Segment {context.bad_segment} has no aggregate in Placement.")
+    required = tuple(aggregates for aggregates in context.interfaces if aggregates)
+    if not required:
         return None
-    LOG.debug("request filter routed_networks_filter added aggregates %s", wanted)
-    return Additions(aggregates=wanted)
+    LOG.debug("request filter routed_networks_filter added aggregates %s", required)
+    return Additions(aggregates=required)
 
 
 REQUEST_FILTER = RequestFilter(

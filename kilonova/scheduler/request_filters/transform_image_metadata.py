@@ -25,21 +25,21 @@ _PREFIXES = {
 
 def _apply(request: Request) -> Additions | None:
     spec = request.spec
-    wanted = {
+    traits = {
         f"{prefix}_{str(spec.image.properties[name]).replace('-', '_').upper()}"
         for name, prefix in _PREFIXES.items()
         if spec.image.properties.get(name)
     }
-    if not wanted:
+    if not traits:
         return None
-    import os_traits  # late: it takes 20 ms, and this filter is off by default
+    import os_traits  # imported lazily: it takes 20 ms, and this filter is off by default
 
-    unknown = wanted - set(os_traits.get_traits())
+    unknown = traits - set(os_traits.get_traits())
     if unknown:
         LOG.error("No such traits: %s; none is added for the image's properties", sorted(unknown))
         return None
-    LOG.debug("request filter transform_image_metadata added traits %s", sorted(wanted))
-    return Additions(required=frozenset(wanted))
+    LOG.debug("request filter transform_image_metadata added traits %s", sorted(traits))
+    return Additions(required=frozenset(traits))
 
 
 REQUEST_FILTER = RequestFilter("transform_image_metadata", lambda settings: settings.image_metadata_prefilter, _apply)

@@ -1,1 +1,1 @@
-"""Weighers, one file each, with WEIGHER rows. `registry` lists them; `weighing` turns raw weights into scores."""
+"""The built-in weighers. `registry` lists them; `weighing` turns their raw weights into scores."""

@@ -19,18 +19,18 @@ def _weigh(request: Request, states: Sequence[HostState]) -> Sequence[float] | N
     if not settings.image_props_weight_multiplier:
         return None
     ratios = dict(settings.image_props_weight_setting)
-    wanted = [
+    properties = [
         ((name, str(value)), ratios.get(name, 0.0 if ratios else 1.0))
         for name, value in request.spec.image.properties.items()
     ]
-    wanted = [(pair, ratio) for pair, ratio in wanted if ratio]
-    if not wanted:
+    properties = [(pair, ratio) for pair, ratio in properties if ratio]
+    if not properties:
         return None
-    none: dict[tuple[str, str], int] = {}
-    alike = request.around.alike
+    no_counts: dict[tuple[str, str], int] = {}
+    counts_by_host = request.around.alike
     return [
-        sum(counts.get(pair, 0) * ratio for pair, ratio in wanted)
-        for counts in (alike.get(state.host, none) for state in states)
+        sum(counts.get(pair, 0) * ratio for pair, ratio in properties)
+        for counts in (counts_by_host.get(state.host, no_counts) for state in states)
     ]
 
 

@@ -15,15 +15,15 @@ from kilonova.scheduler.request import Request
 
 
 def _weigh(request: Request, states: Sequence[HostState]) -> Sequence[float] | None:
-    wanted = request.settings.metrics_weight_setting
-    return [_sum(request, state, wanted) for state in states] if wanted else None
+    ratios = request.settings.metrics_weight_setting
+    return [_sum(request, state, ratios) for state in states] if ratios else None
 
 
-def _sum(request: Request, state: HostState, wanted: Sequence[tuple[str, float]]) -> float:
+def _sum(request: Request, state: HostState, ratios: Sequence[tuple[str, float]]) -> float:
     values = metrics_of(state)
-    missing = [name for name, _ in wanted if name not in values]
+    missing = [name for name, _ in ratios if name not in values]
     if not missing:
-        return sum(values[name] * ratio for name, ratio in wanted)
+        return sum(values[name] * ratio for name, ratio in ratios)
     if request.settings.metrics_required:
         raise NoValidHost(
             reason=f"{state.host} does not report the metrics {', '.join(missing)}, which [metrics] required demands; "
