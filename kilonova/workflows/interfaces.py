@@ -46,7 +46,10 @@ InterfaceRun = AttachRun | DetachRun
 
 @declare
 def attach_interface() -> Workflow[AttachInterface, NoState]:
-    """Give a guest a network interface. After a failure the port is deleted, or free again if the user provided it."""
+    """Attach a network interface to a guest.
+
+    After a failure the port is deleted, or unbound if the user supplied it.
+    """
     return Workflow(
         "attach_interface",
         AttachInterface,
@@ -65,7 +68,7 @@ def attach_interface() -> Workflow[AttachInterface, NoState]:
 
 @declare
 def detach_interface() -> Workflow[DetachInterface, NoState]:
-    """Take a network interface from a guest. After a failure the server keeps it."""
+    """Detach a network interface from a guest. After a failure the interface stays attached."""
     return Workflow(
         "detach_interface",
         DetachInterface,
@@ -124,7 +127,7 @@ _UNPLUG = guests.while_agent_up(
 
 
 def _if_possible(change: StepFunction[Any, NoState], api: ApiContext, run: InterfaceRun) -> Outcome[NoState]:
-    """Return an undo that leaves a guest alone that is gone or out of reach."""
+    """Run a plug or unplug command as an undo, ignoring failures such as a missing guest or unreachable agent."""
     try:
         return change(api, run)
     except CommandFailed:
@@ -135,18 +138,18 @@ def _if_possible(change: StepFunction[Any, NoState], api: ApiContext, run: Inter
 
 
 def plug(api: ApiContext, run: AttachRun) -> Outcome[NoState]:
-    """Give the guest the interface. Raises BindingFailed."""
+    """Plug the interface into the guest. Raises BindingFailed if the port could not be bound."""
     ports.check_bound([run.params.vif])
     return _PLUG(api, run)
 
 
 def take_back(api: ApiContext, run: AttachRun) -> Outcome[NoState]:
-    """Take the interface from the guest, which may have got it."""
+    """Unplug the interface, in case the failed attach has reached the guest."""
     return _if_possible(_UNPLUG, api, run) if run.order.answered else Done()
 
 
 def not_attached(api: ApiContext, run: AttachRun, _failure: Failure) -> Write:
-    """Release the port, also one that the request has created and could not report."""
+    """Release the port after a failed attach, including a port that the API request created but did not record."""
     vif = run.params.vif
     if vif and not vif["ours"]:
         port_claims.release(api, api.cells.database(run.database), run.subject, vif)
@@ -174,12 +177,12 @@ def _attached_anew(api: ApiContext, run: DetachRun) -> bool:
 
 
 def unplug(api: ApiContext, run: DetachRun) -> Outcome[NoState]:
-    """Take the interface from the guest."""
+    """Unplug the interface from the guest."""
     return Done() if _attached_anew(api, run) else _UNPLUG(api, run)
 
 
 def give_back(api: ApiContext, run: DetachRun) -> Outcome[NoState]:
-    """Give the guest the interface again, because the server keeps it."""
+    """Plug the interface into the guest again after a failed detach."""
     return Done() if _attached_anew(api, run) else _if_possible(_PLUG, api, run)
 
 
@@ -207,7 +210,10 @@ def detached(_api: ApiContext, run: DetachRun) -> Write:
 
 
 def detached_late(api: ApiContext, run: DetachRun, _failure: Failure) -> Write:
-    """Return the guest has lost the interface: try once more to release the port, else leave that to a reconciler."""
+    """Remove an unplugged interface after releasing its port has failed.
+
+    The release is tried once more, and otherwise left to a reconciler.
+    """
     with suppress(KilonovaError):
         release(api, run)
         return detached(api, run)
@@ -220,7 +226,7 @@ def detached_late(api: ApiContext, run: DetachRun, _failure: Failure) -> Write:
 
 
 def not_detached(_api: ApiContext, run: DetachRun, _failure: Failure) -> Write:
-    """Return the guest has kept the interface: remove the mark."""
+    """Clear the interface's "detaching" mark after a failed detach."""
     port = run.params.vif["id"]
 
     def write(connection: Connection) -> None:

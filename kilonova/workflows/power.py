@@ -1,7 +1,7 @@
 """Workflow `power`, in the server's cell: brings a guest to the power state that the action asks for.
 
 After a failure the server keeps its state and gets a fault. Suspend, resume and hard reboot end in ERROR, unless the
-guest is certainly as it was, and so does a start if a share cannot be mounted. Once a later action has been accepted,
+guest is known to be unchanged, and so does a start if a share cannot be mounted. Once a later action has been accepted,
 this workflow writes nothing to the server any more.
 """
 
@@ -39,7 +39,7 @@ PowerRun = Run[NoParams, NoState]
 
 @declare
 def power() -> Workflow[NoParams, NoState]:
-    """Starts, stops, reboots, pauses, suspends and resumes a guest."""
+    """Start, stop, reboot, pause, unpause, suspend or resume a guest."""
     return Workflow(
         "power",
         NoParams,
@@ -67,10 +67,11 @@ def power() -> Workflow[NoParams, NoState]:
 
 @dataclass(frozen=True, slots=True)
 class PowerOutcome:
-    """command: the state that the agent is asked for. vm_state, power_state: the server's states after it.
+    """The agent command of a power action, and the server's states after it.
 
-    error: a failure ends in ERROR, because nobody knows the guest's state. starts: the guest may be off, and is started
-    with its devices as they are connected now.
+    command: the power state to request from the agent. vm_state, power_state: the server's states after success. error:
+    a failure ends in ERROR, because the guest's state is unknown. starts: the guest may be off, and is started with the
+    current connections of its devices.
     """
 
     command: Literal["running", "paused", "shutdown", "suspended", "reboot-soft", "reboot-hard"]
@@ -116,7 +117,7 @@ _REBUILD_GUEST = command(guest_reboot, build=_reboot, host=_host, seconds=600)
 
 
 def change(api: ApiContext, run: PowerRun) -> Outcome[NoState]:
-    """Send the agent the command that the action needs."""
+    """Send the agent the power or reboot command for the action."""
     outcome = OUTCOMES[run.order.row]
     if outcome.starts:
         guest_spec.refresh_connections(api, run)
@@ -124,7 +125,7 @@ def change(api: ApiContext, run: PowerRun) -> Outcome[NoState]:
 
 
 def reached(api: ApiContext, run: PowerRun) -> Write:
-    """Return the server is in the state that was asked for."""
+    """Store the vm_state and power_state that the action has reached."""
     outcome = OUTCOMES[run.order.row]
     return _write(api, run, _values(outcome), shares.ACTIVE if outcome.starts else shares.INACTIVE)
 
@@ -134,7 +135,7 @@ def _values(outcome: PowerOutcome) -> dict[str, Any]:
 
 
 def failed(api: ApiContext, run: PowerRun, failure: Failure) -> Write:
-    """Return the server keeps its state, or is in ERROR where its guest's state is unknown."""
+    """Clear the task_state after a failure, and set the server to ERROR if its guest's state is unknown."""
     values: dict[str, Any] = {"task_state": None}
     outcome = OUTCOMES[run.order.row]
     if failure.code == SHARE_FAILED:
@@ -146,9 +147,9 @@ def failed(api: ApiContext, run: PowerRun, failure: Failure) -> Write:
 
 
 def _unharmed(run: PowerRun, failure: Failure) -> bool:
-    """Return whether the guest is certainly as it was: its agent says so, or was not asked yet."""
-    unasked = failure.step == "power" and OUTCOMES[run.order.row].starts and not guest_spec.connections_refreshed(run)
-    return failure.code == GUEST_UNHARMED or unasked
+    """Return whether the guest is known to be unchanged: its agent reports so, or has not received a command."""
+    not_sent = failure.step == "power" and OUTCOMES[run.order.row].starts and not guest_spec.connections_refreshed(run)
+    return failure.code == GUEST_UNHARMED or not_sent
 
 
 def _write(api: ApiContext, run: PowerRun, values: dict[str, Any], share_status: str | None = None) -> Write:

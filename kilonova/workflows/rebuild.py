@@ -45,7 +45,7 @@ RebuildRun = Run[Rebuild, Any]
 """A run of this workflow, or of another one that ends with the same steps."""
 
 AS_BEFORE = (GUEST_UNHARMED, "claim_refused")
-"""Error codes of agents that have not touched the guest."""
+"""Agent error codes which mean that the guest is unchanged."""
 
 
 SETTLE: Final[Step[Any, Any]] = Step(
@@ -85,7 +85,7 @@ def rebuild() -> Workflow[Rebuild, NoState]:
 
 
 def on_host(step: AnyStep) -> AnyStep:
-    """Marks the step with which the host's part of a rebuild or an evacuation begins."""
+    """Return the step with the event and notifications that mark the start of a rebuild or evacuation on the host."""
     return replace(step, event="compute_rebuild_instance", notifies=("rebuild_scheduled", "rebuild.start"))
 
 
@@ -114,7 +114,7 @@ def _vifs(run: AnyRun) -> list[dict[str, Any]]:
 
 
 def start(api: ApiContext, run: RebuildRun) -> Outcome[Any]:
-    """Ask whether the host accepts the image, then have the agent start the guest anew."""
+    """Check that the host accepts the image, then have the agent rebuild the guest."""
     if run.params.other_image and not guest_spec.connections_refreshed(run):
         check_host(api, run, server_of(api, run), run.params.image)
     return start_anew(api, run)
@@ -137,7 +137,7 @@ def _request(api: ApiContext, run: RebuildRun, ticket: Ticket) -> guest_commands
 
 
 def new_guest(api: ApiContext, run: RebuildRun) -> GuestSpec:
-    """Return the guest as it is with the new image, which its server does not have yet."""
+    """Return the guest's specification with the new image, which is not stored in the server yet."""
     params = run.params
     password = api.passwords.open(params.sealed_password) if params.sealed_password else None
     guest = guest_spec.current_guest(api, run, password)
@@ -160,7 +160,7 @@ def _started(api: ApiContext, run: RebuildRun, result: dict[str, Any]) -> Done[A
 
 
 def take_image(api: ApiContext, run: RebuildRun) -> Write:
-    """SQL that gives the server its new image. The request spec, in the API database, gets it now."""
+    """Store the new image in the request spec now, and return the SQL callback that stores it in the server."""
     image = run.params.image
     with api.cells.api.write() as connection:
         requests.change_spec(connection, run.subject, image=image)
@@ -190,7 +190,7 @@ def finish(api: ApiContext, run: RebuildRun) -> Outcome[Any]:
 
 
 def runs_already(api: ApiContext, run: RebuildRun) -> Done[Any] | None:
-    """Ends the step `finish` for a guest that has not started paused."""
+    """Skip the step `finish` if the guest was not started paused."""
     return None if run.params.stopped or vif_plugging.starts_paused(api, _vifs(run)) else Done()
 
 
@@ -207,7 +207,7 @@ _RUN = vif_plugging.until_plugged(_vifs, command(guest_power, build=_run_request
 
 
 def rebuilt(api: ApiContext, run: RebuildRun) -> Write:
-    """Return the server is ACTIVE, or STOPPED if it was so before."""
+    """Set the server to ACTIVE, or to STOPPED if it was stopped before the rebuild."""
     values: dict[str, Any] = {"vm_state": states.ACTIVE, "power_state": states.RUNNING, "launched_at": clock.utcnow()}
     if run.params.stopped:
         values |= {"vm_state": states.STOPPED, "power_state": states.SHUTDOWN}
@@ -215,24 +215,24 @@ def rebuilt(api: ApiContext, run: RebuildRun) -> Write:
 
 
 def failed(api: ApiContext, run: RebuildRun, failure: Failure) -> Write:
-    """Set the server to ERROR, unless its guest is certainly as it was and its host accepts the image."""
+    """Set the server to ERROR, unless its guest is known to be unchanged and its host accepts the image."""
     untouched = not guest_spec.connections_refreshed(run) or (failure.step == "start" and failure.code in AS_BEFORE)
     if untouched and failure.code != ImageRefused.code:
         return set_state(api, run, {})
-    settle = set_state(api, run, {"vm_state": states.ERROR})
+    set_error = set_state(api, run, {"vm_state": states.ERROR})
     if untouched or failure.code == DISK_KEPT:
-        return settle
+        return set_error
     store = take_image(api, run)
 
     def write(connection: Connection) -> None:
-        store(connection)  # also if a later action has taken the server, whose disk is a new one all the same
-        settle(connection)
+        store(connection)  # even if a later action has overridden the rebuild: the disk has been replaced
+        set_error(connection)
 
     return write
 
 
 def set_state(api: ApiContext, run: AnyRun, values: dict[str, Any]) -> Write:
-    """SQL that ends the server's task with these values."""
+    """Return the SQL callback that stores `values` in the server and clears its task_state."""
 
     def more(connection: Connection) -> None:
         guest_spec.store_connections(run, connection)

@@ -1,8 +1,8 @@
-"""Workflow `rebuild_volume`, in the server's cell: a root disk that is a volume gets the content of an image.
+"""Workflow `rebuild_volume`, in the server's cell: rebuilds a volume-backed server by reimaging its root volume.
 
-The volume service can only replace the content of a volume that no host uses, and that is reserved. So the guest is
-off meanwhile, and the server has a new attachment, which keeps the volume from others. After a failure the volume is
-attached as before, and the server is in ERROR. A hard reboot starts its guest from what the volume has then.
+The volume service can only reimage a volume that is reserved and connected to no host. So the guest is powered off, and
+a new attachment without a host reserves the volume. After a failure the volume is attached as before, and the server is
+in ERROR. A hard reboot then starts the guest from the volume's current content.
 """
 
 from __future__ import annotations
@@ -55,12 +55,12 @@ from kilonova.workflows.steps.image_check import ImageRefused, check_host
 _EVENT: Final = "volume-reimaged"
 _POLL_S: Final = 30.0  # interval for asking the volume service, in case an event was lost
 _BEGUN: Final = "reimage"  # note
-_LONGEST_REIMAGE_S: Final = 3600.0  # for which an undo waits after the timeout
+_LONGEST_REIMAGE_S: Final = 3600.0  # how long an undo waits for a reimage that has timed out
 
 
 @declare
 def rebuild_volume() -> Workflow[Rebuild, NoState]:
-    """Has the volume service replace the content of a server's root volume, and starts the guest anew."""
+    """Have the volume service reimage a server's root volume, and restart the guest from it."""
     return Workflow(
         "rebuild_volume",
         Rebuild,
@@ -128,8 +128,8 @@ class VolumeNotReimaged(KilonovaError):
 
 
 def _root(api: ApiContext, run: AnyRun) -> BlockDevice:
-    known = block_devices.of(api.cells.database(run.database), run.subject)
-    return next(device for device in known if device.boot_index == 0)
+    devices = block_devices.of(api.cells.database(run.database), run.subject)
+    return next(device for device in devices if device.boot_index == 0)
 
 
 # -- the guest lets go of the volume ---------------------------------------------------------------------------------
@@ -149,7 +149,7 @@ _RELEASE: Final = command(guest_power, build=_release_request, host=host_of, sec
 
 
 def release(api: ApiContext, run: RebuildRun) -> Outcome[NoState]:
-    """Have the agent shut the guest down and disconnect its root disk. A guest that is lost has none."""
+    """Have the agent shut the guest down and disconnect its root volume. A missing guest is not an error."""
     try:
         return _RELEASE(api, run)
     except CommandFailed as error:
@@ -162,42 +162,42 @@ def release(api: ApiContext, run: RebuildRun) -> Outcome[NoState]:
 
 
 def _attachments(api: ApiContext, run: AnyRun, volume: str) -> list[str]:
-    return sorted(one["id"] for one in device_volumes.attachments_of(api, volume, run.subject))
+    return sorted(candidate["id"] for candidate in device_volumes.attachments_of(api, volume, run.subject))
 
 
 def reserve(api: ApiContext, run: RebuildRun) -> Done[NoState]:
-    """Replace the volume's attachment by a new one without a host."""
+    """Replace the root volume's attachment with a new attachment that has no host."""
     root = _root(api, run)
     volume, old = root.volume_id or "", root.attachment_id or ""
-    made: list[str] = []
-    run.on_fenced(lambda: _delete_unused(api, run, made), at_end=True)
-    new = next((one for one in _attachments(api, run, volume) if one != old), None)
+    created: list[str] = []
+    run.on_fenced(lambda: _delete_unused(api, run, created), at_end=True)
+    new = next((candidate for candidate in _attachments(api, run, volume) if candidate != old), None)
     if new is None:
         new = api.volumes.create_attachment(run.ctx, volume, run.subject)["id"]
-        made.append(new)
+        created.append(new)
     api.volumes.delete_attachment(run.ctx, old)
     return Done(write=lambda connection: block_devices.change(connection, root.uuid, attachment_id=new))
 
 
-def _delete_unused(api: ApiContext, run: AnyRun, made: list[str]) -> None:
-    """Delete the attachments that a conductor has made after another one had taken the workflow over."""
+def _delete_unused(api: ApiContext, run: AnyRun, created: list[str]) -> None:
+    """Delete the attachments that this conductor created after another conductor had taken the workflow over."""
     used = {device.attachment_id for device in block_devices.of(api.cells.database(run.database), run.subject)}
-    disks.delete_unused(api, run.ctx, (), made, used)
+    disks.delete_unused(api, run.ctx, (), created, used)
 
 
 def reimage(api: ApiContext, run: RebuildRun) -> Outcome[NoState]:
-    """Have the volume service replace the content, and wait for its event.
+    """Have the volume service reimage the root volume, and wait for the volume-reimaged event.
 
-    The volume's metadata may name the image beforehand, so a note says that the work has begun. Without the note, the
-    call is repeated, which does no harm while the guest is off.
+    The volume's metadata may already name the image, so a note records that reimaging has begun. Without the note the
+    call is repeated, which is harmless while the guest is off.
     """
     image, volume = run.params.image, _root(api, run).volume_id or ""
-    shown, event = api.volumes.show(run.ctx, volume), run.event(_EVENT, volume)
-    status = shown["status"]
+    details, event = api.volumes.show(run.ctx, volume), run.event(_EVENT, volume)
+    status = details["status"]
     if status == "error" or (event is not None and event.payload.get("status") == "failed"):
         raise VolumeNotReimaged(volume=volume, image=image.id, reason="the volume service reports an error")
     begun = _BEGUN in run.notes
-    if _has_image(shown, run) and (event is not None or (begun and status != "downloading")):
+    if _has_image(details, run) and (event is not None or (begun and status != "downloading")):
         return Done(write=take_image(api, run))
     limit = api.settings.reimage_timeout_per_gb * max(1, -(-image.size // GIB))
     if run.elapsed >= limit:
@@ -228,7 +228,7 @@ def connect(api: ApiContext, run: AnyRun) -> Done[Any]:
 
 
 def attach_when_idle(api: ApiContext, run: AnyRun) -> Outcome[Any]:
-    """Wait for a reimage that has timed out, at whose end the volume service sets the status; then `attach_again`."""
+    """Reattach the root volume, after waiting for any timed-out reimage, which sets the volume's status at its end."""
     if servers.get(api.cells.database(run.database), run.subject) is None:
         return Done()
     volume = _root(api, run).volume_id or ""
@@ -246,14 +246,14 @@ def attach_again(api: ApiContext, run: AnyRun) -> Done[Any]:
     if server is None:
         return Done()
     root = _root(api, run)
-    there = _attachments(api, run, root.volume_id or "")
-    if not there:
+    existing = _attachments(api, run, root.volume_id or "")
+    if not existing:
         return Done()  # a reconciler attaches it again
-    kept = root.attachment_id if root.attachment_id in there else there[0]
-    for other in there:
-        if other != kept:
+    current = root.attachment_id if root.attachment_id in existing else existing[0]
+    for other in existing:
+        if other != current:
             api.volumes.delete_attachment(run.ctx, other)
-    attachment = disks.connect(api, run.ctx, server, kept or "", root.device_name)
+    attachment = disks.connect(api, run.ctx, server, current or "", root.device_name)
     api.volumes.complete_attachment(run.ctx, attachment["id"])
     text = disks.connection_text(attachment)
 
@@ -267,28 +267,28 @@ def attach_again(api: ApiContext, run: AnyRun) -> Done[Any]:
 
 
 def failed(api: ApiContext, run: RebuildRun, failure: Failure) -> Write:
-    """Set the server to ERROR, unless its guest is certainly as it was and its host accepts the image."""
+    """Set the server to ERROR, unless its guest is known to be unchanged and its host accepts the image."""
     untouched = failure.step in ("settle", "check") or (failure.step == "release" and failure.code in AS_BEFORE)
     if untouched and failure.code != ImageRefused.code:
         return set_state(api, run, {})
-    settle = set_state(api, run, {"vm_state": states.ERROR})
+    set_error = set_state(api, run, {"vm_state": states.ERROR})
     if failure.step != "reimage" or not _has_image(api.volumes.show(run.ctx, _root(api, run).volume_id or ""), run):
-        return settle
+        return set_error
     store = take_image(api, run)
 
     def write(connection: Connection) -> None:
         store(connection)
-        settle(connection)
+        set_error(connection)
 
     return write
 
 
 def failed_late(api: ApiContext, run: RebuildRun, _failure: Failure) -> Write:
-    """Return the volume has the new image, and stays attached."""
-    attached, settle = attach_again(api, run).write, set_state(api, run, {"vm_state": states.ERROR})
+    """Reattach the root volume and set the server to ERROR, after a failure that followed the reimage."""
+    attached, set_error = attach_again(api, run).write, set_state(api, run, {"vm_state": states.ERROR})
 
     def write(connection: Connection) -> None:
-        settle(connection)
+        set_error(connection)
         if attached is not None:
             attached(connection)
 

@@ -25,7 +25,10 @@ def _action_and_event(run: AnyRun) -> tuple[str, str]:
 
 
 class ServerRecorder:
-    """The engine's Recorder. notifications: told of the start and the end of each workflow; None if nobody listens."""
+    """The `Recorder` for server workflows: writes task_state, instance actions, their events, and faults.
+
+    notifications: the sender of each workflow's start and end notifications, or None to send none.
+    """
 
     def __init__(self, notifications: ActionNotifications | None = None) -> None:
         self._notifications = notifications
@@ -39,10 +42,10 @@ class ServerRecorder:
             self._notifications.started(connection, run)
 
     def step_started(self, connection: Connection, run: AnyRun, step: AnyStep) -> None:
-        """Show the step's task_state and event, and send its notifications."""
+        """Set the step's task_state, open its action event, and send its notifications."""
         if run.database != API and step.task_state is not None:
-            taken = (*DELETING, None) if run.name in WITH_TASK else DELETING  # None: an administrator has reset it
-            servers.change(connection, run.subject, {"task_state": step.task_state}, not_tasks=taken)
+            protected = (*DELETING, None) if run.name in WITH_TASK else DELETING  # None: an administrator has reset it
+            servers.change(connection, run.subject, {"task_state": step.task_state}, not_tasks=protected)
         if step.event:
             self._close_events(connection, run, None)
             action, _ = _action_and_event(run)
@@ -51,7 +54,7 @@ class ServerRecorder:
             self._notifications.send(connection, run, step.notifies)
 
     def step_finished(self, connection: Connection, run: AnyRun, step: AnyStep, error: Failure | None) -> None:
-        """A failure ends the event. A success leaves it open for the steps that follow."""
+        """Close the action event if the step failed. After a success it stays open for the following steps."""
         if run.database != API and error is not None:
             self._close_events(connection, run, error)
 

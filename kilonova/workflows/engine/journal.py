@@ -38,8 +38,8 @@ def commit(
     """Store a run's next checkpoint, with `writes` in the same transaction.
 
     wake_ms: the deadline of a parked run, in milliseconds from now. consume: ids of events to delete. When the workflow
-    ends with this checkpoint, the subject's other unfinished workflows are returned. Raises LostWorkflow, WriteFailed or
-    a database error; the run then keeps its previous checkpoint.
+    ends with this checkpoint, the subject's other unfinished workflows are returned. Raises LostWorkflow, WriteFailed
+    or a database error, and the run then keeps its previous checkpoint.
     """
     before, others = run.checkpoint, []
     run.checkpoint = checkpoint  # before the writes, which read the new state from the run

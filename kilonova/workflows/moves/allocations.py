@@ -1,4 +1,4 @@
-"""Allocations during a move. The migration holds those of the source, and the server those of the destination."""
+"""Placement allocations during a move: the migration holds the source's, and the server the destination's."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ from kilonova.workflows.create.boot import ClaimedTwice
 
 
 def amounts(document: Doc) -> Resources:
-    """Return the amounts in an allocation request, or in Placement's answer about a consumer."""
+    """Return the resource amounts by provider from an allocation request or a consumer's allocations."""
     return {provider: dict(row["resources"]) for provider, row in document["allocations"].items()}
 
 
-def assign(api: ApiContext, server: Server, wanted: Mapping[str, Resources]) -> None:
-    """Give consumers exactly these allocations, all or none, so that no other server can take them in between.
+def assign(api: ApiContext, server: Server, desired: Mapping[str, Resources]) -> None:
+    """Replace the allocations of several consumers atomically, so that no other server can take the capacity.
 
-    Raises AllocationRefused if a provider has no room, and ClaimedTwice after a change by somebody else.
+    Raises AllocationRefused if a provider lacks capacity, and DuplicateClaim after a concurrent change.
     """
     body = {}
-    for consumer, resources in wanted.items():
-        held = api.placement.allocations(consumer)
-        if amounts(held) != resources:
+    for consumer, resources in desired.items():
+        current = api.placement.allocations(consumer)
+        if amounts(current) != resources:
             body[consumer] = {
                 "allocations": {provider: {"resources": row} for provider, row in resources.items()},
                 "project_id": server.project_id,
                 "user_id": server.user_id,
-                "consumer_generation": held.get("consumer_generation"),
+                "consumer_generation": current.get("consumer_generation"),
             }
     try:
         if body:

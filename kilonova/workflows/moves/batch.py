@@ -1,7 +1,7 @@
-"""Workflow `move_batch`, in a host's cell: starts the moves of many servers, a few at a time, and follows them.
+"""Workflow `move_batch`, in a host's cell: moves many servers off or onto the host, a few at a time.
 
-Each move is an ordinary action with a workflow of its own. It is accepted in the transaction that records it in the
-batch, so none is started twice or forgotten, whichever conductor dies.
+Each move is an ordinary action with its own workflow. It is accepted in the transaction that records it in the batch,
+so no move is started twice or lost if a conductor dies.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ from kilonova.workflows.engine.step import (
 BatchRun = Run[NoParams, NoState]
 
 BUSY_S: Final = 600.0
-"""How long a batch waits for another action on one of its servers."""
+"""Seconds that a batch waits for another action on one of its servers to finish."""
 _ENABLED_S: Final = 120.0  # an agent that has missed the message learns within a minute that its host is enabled
 _SOON_S, _POLL_S, _PAUSED_S = 0.2, 1.0, 30.0
 _NO_HOST: Final = NoValidHost(reason="").text.strip()
@@ -57,7 +57,7 @@ _NO_HOST: Final = NoValidHost(reason="").text.strip()
 
 @declare
 def move_batch() -> Workflow[NoParams, NoState]:
-    """Moves all servers off a host, or back to it. A move that fails does not stop the others."""
+    """Move all servers off a host, or back to it. A failed move does not stop the other moves."""
     steps = (
         Step("announce", announce, NOTHING, why="The scheduler must know whether the host takes servers.", tries=TRIES),
         Step("move", move, NOTHING, why="Starts moves until none is left. Each of them undoes itself.", tries=TRIES),
@@ -71,7 +71,10 @@ def _batch(api: ApiContext, run: BatchRun) -> Batch:
 
 
 def announce(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
-    """Tell scheduler and agent of the host's status. If servers come to it, wait until Placement offers it."""
+    """Notify the scheduler and the agent of the host's status.
+
+    If servers are to move onto the host, wait until Placement no longer marks it as disabled.
+    """
     batch = _batch(api, run)
     if not run.expired:
         hosts.notify_scheduler(api, [batch.host])
@@ -83,22 +86,25 @@ def announce(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
 
 
 def move(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
-    """Look at the moves under way, and start more."""
+    """Check the moves in progress, and start more up to the batch's concurrency limit."""
     batch, database = _batch(api, run), api.cells.database(run.database)
     members = _with_new(api, run, batch)
-    open_ = [one.server for one in members if one.status in ("waiting", "moving")]
-    found = {server.uuid: server for server in servers.several(database, open_) if not server.deleted}
-    members = [_followed(api, run, one, found.get(one.server)) if one.status == "moving" else one for one in members]
-    moving = sum(one.status == "moving" for one in members)
+    unfinished = [entry.server for entry in members if entry.status in ("waiting", "moving")]
+    by_uuid = {server.uuid: server for server in servers.several(database, unfinished) if not server.deleted}
+    members = [
+        _followed(api, run, entry, by_uuid.get(entry.server)) if entry.status == "moving" else entry
+        for entry in members
+    ]
+    moving = sum(entry.status == "moving" for entry in members)
     ready: dict[str, Server] = {}
-    for place, one in enumerate(members):
-        if one.status == "waiting" and batch.status == "running" and moving + len(ready) < batch.parallel:
-            members[place] = examined = _examined(api, run, batch, one, found.get(one.server))
+    for index, entry in enumerate(members):
+        if entry.status == "waiting" and batch.status == "running" and moving + len(ready) < batch.parallel:
+            members[index] = examined = _examined(api, run, batch, entry, by_uuid.get(entry.server))
             if examined.status == "waiting" and examined.reason is None:
-                ready[one.server] = found[one.server]
+                ready[entry.server] = by_uuid[entry.server]
     if ready or tuple(members) != batch.servers:
         return Parked((), _SOON_S, partial(_store, api, run, members, ready))
-    if not moving and (batch.status == "cancelling" or not (open_ or _more_to_come(api, run, batch))):
+    if not moving and (batch.status == "cancelling" or not (unfinished or _more_to_come(api, run, batch))):
         return Done()
     return Parked((), _PAUSED_S if batch.status == "paused" and not moving else _POLL_S)
 
@@ -106,25 +112,30 @@ def move(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
 def _with_new(api: ApiContext, run: BatchRun, batch: Batch) -> list[Member]:
     with api.cells.database(run.database).read() as connection:
         chosen = KINDS[batch.kind].chosen(connection, batch.host)
-    known = {one.server for one in batch.servers}
+    known = {entry.server for entry in batch.servers}
     return [*batch.servers, *(Member(uuid, name) for uuid, name in chosen.items() if uuid not in known)]
 
 
 def _more_to_come(api: ApiContext, run: BatchRun, batch: Batch) -> bool:
-    """Whether a server is on its way to a host that is to be emptied: it was claimed before the host was disabled."""
+    """Return whether a server that was scheduled before the host was disabled is still arriving on that host."""
     node = None if KINDS[batch.kind].inwards else hosts.node_of(api, batch.host)
     if node is None:
         return False
     try:
-        claimed = set(api.placement.provider_allocations(node.uuid)) - {one.server for one in batch.servers}
+        claimed = set(api.placement.provider_allocations(node.uuid)) - {entry.server for entry in batch.servers}
     except Unavailable:
         return True
-    found = servers.several(api.cells.database(run.database), sorted(claimed))
-    return any(one.task_state or one.host == batch.host for one in found if not (one.deleted or one.hidden))
+    incoming = servers.several(api.cells.database(run.database), sorted(claimed))
+    return any(
+        entry.task_state or entry.host == batch.host for entry in incoming if not (entry.deleted or entry.hidden)
+    )
 
 
 def _examined(api: ApiContext, run: BatchRun, batch: Batch, member: Member, server: Server | None) -> Member:
-    """Return a member whose turn has come. It is ready to move if the result is "waiting" and its `reason` is None."""
+    """Check whether a waiting member of the batch can move, and return it with an updated status.
+
+    It is ready to move if its status is "waiting" and its `reason` is None.
+    """
     kind = KINDS[batch.kind]
     if server is None or server.host is None or (server.host == batch.host) == kind.inwards:
         return replace(member, status="gone", reason=None)
@@ -144,7 +155,7 @@ def _busy(member: Member, reason: str) -> Member:
 
 
 def _followed(api: ApiContext, run: BatchRun, member: Member, server: Server | None) -> Member:
-    """Return a member as its migration is now. A cold migration that has finished is confirmed."""
+    """Return a moving member with its status updated from its migration. Confirms a finished cold migration."""
     with api.cells.database(run.database).read() as connection:
         migration = migrations.by_uuid(connection, member.migration or "")
     if server is None or migration is None:
@@ -173,12 +184,12 @@ def _why_not(api: ApiContext, run: BatchRun, migration: Migration) -> str:
 def _store(
     api: ApiContext, run: BatchRun, members: list[Member], ready: Mapping[str, Server], connection: Connection
 ) -> None:
-    """Store the members, and start the moves of those that are ready, unless the batch was paused meanwhile."""
+    """Store the batch's members, and start the moves of the ready members unless the batch was paused meanwhile."""
     batch = move_batches.read(connection, run.subject, lock=True)
     if batch.status == "running":
         members = [
-            _started(api, run, connection, batch, one, ready[one.server]) if one.server in ready else one
-            for one in members
+            _started(api, run, connection, batch, entry, ready[entry.server]) if entry.server in ready else entry
+            for entry in members
         ]
     move_batches.set_members(connection, batch.uuid, members)
 
@@ -186,38 +197,39 @@ def _store(
 def _started(
     api: ApiContext, run: BatchRun, connection: Connection, batch: Batch, member: Member, server: Server
 ) -> Member:
-    """Return the member with its move. If its server has changed since it was examined, it goes on waiting."""
+    """Start a member's move, and return the updated member. It keeps waiting if its server changed since the check."""
     kind, ctx = KINDS[batch.kind], _request(run)
-    way = kind.ways[server.vm_state]
+    method = kind.ways[server.vm_state]
     params = Move(ids.new_uuid(), batch.host if kind.inwards else None, stopped=server.vm_state == states.STOPPED)
     if not servers.change(connection, server.uuid, {}, version=server.version):
         return member
     try:
-        moves.add_record(connection, ctx, server, params, way.migration_type, way.status)
+        moves.add_record(connection, ctx, server, params, method.migration_type, method.status)
     except moves.ResizeUnconfirmed as error:
         return replace(member, status="stays", reason=error.text)
-    child = accept(connection, api, ctx, run.database, server, actions.ROWS[way.action], params)
+    child = accept(connection, api, ctx, run.database, server, actions.ROWS[method.action], params)
     connection.after_commit.append(partial(wake, api, run.database, child.id, ctx))
-    return replace(member, status="moving", way=way.name, migration=params.migration, busy_since=None)
+    return replace(member, status="moving", way=method.name, migration=params.migration, busy_since=None)
 
 
 def _request(run: BatchRun) -> Context:
-    """Return the administrator in a new request, because instance actions are known by the id of theirs."""
-    own = {"request_id": ids.new_request_id(), "global_request_id": run.ctx.request_id}
-    return from_message(run.ctx.to_message() | own, overwrite=False)
+    """Return the administrator's context with a new request id, because that id identifies an instance action."""
+    request_ids = {"request_id": ids.new_request_id(), "global_request_id": run.ctx.request_id}
+    return from_message(run.ctx.to_message() | request_ids, overwrite=False)
 
 
 def ended(_api: ApiContext, run: BatchRun, failure: Failure | None = None) -> Write:
-    """Return the batch is done, cancelled or failed. Servers that have not had their turn stay."""
+    """Mark the batch as done, cancelled or failed. Servers whose move has not started stay on their host."""
 
     def write(connection: Connection) -> None:
         batch = move_batches.read(connection, run.subject, lock=True)
         status = "failed" if failure else "cancelled" if batch.status == "cancelling" else "done"
         reason = failure.text if failure else f"The {batch.kind} was cancelled."
-        left = [
-            replace(one, status="stays", reason=reason) if one.status == "waiting" else one for one in batch.servers
+        members = [
+            replace(entry, status="stays", reason=reason) if entry.status == "waiting" else entry
+            for entry in batch.servers
         ]
-        move_batches.set_members(connection, batch.uuid, left)
+        move_batches.set_members(connection, batch.uuid, members)
         move_batches.set_status(connection, batch.uuid, status)
 
     return write

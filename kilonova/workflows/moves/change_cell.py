@@ -27,7 +27,7 @@ CellRun = Run[ChangeCell, NoState]
 
 @declare
 def change_cell() -> Workflow[ChangeCell, NoState]:
-    """Moves the rows of a server to the cell of its host."""
+    """Move the database rows of a server to the cell of its host."""
     steps = (
         Step("settle", earlier_ones_end, NOTHING, why="Workflows cannot change their database."),
         Step("freeze", freeze, NOTHING, why="Requests that would change the rows get 503, so that none is lost."),
@@ -38,7 +38,7 @@ def change_cell() -> Workflow[ChangeCell, NoState]:
 
 
 def freeze(api: ApiContext, run: CellRun) -> Done[NoState]:
-    """Set the task_state that keeps all changes away. Fails if another action has come in between."""
+    """Set the task_state that blocks all changes to the server. Fails if another action has started meanwhile."""
 
     def write(connection: Connection) -> None:
         if overridden(api, run, connection):
@@ -52,34 +52,40 @@ def freeze(api: ApiContext, run: CellRun) -> Done[NoState]:
 
 
 def copy(api: ApiContext, run: CellRun) -> None:
-    """Insert the rows into the new cell, in the place of older ones. A server's version only grows, in any cell."""
+    """Copy the server's rows into the new cell, replacing an older copy.
+
+    A server's version only increases, across all cells, so it identifies the newer copy.
+    """
     run.on_fenced(partial(delete_unmapped, api, run.params.cell, run.subject), at_end=True)
     with api.cells.database(run.database).read() as connection:
         frozen, rows = servers.read(connection, run.subject), server_rows.read(connection, run.subject)
-    run.note("read", True)  # fails if another conductor has gone on, so that the rows may not be frozen any more
+    run.note("read", True)  # fails if another conductor has taken over and may have unfrozen the rows
     with api.cells.database(run.params.cell).write() as connection:
         servers.lock(connection, run.subject)
-        there = servers.read(connection, run.subject, deleted=True)
-        if frozen is not None and (there is None or there.version < frozen.version):
+        existing = servers.read(connection, run.subject, deleted=True)
+        if frozen is not None and (existing is None or existing.version < frozen.version):
             server_rows.delete(connection, run.subject)
             server_rows.insert(connection, run.subject, rows)
 
 
 def map_server(api: ApiContext, run: CellRun) -> None:
-    """Write the new cell into the mapping, once. A revert may bring the server back before this step is repeated."""
+    """Write the new cell into the instance mapping, at most once.
+
+    A revert may move the server back before this step is retried, and the retry must then change nothing.
+    """
     mapping = requests.mapping(api.cells.api, run.subject)
     server = servers.get(api.cells.database(run.database), run.subject)
     if mapping is None or mapping.cell_uuid != run.database or server is None:
         return
     if server.task_state == states.CHANGING_CELL:
-        run.note("mapping", True)  # fails if the mapping was read after another conductor had gone on
+        run.note("mapping", True)  # fails if another conductor took over before the mapping was read
         with api.cells.api.write() as connection:
             if not requests.change_cell(connection, mapping, run.params.cell):
                 raise TryAgain
 
 
 def finish(api: ApiContext, run: CellRun, _failure: Failure | None = None) -> Write:
-    """Delete the rows in the cell that the mapping does not name. A deletion that a user has asked for begins."""
+    """Delete the server's rows from the cell that it is not mapped to, and start any queued user deletion."""
     mapping = requests.mapping(api.cells.api, run.subject)
     moved = mapping is not None and mapping.cell_uuid != run.database
     if mapping is not None and not moved:
@@ -100,14 +106,15 @@ def finish(api: ApiContext, run: CellRun, _failure: Failure | None = None) -> Wr
 
 
 def not_frozen(api: ApiContext, run: CellRun, _failure: Failure) -> Write:
-    """Return the rows stay where they are."""
+    """Clear the task_state after a failure before the rows were frozen. They stay in their cell."""
     return change_unless_overridden(api, run, {"task_state": None})
 
 
 def delete_unmapped(api: ApiContext, cell: str, uuid: str, besides: str = "") -> bool:
-    """Delete a copy of a server's rows, if the server is in another cell and not on its way here.
+    """Delete a stale copy of a server's rows from a cell. Returns whether a copy was deleted.
 
-    besides: the id of a workflow of the server that does not count. Returns whether there was such a copy.
+    A copy is stale if the server is mapped to another cell and has no unfinished workflow there. besides: the id of a
+    workflow to ignore.
     """
     copied = servers.get(api.cells.database(cell), uuid)
     mapping = requests.mapping(api.cells.api, uuid)
@@ -115,7 +122,7 @@ def delete_unmapped(api: ApiContext, cell: str, uuid: str, besides: str = "") ->
         return False
     database, tables = api.database(mapping.cell_uuid)
     with database.read() as connection:
-        busy = any(one.id != besides for one in journal.live_of(connection, tables, uuid))
+        busy = any(workflow.id != besides for workflow in journal.live_of(connection, tables, uuid))
         if busy or servers.read(connection, uuid, deleted=True) is None:
             return False
     with api.cells.database(cell).write() as connection:

@@ -38,7 +38,7 @@ _VM_STATES: Final = {states.RUNNING: states.ACTIVE, states.POWER_PAUSED: states.
 
 @declare
 def confirm_resize() -> Workflow[NoParams, NoState]:
-    """Delete the original guest of a resized server. The resize is confirmed even if that has to be done later."""
+    """Delete the original guest of a resized server. The resize is confirmed even if the deletion is deferred."""
     return Workflow("confirm_resize", NoParams, NoState, (DROP_ORIGINAL,), on_failed=confirmed_with_error)
 
 
@@ -52,7 +52,7 @@ def _discard(migration: Migration) -> Build:
 
 
 def drop_original(api: ApiContext, run: AnyRun) -> Outcome[Any]:
-    """Delete the original guest and release its room, if the server has an unconfirmed resize."""
+    """Delete the original guest and release its allocation, if the server has an unconfirmed resize."""
     migration = _unconfirmed(api, run)
     if migration is None:
         return None
@@ -67,12 +67,12 @@ def drop_original(api: ApiContext, run: AnyRun) -> Outcome[Any]:
 def _release(api: ApiContext, run: AnyRun, migration: Migration) -> None:
     api.placement.delete_allocations(migration.uuid)
     server = servers.get(api.cells.database(run.database), run.subject)
-    left = (run.subject, migration.source_compute or "")
+    reservation = (run.subject, migration.source_compute or "")
     with api.cells.api.read() as connection:
-        held = left in group_hosts.held_by(connection, [run.subject])
+        held = reservation in group_hosts.held_by(connection, [run.subject])
     if held and server is not None and server.host != migration.source_compute:
         with api.cells.api.write() as connection:
-            group_hosts.release_one(connection, left)
+            group_hosts.release_one(connection, reservation)
 
 
 def _confirmed(migration: Migration) -> Write:
@@ -88,7 +88,7 @@ def _confirmed(migration: Migration) -> Write:
 
 
 def confirmed_with_error(api: ApiContext, run: AnyRun, _failure: Failure) -> Write | None:
-    """Return the original may be half deleted, so the server cannot go back to it."""
+    """Confirm the resize despite a failure, because the original guest may be partly deleted already."""
     migration = _unconfirmed(api, run)
     if migration is None:
         return None

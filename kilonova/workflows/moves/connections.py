@@ -28,11 +28,14 @@ from kilonova.workflows.moves.sync_services import align_volumes, bind_ports, co
 from kilonova.workflows.steps import disks, guest_shares, guests, ports, share_access
 from kilonova.workflows.steps.guest_spec import server_of
 
-_SHARE_ADDRESS: Final = "share_address"  # note: of the destination
+_SHARE_ADDRESS: Final = "share_address"  # key of the note with the destination's address
 
 
 def connect(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
-    """Connect everything to the destination. Raises AccessRefused, BindingFailed and HostSilent."""
+    """Connect the server's shares, volumes and ports to the destination host.
+
+    Raises AccessRefused, BindingFailed or HostUnreachable if a share, a port or the host fails.
+    """
     shares = _shares_at_destination(api, run)
     if pending := [share for share in shares if not share_access.grant(api, share)]:
         return share_access.wait(api, run, pending[0], "not active yet")
@@ -45,7 +48,7 @@ def connect(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
 
 
 def disconnect(api: ApiContext, run: MoveRun) -> None:
-    """Bind the ports to the source again, and take volumes and shares from the destination."""
+    """Bind the ports to the source again, and disconnect volumes and shares from the destination."""
     server = server_of(api, run)
     bind_ports(api, server, server.network_info)
     align_volumes(api, run)
@@ -55,21 +58,21 @@ def disconnect(api: ApiContext, run: MoveRun) -> None:
 
 
 def server_at_destination(api: ApiContext, run: MoveRun) -> Server:
-    """The server as it will be: with the destination's host and flavor, and the resources that its ports have there."""
+    """Return the server as it will be after the move: with the destination's host, flavor and port resources."""
     server, destination = server_of(api, run), destination_of(run)
     vifs = [_with_resources(vif, destination.ports.get(vif["id"], {})) for vif in server.network_info]
     return replace(server, network_info=vifs, **destination.columns)
 
 
-def _with_resources(vif: Vif, given: Vif) -> Vif:
+def _with_resources(vif: Vif, port: Vif) -> Vif:
     profile = {key: value for key, value in vif.get("profile", {}).items() if key != "allocation"}
-    if given:
-        profile["allocation"] = given["allocation"]
-    return vif | {"profile": profile, "resources": given.get("resources", {})}
+    if port:
+        profile["allocation"] = port["allocation"]
+    return vif | {"profile": profile, "resources": port.get("resources", {})}
 
 
 def attach_volumes(api: ApiContext, run: MoveRun, server: Server) -> tuple[BlockDevice, ...]:
-    """Attach the volumes to `server.host`; without a host, reserve them. Returns all block devices as they will be."""
+    """Attach the volumes to `server.host`, or only reserve them if it is None. Returns the updated block devices."""
     devices = block_devices.of(api.cells.database(run.database), run.subject)
     if destination_of(run).flavor.swap != source_of(run).flavor.swap:
         devices = boot_devices.with_swap(devices, destination_of(run).flavor.swap)
@@ -85,7 +88,10 @@ def _attach(api: ApiContext, run: MoveRun, server: Server, device: BlockDevice) 
 
 
 def _shares_at_destination(api: ApiContext, run: MoveRun) -> tuple[ServerShare, ...]:
-    """NFS gives access to the address of a host. CEPHFS gives it to a user, who moves with the server."""
+    """Return the server's shares with the access rules that the destination needs.
+
+    NFS grants access to a host's address. CEPHFS grants it to a user, which moves with the server.
+    """
     shares, host = run.state.source_shares, destination_host(run)
     if shares and host and _SHARE_ADDRESS not in run.notes:
         run.note(_SHARE_ADDRESS, share_access.address_of(api, run.ctx, host))
@@ -98,7 +104,7 @@ def _shares_at_destination(api: ApiContext, run: MoveRun) -> tuple[ServerShare, 
 def revoke_shares(
     api: ApiContext, run: MoveRun, shares: tuple[ServerShare, ...], kept: tuple[ServerShare, ...]
 ) -> None:
-    """Begin to take back the access of one host to shares, unless the other host uses the same access rule."""
+    """Start revoking one host's access to shares, except for the access rules in `kept`, which the other host uses."""
     for share in shares:
         if share not in kept:
             share_access.revoke(api, api.cells.database(run.database), share)

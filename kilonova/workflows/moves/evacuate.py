@@ -1,4 +1,4 @@
-"""Workflow `evacuate`, in the server's cell: builds a server anew on another host, because its own is down.
+"""Workflow `evacuate`, in the server's cell: rebuilds a server on another host because its host is down.
 
 The server keeps its id, addresses and volumes. The migration stays "done" until the old host has returned and deleted
 its guest (`conductor.reconcilers.migrations`).
@@ -42,7 +42,7 @@ _CHECK_EACH_S = 5.0  # a host that has just died looks alive until its last hear
 
 @declare
 def evacuate() -> Workflow[Move, MoveState]:
-    """Builds a server anew on another host, because its own is down. After a failure it is in ERROR on the old one."""
+    """Rebuild a server on another host because its host is down. After a failure it is in ERROR on the old host."""
     steps = (
         replace(SETTLE, notifies=("evacuate",)),
         Step("check", check_host, NOTHING, why="A live migration may have saved the guest meanwhile.", tries=TRIES),
@@ -81,13 +81,13 @@ def evacuate() -> Workflow[Move, MoveState]:
 
 
 class LeftAlready(Conflict):
-    """A live migration has completed while the evacuation waited for its end."""
+    """A live migration moved the server off the failed host while the evacuation was waiting for it."""
 
     code, message = "left_already", "The server has left the host that is down, and needs no evacuation."
 
 
 def check_host(api: ApiContext, run: MoveRun) -> None:
-    """Raise LeftAlready."""
+    """Raise AlreadyMigrated if the server is no longer on the host that is being evacuated."""
     with api.cells.database(run.database).read() as connection:
         migration = migrations.by_uuid(connection, run.params.migration)
     if migration is not None and migration.source_compute != source_host(run):
@@ -102,7 +102,10 @@ _SWITCH_OFF = command(guest_power, build=_off, host=source_host)
 
 
 def fence(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
-    """Wait until the source's agent has switched the guest off, or sends no heartbeats. CommandFailed if it refuses."""
+    """Wait until the source's agent has powered the guest off, or has stopped sending heartbeats.
+
+    Raises CommandFailed if the agent fails to power it off.
+    """
     agent = hosts.agent_now(api, source_host(run) or "")
     outcome = _SWITCH_OFF(api, run) if agent is not None and agent.alive else None
     if isinstance(outcome, Parked):
@@ -112,7 +115,7 @@ def fence(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
 
 
 def run_alone(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
-    """Delete the attachments of the old host, then let the new guest run."""
+    """Delete the old host's volume attachments, then let the new guest run."""
     if _DETACHED not in run.notes and any(disk.volume_id for disk in run.state.source_disks):
         align_volumes(api, run)
         run.note(_DETACHED, True)
@@ -120,30 +123,30 @@ def run_alone(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
 
 
 def release(api: ApiContext, run: MoveRun) -> None:
-    """Release what the server had on its old host."""
+    """Release the server's volumes, shares, allocation and server group reservation on the old host."""
     finish_on_destination.disconnect_source(api, run)
     api.placement.delete_allocations(run.params.migration)
     hold_hosts(api, run.state.group, run.subject, destination_host(run))
 
 
 def evacuated(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> Write:
-    """Return the server is ACTIVE or STOPPED on its new host."""
+    """Set the server to ACTIVE or STOPPED on its new host, and mark the migration as done."""
     values = finish_on_destination.state_after(run, failure) | {"launched_at": clock.utcnow()}
     return finish_on_destination.end_task(api, run, values, record(run, status="done"))
 
 
 def evacuated_with_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
-    """Return the server is on its new host, in ERROR if its guest does not run."""
+    """Finish an evacuation that failed after the host switch. The server is in ERROR if its guest does not run."""
     finish_on_destination.try_once(api, run, release)
     return evacuated(api, run, failure)
 
 
 def not_evacuated(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
-    """Return the server is in ERROR, and can be evacuated again.
+    """Set the server to ERROR after a failed evacuation, so that it can be evacuated again.
 
-    If a forced host has refused it, it keeps its state.
+    The server keeps its state if the evacuation was cancelled or unnecessary, or a forced host could not be claimed.
     """
     unscheduled = not run.state.selections
-    kept = failure.code in ("cancelled", LeftAlready.code) or (unscheduled and run.params.forced)
-    values = {} if kept else {"vm_state": states.ERROR}
+    keeps_state = failure.code in ("cancelled", LeftAlready.code) or (unscheduled and run.params.forced)
+    values = {} if keeps_state else {"vm_state": states.ERROR}
     return finish_on_destination.end_task(api, run, values, record(run, status="error" if unscheduled else "failed"))

@@ -1,7 +1,7 @@
-"""The steps of a move that start a guest at the destination, and make that host the server's.
+"""The steps of a move that start the guest at the destination and switch the server to that host.
 
-The guest starts paused, and runs only after the step `switch`. So no two guests of a server ever run, even if a
-destination stops answering and the next one is tried.
+The guest starts paused, and runs only after the step `switch`. So two guests of a server never run at once, even if a
+destination becomes unreachable and the next one is tried.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ from kilonova.workflows.steps.preempt import overridden
 LOG = logging.getLogger(__name__)
 
 _OF_BINDING: Final = ("vnic_type", "vif_type", "details", "profile", "resources", "active", "network")
-"""The keys of a vif that depend on the host, or that a guest takes when it starts."""
+"""The keys of a vif that depend on the host, or that are refreshed when a guest starts."""
 
 
 # -- the guest at the destination ------------------------------------------------------------------------------------
@@ -69,7 +69,7 @@ def device_providers(run: MoveRun, guest: GuestSpec) -> dict[str, list[str]]:
 
 
 def keep_topology(_api: ApiContext, _run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
-    """Hand on the NUMA cells that the destination has dedicated to the guest."""
+    """Store the guest's NUMA topology, as reported by the destination, in the workflow's state."""
     return Done(MoveState(numa_topology=result.get("numa_topology")))
 
 
@@ -118,10 +118,10 @@ def _awaited_vifs(run: MoveRun) -> tuple[dict[str, Any], ...]:
 
 
 def switch(api: ApiContext, run: MoveRun) -> Done[MoveState]:
-    """Write the destination into the server's rows. Fails with Cancelled if a later action has taken the server."""
+    """Write the destination into the server's rows. Fails with Cancelled if a later action has overridden the move."""
 
     def write(connection: Connection) -> None:
-        if overridden(api, run, connection):  # that action counts on the host that the server has now
+        if overridden(api, run, connection):  # that action relies on the server's current host
             raise Cancelled
         write_destination(connection, run)
 
@@ -129,7 +129,7 @@ def switch(api: ApiContext, run: MoveRun) -> Done[MoveState]:
 
 
 def write_destination(connection: Connection, run: MoveRun) -> None:
-    """Give a locked server the host, flavor and connections of the destination."""
+    """Store the destination's host, flavor and connections in the server's rows. The server must be locked."""
     destination, server = destination_of(run), servers.read(connection, run.subject)
     if server is None:
         return
@@ -148,7 +148,7 @@ def write_destination(connection: Connection, run: MoveRun) -> None:
 
 
 def _write_devices(connection: Connection, run: MoveRun) -> None:
-    """Volumes get their new attachments. Another flavor may have replaced the swap disk."""
+    """Store the block devices with their new volume attachments. A new flavor may have replaced the swap disk."""
     before = {device.uuid for device in block_devices.read(connection, run.subject)}
     for uuid in before - {device.uuid for device in run.state.devices}:
         block_devices.delete(connection, uuid)
@@ -160,13 +160,16 @@ def _write_devices(connection: Connection, run: MoveRun) -> None:
 
 
 def disconnect_source(api: ApiContext, run: MoveRun) -> None:
-    """Take volumes and shares from the host that the server has left."""
+    """Disconnect volumes and shares from the host that the server has left."""
     align_volumes(api, run)
     revoke_shares(api, run, run.state.source_shares, kept=run.state.shares)
 
 
 def state_after(run: MoveRun, failure: Failure | None = None) -> dict[str, Any]:
-    """Return the states of a server at its destination. failure: of a step after `switch`."""
+    """Return the server's vm_state and power_state at the end of a move.
+
+    failure: the failure of a step after `switch`, if any.
+    """
     if failure is not None and failure.step == RUN.name:
         return {"vm_state": states.ERROR}
     if run.params.stopped:
@@ -175,24 +178,28 @@ def state_after(run: MoveRun, failure: Failure | None = None) -> dict[str, Any]:
 
 
 def end_task(api: ApiContext, run: AnyRun, values: dict[str, Any], *more: Write) -> Write:
-    """SQL that ends a move with these values of the server. A later action keeps its task_state, and finds them."""
+    """Return the SQL callback that ends a move: it stores `values` in the server and clears its task_state.
+
+    If a later action has overridden the move, the values are still stored, but that action keeps its task_state. more:
+    further callbacks for the same transaction.
+    """
 
     def write(connection: Connection) -> None:
         task = {} if overridden(api, run, connection) else {"task_state": None}
         servers.change(connection, run.subject, values | task | {"progress": 0})
-        for one in more:
-            one(connection)
+        for extra_write in more:
+            extra_write(connection)
 
     return write
 
 
-# -- after a failure that nothing undoes -----------------------------------------------------------------------------
+# -- failures that are not rolled back -------------------------------------------------------------------------------
 
 
-def try_once(api: ApiContext, run: MoveRun, act: StepFunction[Any, Any]) -> None:
-    """Call the function of a step that has failed or was left out. If it fails, reconcilers do its work later."""
+def try_once(api: ApiContext, run: MoveRun, step_function: StepFunction[Any, Any]) -> None:
+    """Call a failed or skipped step function once, logging any error. Reconcilers finish its work later."""
     try:
-        compensated(act)(api, run)
+        compensated(step_function)(api, run)
     except KilonovaError as error:
         LOG.warning("%s of server %s leaves work to the reconcilers: %s", run.name, run.subject, error.text)
 

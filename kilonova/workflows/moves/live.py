@@ -1,7 +1,7 @@
-"""Workflow `live_migration`, in the server's cell: moves a guest to another host while it runs.
+"""Workflow `live_migration`, in the server's cell: moves a running guest to another host.
 
-It has no last return, because the hypervisors decide when the guest changes its host. Each undo function releases the
-host that does not have the guest (see `live_guest`).
+It has no point of no return (`last_return`), because the hypervisors decide when the guest switches hosts. Each undo
+function cleans up whichever host does not have the guest (see `live_migration_steps`).
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from kilonova.workflows.steps import guests, vif_plugging
 
 @declare
 def live_migration() -> Workflow[Move, MoveState]:
-    """Moves a guest to another host while it runs. After a failure the server is on the host that has its guest."""
+    """Move a running guest to another host. After a failure the server is on whichever host has the guest."""
     steps = (
         SETTLE,
         replace(SCHEDULE, undo=compensated(release_other_host)),
@@ -101,20 +101,23 @@ def _preparations() -> tuple[MoveStep, ...]:
 
 
 def plug(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
-    """Announce the migration, and wait for network-vif-plugged if the options say so. Raises VifsNotPlugged."""
+    """Set `migrating_to` on the ports, and wait for network-vif-plugged if so configured.
+
+    Raises VifsNotPlugged if the events do not arrive.
+    """
     live_connections.announce(api, run)
     wait = vif_plugging.until_plugged(live_connections.awaited_vifs, lambda _api, _run: None)
     return wait(api, run) if api.settings.live_migration_wait_for_vif_plug else None
 
 
 def release(api: ApiContext, run: MoveRun) -> None:
-    """Release what the server had on its source."""
+    """Release the server's port bindings, attachments, allocation and server group reservation on the source."""
     live_connections.disconnect_other_host(api, run)
     release_other_host(api, run)
 
 
 def release_other_host(api: ApiContext, run: MoveRun) -> None:
-    """Release the allocations, and the place in the server group, of the host that does not have the guest."""
+    """Release the allocation and the server group reservation on the host that does not have the guest."""
     if has_left(run):
         api.placement.delete_allocations(run.params.migration)
         hold_hosts(api, run.state.group, run.subject, destination_host(run))
@@ -123,7 +126,7 @@ def release_other_host(api: ApiContext, run: MoveRun) -> None:
 
 
 def ended(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> Write:
-    """Return the server keeps its state, on one host or the other, unless its guest may be lost."""
+    """Record the result of the migration. The server keeps its vm_state, or goes to ERROR if its guest may be lost."""
     values, code = live_guest.state_after(run), failure.code if failure else ""
     lost = "vm_state" in values
 
@@ -145,8 +148,10 @@ def _status(run: MoveRun, code: str) -> str:
 
 
 def _notified(run: MoveRun) -> list[str]:
-    """Return the notifications that depend on how the migration went."""
-    names = [f"{how}.{phase}" for how in live_guest.STEERINGS if how in run.notes for phase in ("start", "end")]
+    """Return the names of the final notifications, which depend on the outcome of the migration."""
+    names = [
+        f"{control}.{phase}" for control in live_guest.STEERINGS if control in run.notes for phase in ("start", "end")
+    ]
     if has_left(run):
         names.append("post.end")
     elif run.state.plan is not None:

@@ -1,7 +1,7 @@
-"""Ports and volumes of a guest that moves while it runs. The source keeps them until the guest has left.
+"""Port bindings and volume attachments during a live migration. The source keeps its own until the guest has left.
 
-Each port gets an inactive binding on the destination, and that host's name in the profile of its active binding. So
-the network follows the guest without a conductor. Each volume gets a second attachment.
+Each port gets an inactive binding on the destination, and that host's name in the profile of its active binding. So the
+network follows the guest without a conductor. Each volume gets a second attachment.
 """
 
 from __future__ import annotations
@@ -29,14 +29,17 @@ _AWAITED: Final = "awaited"  # key of a vif in the state of the workflow
 
 
 class DestinationUnfit(Invalid):
-    """The guest cannot run on this host; the next one is tried."""
+    """The guest cannot run on this destination host. The next alternate is tried."""
 
     code, message = "destination_unfit", "Migration pre-check error: {why}."
     retriable = True
 
 
 def connect(api: ApiContext, run: MoveRun) -> Done[MoveState]:
-    """Prepare ports and volumes on the destination. Raises DestinationUnfit, HostDown and HostSilent."""
+    """Prepare port bindings and volume attachments on the destination.
+
+    Raises DestinationUnsuitable, HostDown (for the source) or HostUnreachable.
+    """
     _check_agents(api, run)
     _compare_hypervisors(api, run)
     _align_if_fenced(api, run)
@@ -47,9 +50,9 @@ def connect(api: ApiContext, run: MoveRun) -> Done[MoveState]:
 
 
 def announce(api: ApiContext, run: MoveRun) -> None:
-    """Name the destination in the ports that do not name it yet.
+    """Set the destination as `migrating_to` on the ports that do not have it yet.
 
-    OVN's ports get it only after the hypervisors' checks, because Neutron shows them as DOWN once it is removed again.
+    OVN ports get it only after the hypervisors' checks, because Neutron shows them as DOWN once it is removed again.
     """
     for port in api.network.list_ports(id=[vif["id"] for vif in run.state.vifs], device_id=run.subject):
         with suppress(PortNotFound):
@@ -57,24 +60,24 @@ def announce(api: ApiContext, run: MoveRun) -> None:
 
 
 def awaited_vifs(run: MoveRun) -> list[Vif]:
-    """The interfaces for which the network service sends network-vif-plugged when they work on the destination."""
+    """Return the interfaces for which the network service will send network-vif-plugged on the destination."""
     return [vif | {"active": False} for vif in run.state.vifs if vif.get(_AWAITED)]
 
 
 def _check_agents(api: ApiContext, run: MoveRun) -> None:
     if run.epoch == 1:  # after a restart the first heartbeats may be late, and the commands wait for them
-        here, there = (hosts.agent_now(api, host or "") for host in (source_host(run), destination_host(run)))
-        if here is None or not here.up:
+        source, destination = (hosts.agent_now(api, host or "") for host in (source_host(run), destination_host(run)))
+        if source is None or not source.up:
             raise HostDown(server=run.subject)
-        if there is None or not there.up:
+        if destination is None or not destination.up:
             raise DestinationUnfit(why="the compute service of the destination is down")
 
 
 def _compare_hypervisors(api: ApiContext, run: MoveRun) -> None:
-    here, there = (hosts.node_of(api, host or "") for host in (source_host(run), destination_host(run)))
-    if here is None or there is None or there.hypervisor_type != here.hypervisor_type:
+    source, destination = (hosts.node_of(api, host or "") for host in (source_host(run), destination_host(run)))
+    if source is None or destination is None or destination.hypervisor_type != source.hypervisor_type:
         raise DestinationUnfit(why="the destination has another type of hypervisor")
-    if there.hypervisor_version < here.hypervisor_version:
+    if destination.hypervisor_version < source.hypervisor_version:
         raise DestinationUnfit(why="the destination has an older hypervisor")
 
 
@@ -95,7 +98,7 @@ def _prepare_port(api: ApiContext, server: Server, vif: Vif, port: dict[str, Any
 
 
 def activate(api: ApiContext, run: MoveRun) -> None:
-    """Lead the traffic of the ports to the destination."""
+    """Activate the ports' bindings on the destination, which redirects their traffic."""
     _align_if_fenced(api, run)
     for vif in run.state.vifs:
         with suppress(PortNotFound):
@@ -103,11 +106,11 @@ def activate(api: ApiContext, run: MoveRun) -> None:
 
 
 def disconnect_other_host(api: ApiContext, run: MoveRun) -> None:
-    """Leave ports and volumes only to the host that the server's row names."""
+    """Remove port bindings and volume attachments from every host but the one in the server's row."""
     _align_if_fenced(api, run)
     server = server_of(api, run)
     _align_bindings(api, server)
-    bind_ports(api, server, server.network_info)  # their owner names the zone, and their profile no destination
+    bind_ports(api, server, server.network_info)  # updates device_owner's zone, and clears migrating_to
     align_volumes(api, run)
 
 

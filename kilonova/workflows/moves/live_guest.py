@@ -1,8 +1,8 @@
-"""The steps of a live migration that command the two hypervisors.
+"""The steps of a live migration that send commands to the source and destination hypervisors.
 
-Only they know where the guest is. So a migration that has failed or was cancelled is not simply rolled back: the undo
-of `migrate` aborts it and waits for the source's report. If the guest has left all the same, the server's row gets the
-destination, and the other undo functions finish the move.
+Only the hypervisors know where the guest is. So a failed or cancelled migration is not simply rolled back: the undo of
+`migrate` aborts it and waits for the source's report. If the guest has moved anyway, the destination is written into
+the server's row, and the other undo functions finish the move.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ from kilonova.workflows.moves import finish_on_destination, live_connections
 from kilonova.workflows.moves.state import MoveRun, MoveState, destination_host, record, selection_of, source_host
 from kilonova.workflows.steps import guests
 
-# Notes. Undo functions learn these facts, too, and cannot add to the state.
+# Keys of notes. Notes are used because undo functions also set them, and cannot change the workflow's state.
 _LEFT: Final = "left"  # the source's last Progress
 _LANDED: Final = "landed"  # the guest's power state on the destination
-_SILENT: Final = "source_silent"  # the source has not said how the migration ended
+_SILENT: Final = "source_silent"  # the source has not reported how the migration ended
 
 STEERINGS: Final[tuple[Steering, ...]] = ("abort", "force_complete")
-"""The events of the API's orders, the stronger one first. Like `live.POST_COPY`, each becomes a note of its name."""
+"""Control events from the API, in order of precedence. Like `live.POST_COPY`, each is stored as a note."""
 
 _NO_VERDICT: Final = ("agent_down", "no_agent", "internal")
 _ON: Final = (states.RUNNING, states.POWER_PAUSED)
@@ -41,19 +41,19 @@ _STEER_EACH_S: Final = 2.0
 
 
 class GuestLost(KilonovaError):
-    """Mostly the network has failed during post-copy, when each host had a part of the guest's memory."""
+    """Neither host runs the guest, usually because the network failed during post-copy, when its memory was split."""
 
     code = "guest_lost"
     message = "The guest was lost during its live migration. Start it again with a hard reboot."
 
 
 def has_left(run: MoveRun) -> bool:
-    """Return whether the guest belongs to the destination."""
+    """Return whether the guest has moved to the destination."""
     return _LEFT in run.notes
 
 
 def state_after(run: MoveRun) -> dict[str, Any]:
-    """Return the server's columns at the end. It is in ERROR unless a host has said that it runs the guest."""
+    """Return the server's column values at the end of the migration: ERROR unless a host is known to run the guest."""
     if not has_left(run):
         return {"vm_state": states.ERROR} if _SILENT in run.notes else {}
     power = run.notes.get(_LANDED, states.NOSTATE)
@@ -61,7 +61,7 @@ def state_after(run: MoveRun) -> dict[str, Any]:
 
 
 class _WithTicket:
-    """A run whose command has another id than that of its step."""
+    """A proxy of a run that derives its command id from another step name."""
 
     def __init__(self, run: MoveRun, step: str) -> None:
         self._run, self._step = run, step
@@ -111,7 +111,10 @@ check: Final = guests.host_command(live.guest_check, _check, source_host, guests
 
 
 def migrate(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
-    """Have the source send the guest, and pass orders on to it. Raises CommandFailed, and Cancelled after an abort."""
+    """Have the source migrate the guest, and forward abort and force-complete requests to it.
+
+    Raises CommandFailed if the migration fails, and Cancelled after an abort.
+    """
     try:
         return _follow(api, run)
     except CommandFailed as error:
@@ -121,7 +124,7 @@ def migrate(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
 
 
 def find_guest(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
-    """Abort the migration, and learn which host has the guest: from the source, or else from the destination."""
+    """Abort the migration, and find out which host has the guest, asking the source first, then the destination."""
     if _SILENT not in run.notes:
         try:
             return _follow(api, run)
@@ -143,26 +146,27 @@ def _follow(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
             run.note(name, True)
     if live.POST_COPY in run.notes:
         finish_on_destination.try_once(api, run, live_connections.activate)
-    outcome = _send(api, _WithTicket(run, "migrate"))  # one command for do and undo, so there is one verdict
+    outcome = _send(api, _WithTicket(run, "migrate"))  # one command for do and undo, so there is one result
     if not isinstance(outcome, Parked):
         return outcome
-    how, agent = _steering(api, run), api.agent_of(source_host(run) or "")
-    if how is not None and agent is not None:
+    control, agent = _steering(api, run), api.agent_of(source_host(run) or "")
+    if control is not None and agent is not None:
         with suppress(Unavailable):
-            order = live.Steer(source_host(run) or "", run.params.migration, how)
+            order = live.Steer(source_host(run) or "", run.params.migration, control)
             api.bus.cast(live.steer_migration, order, to=agent.agent, ctx=run.ctx)
-    return Parked((*outcome.waits, *events), _STEER_EACH_S if how else outcome.seconds)
+    return Parked((*outcome.waits, *events), _STEER_EACH_S if control else outcome.seconds)
 
 
 def _steering(api: ApiContext, run: MoveRun) -> Steering | None:
-    """Return a host that is down aborts the migration.
+    """Return the control request (abort or force_complete) to send to the source, or None.
 
-    If both seem to be, the control plane may just have been away.
+    The migration is aborted if exactly one of the hosts is down. If both seem down, the control plane itself may have
+    been unreachable.
     """
     source, destination = (api.agent_of(host or "") for host in (source_host(run), destination_host(run)))
     if run.undoing or bool(source and source.up) != bool(destination and destination.up):
         return "abort"
-    return next((how for how in STEERINGS if how in run.notes), None)
+    return next((control for control in STEERINGS if control in run.notes), None)
 
 
 def _migrate(api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Migrate:
@@ -171,7 +175,7 @@ def _migrate(api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Migrate:
 
 
 def _left(api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
-    """The guest has left: its traffic and the server's row follow, even if a later action has taken the server."""
+    """Switch the ports and the server's row to the destination, even if a later action has overridden the move."""
     if not has_left(run):
         run.note(_LEFT, result)
     finish_on_destination.try_once(api, run, live_connections.activate)
@@ -184,7 +188,7 @@ def _left(api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveSta
     return Done(write=write)
 
 
-# The agent has the time limit, and a queue has none.
+# No timeout here: the agent enforces the migration's, and time in its queue is unlimited.
 _send: Final = guests.host_command(
     live.guest_migrate, _migrate, source_host, guests.fail, done=_left, seconds=float("inf")
 )
@@ -222,7 +226,7 @@ land: Final = guests.host_command(live.guest_land, _land, destination_host, gues
 
 
 def clear_other_host(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
-    """Withdraw the offer. If the guest has left, land it and clear the source instead."""
+    """Clean up the destination, or, if the guest has moved, finish the migration there and clean up the source."""
     if not has_left(run):
         return _clear_destination(api, run)
     if _LANDED not in run.notes:

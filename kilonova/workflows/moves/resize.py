@@ -70,7 +70,7 @@ _COPY_S = 24 * 3600.0  # large disks take hours, and an agent that is down is no
 
 @declare
 def resize() -> Workflow[Move, MoveState]:
-    """Start a copy of a guest on another host or with another flavor. Its user then confirms or reverts that."""
+    """Start a copy of a guest on another host or with another flavor, for the user to confirm or revert."""
     steps = (
         SETTLE,
         Step("check", check_disks, NOTHING, why="Local disks cannot become smaller.", event="cold_migrate"),
@@ -114,7 +114,7 @@ def resize() -> Workflow[Move, MoveState]:
 
 @declare
 def revert_resize() -> Workflow[Move, MoveState]:
-    """Take a resized server back to its original guest. After a failure it can still be confirmed or reverted."""
+    """Return a resized server to its original guest. After a failure it can still be confirmed or reverted."""
     steps = (
         SETTLE,
         Step(
@@ -158,7 +158,7 @@ class DiskShrinks(Invalid):
 
 
 def check_disks(_api: ApiContext, run: MoveRun) -> None:
-    """Raise DiskShrinks."""
+    """Raise DiskShrinkInvalid if the new flavor has a smaller local root or ephemeral disk."""
     old = source_of(run).flavor
     new = run.params.flavor or old
     on_volume = any(disk.boot_index == 0 and disk.volume_id for disk in run.state.source_disks)
@@ -173,7 +173,9 @@ def check_disks(_api: ApiContext, run: MoveRun) -> None:
 
 def _stop(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Power:
     shares = tuple(guest_shares.describe(share) for share in run.state.source_shares)
-    return Power(ticket, "shutdown", shares=shares, disks=tuple(one for one in run.state.source_disks if one.volume_id))
+    return Power(
+        ticket, "shutdown", shares=shares, disks=tuple(disk for disk in run.state.source_disks if disk.volume_id)
+    )
 
 
 def _pack(api: ApiContext, run: MoveRun, ticket: Ticket) -> Pack:
@@ -213,7 +215,7 @@ def _stop_original(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Power:
 
 
 def restart_source(version: Version, api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
-    """Have the guest at the source be as it was before the move. If that fails, the server is in ERROR."""
+    """Restore the guest at the source to its state before the move. If that fails, set the server to ERROR."""
 
     def request(api: ApiContext, run: MoveRun, ticket: Ticket) -> Activate:
         guest = guest_spec.guest_on_record(api, run) if server_of(api, run).power_state == states.RUNNING else None
@@ -229,46 +231,50 @@ def restart_source(version: Version, api: ApiContext, run: MoveRun) -> Outcome[M
 
 
 def release_copy(api: ApiContext, run: MoveRun) -> None:
-    """Release what the server had on the host of its copy."""
-    back = destination_of(run)
+    """Release the resized copy's host after a revert: its volumes, shares, allocation and server group reservation."""
+    original = destination_of(run)
     finish_on_destination.disconnect_source(api, run)
-    allocations.assign(api, server_of(api, run), {run.params.migration: {}, run.subject: back.allocations})
-    hold_hosts(api, run.state.group, run.subject, back.host)
+    allocations.assign(api, server_of(api, run), {run.params.migration: {}, run.subject: original.allocations})
+    hold_hosts(api, run.state.group, run.subject, original.host)
 
 
 # -- the server afterwards -------------------------------------------------------------------------------------------
 
 
 def resized(api: ApiContext, run: MoveRun, power_state: int | None = None) -> Write:
-    """Return the server waits for its user. The migration record keeps the source, for a revert."""
+    """Set the server to VERIFY_RESIZE, and store the source in the migration record for a possible revert."""
     _count_flavor(api, run, destination_of(run))
     values = finish_on_destination.state_after(run) | {"vm_state": states.RESIZED, "launched_at": clock.utcnow()}
     if power_state is not None:
         values["power_state"] = power_state
     if run.params.auto_disk_config is not None:
         values["auto_disk_config"] = run.params.auto_disk_config
-    back = Move(
+    revert_params = Move(
         run.params.migration, destination=source_of(run), stopped=run.params.stopped, cross_cell=run.params.cross_cell
     )
     return finish_on_destination.end_task(
-        api, run, values, record(run, status="finished", revert=msgspec.to_builtins(back)), _into_cell(api, run)
+        api,
+        run,
+        values,
+        record(run, status="finished", revert=msgspec.to_builtins(revert_params)),
+        _into_cell(api, run),
     )
 
 
 def resized_with_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
-    """Return the server waits for its user all the same, who can revert it if the copy does not run."""
+    """Set the server to VERIFY_RESIZE despite a failure after the host switch, so that the user can revert."""
     finish_on_destination.try_once(api, run, finish_on_destination.disconnect_source)
     return resized(api, run, states.POWER_PAUSED if failure.step == "run" and not run.params.stopped else None)
 
 
 def not_resized(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
-    """Return the server keeps its state and its flavor."""
+    """Mark the migration as failed. The server keeps its state and its flavor."""
     _count_flavor(api, run)
     return finish_on_destination.end_task(api, run, {}, record(run, status="error"))
 
 
 def reverted(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> Write:
-    """Return the server is ACTIVE or STOPPED, as before the resize."""
+    """Set the server to ACTIVE or STOPPED, as before the resize, and mark the migration as reverted."""
     _count_flavor(api, run, destination_of(run))
     return finish_on_destination.end_task(
         api, run, finish_on_destination.state_after(run, failure), record(run, status="reverted"), _into_cell(api, run)
@@ -276,20 +282,20 @@ def reverted(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> W
 
 
 def reverted_with_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
-    """Return the server has its original guest. It is in ERROR if that does not run."""
+    """Finish a revert that failed after the host switch. The server is in ERROR if the original guest does not run."""
     guests.send_once(api, run, guest_discard, _discard_old_copy, source_host(run))
     finish_on_destination.try_once(api, run, release_copy)
     return reverted(api, run, failure)
 
 
 def not_reverted(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
-    """Return the server waits for its user again."""
+    """Return the server to VERIFY_RESIZE after a failed revert."""
     _count_flavor(api, run)
     return finish_on_destination.end_task(api, run, {}, record(run, status="finished"))
 
 
 def _into_cell(api: ApiContext, run: MoveRun) -> Write:
-    """SQL that has the server's rows follow it, if its new host is in another cell."""
+    """Return the SQL callback that starts workflow `change_cell` if the server's new host is in another cell."""
     cell = hosts.cell_of(api, destination_host(run) or "").uuid if run.params.cross_cell else run.database
 
     def write(connection: Connection) -> None:

@@ -34,7 +34,7 @@ from kilonova.workflows.steps.request_guard import if_answered
 
 
 def settle(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
-    """Wait for the server's earlier workflows, and then describe where the server is."""
+    """Wait for the server's earlier workflows, then record its current location as the source of the move."""
     waiting = earlier_ones_end(api, run)
     if isinstance(waiting, Parked):
         return waiting
@@ -65,41 +65,41 @@ def schedule(api: ApiContext, run: MoveRun) -> Done[MoveState]:
     """Give the source's allocations to the migration, and have the scheduler claim a host. Raises NoValidHost."""
     server, source = server_of(api, run), source_of(run)
     spec = moves.request_spec(api, server, run.database, run.params)
-    held = {run.params.migration: source.allocations} if run.params.migration else {}
-    allocations.assign(api, server, held | {server.uuid: {}})
-    if run.epoch > 1 or run.tries:  # an earlier call may have taken a host in the group
+    migration_allocations = {run.params.migration: source.allocations} if run.params.migration else {}
+    allocations.assign(api, server, migration_allocations | {server.uuid: {}})
+    if run.epoch > 1 or run.tries:  # an earlier call may have reserved a host in the group
         hold_hosts(api, run.state.group, server.uuid, source.host)
     try:
-        answer = api.bus.call(select_destinations, SelectDestinations(spec, (server.uuid,)), ctx=run.ctx)
+        response = api.bus.call(select_destinations, SelectDestinations(spec, (server.uuid,)), ctx=run.ctx)
     except ConsumerConflict as error:
         raise ClaimedTwice(reason=error.text) from error
-    return Done(MoveState(selections=answer.selections[0], interfaces=spec.requested_networks))
+    return Done(MoveState(selections=response.selections[0], interfaces=spec.requested_networks))
 
 
 def unschedule(api: ApiContext, run: MoveRun) -> None:
-    """Give the server the allocations of its source back, and release the destination."""
+    """Return the source's allocations to the server, and release the destination."""
     server, source = server_of(api, run), source_of(run)
-    held: dict[str, Any] = {run.params.migration: {}} if run.params.migration else {}
-    allocations.assign(api, server, held | {server.uuid: source.allocations})
+    migration_allocations: dict[str, Any] = {run.params.migration: {}} if run.params.migration else {}
+    allocations.assign(api, server, migration_allocations | {server.uuid: source.allocations})
     hold_hosts(api, run.state.group, server.uuid, source.host)
 
 
 def claim(api: ApiContext, run: MoveRun) -> Done[MoveState]:
     """Check the host of this attempt against the server's group, and claim it unless the scheduler has done so."""
-    chosen, group = selection_of(run), run.state.group
+    selection, group = selection_of(run), run.state.group
     if run.attempt > 1:
         hold_hosts(api, group, run.subject, source_of(run).host)
     try:
         if group is not None:
-            group_hosts.take(api.cells, group, {run.subject: chosen.host})
+            group_hosts.take(api.cells, group, {run.subject: selection.host})
         if run.attempt > 1:
             allocations.assign(api, server_of(api, run), {run.subject: _destination(run).allocations})
     except HostRefused as error:
         raise GroupForbidsHosts(policy=error.details["policy"], group=group, explanation=error.text) from error
     except AllocationRefused as error:
-        raise NoMoreHosts(host=chosen.host) from error
-    node = hosts.node_of(api, chosen.host) if run.params.migration else None
-    write = record(run, dest_compute=chosen.host, dest_node=chosen.node, dest_host=node.host_ip if node else None)
+        raise NoMoreHosts(host=selection.host) from error
+    node = hosts.node_of(api, selection.host) if run.params.migration else None
+    write = record(run, dest_compute=selection.host, dest_node=selection.node, dest_host=node.host_ip if node else None)
     return Done(MoveState(destination=_destination(run)), write)
 
 
@@ -108,16 +108,16 @@ def _claimed_already(api: ApiContext, run: MoveRun) -> Done[MoveState] | None:
 
 
 def _destination(run: MoveRun) -> Location:
-    chosen, source, params = selection_of(run), source_of(run), run.params
-    request = json.loads(chosen.allocation_request)
+    selection, source, params = selection_of(run), source_of(run), run.params
+    request = json.loads(selection.allocation_request)
     interfaces = [with_allocation(entry, request.get("mappings") or {}) for entry in run.state.interfaces]
     devices = to_text(params.pci_requests) if params.pci_requests else None
     return Location(
         params.flavor or source.flavor,
-        chosen.host,
-        chosen.node,
-        chosen.provider_uuid,
-        chosen.availability_zone,
+        selection.host,
+        selection.node,
+        selection.provider_uuid,
+        selection.availability_zone,
         allocations.amounts(request),
         {
             entry["port"]: {"allocation": entry["allocation"], "resources": held_by(entry)}
@@ -153,5 +153,5 @@ _CLAIM: Final[MoveStep] = Step(
 
 
 def on_each_host(*steps: MoveStep) -> Alternates[moves.Move, MoveState]:
-    """Return the step `claim` and these steps, tried on the scheduler's hosts until one takes the server."""
+    """Return an `Alternates` that runs `claim` and these steps on each selected host until one succeeds."""
     return Alternates((_CLAIM, *steps), next_candidate=lambda _api, run: run.attempt < len(run.state.selections))

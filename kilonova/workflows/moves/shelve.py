@@ -33,7 +33,10 @@ from kilonova.workflows.steps.preempt import change_unless_overridden, earlier_o
 
 
 class ShelveState(msgspec.Struct, frozen=True, omit_defaults=True):
-    """off: the guest was switched off."""
+    """State of workflow `shelve`.
+
+    off: the workflow has powered the guest off.
+    """
 
     off: bool = False
 
@@ -43,7 +46,7 @@ ShelveRun = Run[Shelve, ShelveState]
 
 @declare
 def shelve() -> Workflow[Shelve, ShelveState]:
-    """Switches a guest off and copies its root disk into an image. After a failure a guest that ran runs again."""
+    """Power a guest off and upload its root disk as an image. After a failure a guest that was running is restarted."""
     steps = (
         Step("settle", earlier_ones_end, NOTHING, why="Volumes and interfaces finish coming or going first."),
         Step(
@@ -74,7 +77,7 @@ def shelve() -> Workflow[Shelve, ShelveState]:
 
 @declare
 def offload() -> Workflow[Move, MoveState]:
-    """Take a shelved server off its host. After a failure it stays there, shelved."""
+    """Remove a shelved server from its host. After a failure it stays shelved on that host."""
     steps = (
         SETTLE,
         Step("image", check_image, NOTHING, why="Without the image, the host has the only root disk.", tries=TRIES),
@@ -99,7 +102,7 @@ def _host(run: ShelveRun) -> str | None:
 
 
 def create_image(api: ApiContext, run: ShelveRun) -> None:
-    """Create the record of the image."""
+    """Create the image record in the image service, without data."""
     image = run.params.image
     if image is not None:
         root_image.create(api, run, image, f"{server_of(api, run).display_name[:247]}-shelved")
@@ -115,7 +118,7 @@ _RUN = guests.host_command(guest_power, lambda _api, _run, ticket: Power(ticket,
 
 
 def run_again(api: ApiContext, run: ShelveRun) -> Outcome[ShelveState]:
-    """Start a guest that ran. One that was paused or suspended has lost its memory, so its server is stopped."""
+    """Restart the guest if it was running. A paused or suspended guest lost its memory, so its server is stopped."""
     if server_of(api, run).power_state == states.RUNNING:
         return _RUN(api, run)
     stopped = {"vm_state": states.STOPPED, "power_state": states.SHUTDOWN}
@@ -123,17 +126,14 @@ def run_again(api: ApiContext, run: ShelveRun) -> Outcome[ShelveState]:
 
 
 def shelved(api: ApiContext, run: ShelveRun) -> Write:
-    """Return the server is SHELVED.
-
-    It is offloaded next if it boots from a volume, or if `shelved_offload_time` is 0.
-    """
+    """Set the server to SHELVED, and offload it if it boots from a volume or `shelved_offload_time` is 0."""
 
     def write(connection: Connection) -> None:
         server = None if overridden(api, run, connection) else servers.read(connection, run.subject)
         if server is None:
-            raise Cancelled  # the undo deletes the image, of which no server would know
-        kept = server.system_metadata | {SHELVED_AT: clock.utcnow().isoformat(), SHELVED_IMAGE: run.params.image}
-        values = {"vm_state": states.SHELVED, "power_state": states.SHUTDOWN, "system_metadata": kept}
+            raise Cancelled  # the undo deletes the image, which no server would refer to
+        metadata = server.system_metadata | {SHELVED_AT: clock.utcnow().isoformat(), SHELVED_IMAGE: run.params.image}
+        values = {"vm_state": states.SHELVED, "power_state": states.SHUTDOWN, "system_metadata": metadata}
         if run.params.image is None or api.settings.shelved_offload_time == 0:
             follow(connection, api, run.ctx, run.database, server, run.order, "shelveOffload", offloading(server))
             servers.change(connection, run.subject, values)
@@ -144,7 +144,7 @@ def shelved(api: ApiContext, run: ShelveRun) -> Write:
 
 
 def not_shelved(api: ApiContext, run: ShelveRun, _failure: Failure) -> Write:
-    """Return the server keeps its state."""
+    """Clear the task_state after a failed shelve. The server keeps its vm_state."""
     return change_unless_overridden(api, run, {"task_state": None})
 
 
@@ -156,7 +156,7 @@ def _destroy(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Destroy:
 
 
 def release(api: ApiContext, run: MoveRun) -> None:
-    """Release what the server had on its host."""
+    """Release the server's connections, accelerators, allocation and server group reservation on its former host."""
     finish_on_destination.disconnect_source(api, run)
     finish_on_destination.release_source_accelerators(api, run)
     api.placement.delete_allocations(run.subject)
@@ -164,19 +164,19 @@ def release(api: ApiContext, run: MoveRun) -> None:
 
 
 def offloaded(api: ApiContext, run: MoveRun) -> Write:
-    """Return the server is SHELVED_OFFLOADED."""
+    """Set the server to SHELVED_OFFLOADED."""
     return finish_on_destination.end_task(
         api, run, {"vm_state": states.SHELVED_OFFLOADED, "power_state": states.SHUTDOWN}
     )
 
 
 def offloaded_with_error(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
-    """Return the server has left its host all the same."""
+    """Set the server to SHELVED_OFFLOADED despite a failed cleanup of its former host, which is tried once more."""
     guests.send_once(api, run, guest_destroy, _destroy, source_host(run))
     finish_on_destination.try_once(api, run, release)
     return offloaded(api, run)
 
 
 def not_offloaded(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
-    """Return the server stays SHELVED."""
+    """Clear the task_state after a failed offload. The server stays SHELVED."""
     return finish_on_destination.end_task(api, run, {})

@@ -1,4 +1,4 @@
-"""The state that the steps of a move hand on, and functions that read it."""
+"""The state that the steps of a move share, and functions that read it."""
 
 from __future__ import annotations
 
@@ -18,15 +18,14 @@ from kilonova.workflows.engine.step import Run, Step, Write
 
 
 class MoveState(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The fields, by the step that sets them.
+    """State of a move workflow. Its fields are listed by the step that sets them.
 
     `settle`: source; source_disks and source_shares, as they are connected there; group, the uuid of the server group.
     `schedule`: selections, the host of each attempt; interfaces, the server's ports with their resource requests.
-    `claim`: destination.
-    `connect`: vifs, devices and shares as the server will have them; mounts, the shares as its hypervisor needs them.
-    `accelerators`: arqs. `pack`: packed, from the source's driver for that of the destination.
-    Of a live migration, `describe`: description, `offer`: offer, and `check`: plan.
-    The step that creates the guest: numa_topology.
+    `claim`: destination. `connect`: vifs, devices and shares as the server will have them; mounts, the shares as its
+    hypervisor needs them. `accelerators`: arqs. `pack`: packed, data from the source's driver for the destination's
+    driver. In a live migration, `describe`: description, `offer`: offer, and `check`: plan. The step that creates the
+    guest: numa_topology.
     """
 
     source: Location | None = None
@@ -53,16 +52,16 @@ MoveStep = Step[Move, MoveState]
 
 
 def source_of(run: MoveRun) -> Location:
-    """Where the server comes from."""
+    """Return the location (host, flavor, allocations) that the server moves from."""
     assert run.state.source is not None, "the step settle has not ended"
     return run.state.source
 
 
 def destination_of(run: MoveRun) -> Location:
-    """Where the server goes: the location that this attempt has claimed, or the one that the request has named."""
-    found = run.state.destination or run.params.destination
-    assert found is not None, "the step claim has not ended"
-    return found
+    """Return the location that the server moves to: claimed in this attempt, or given in the parameters."""
+    destination = run.state.destination or run.params.destination
+    assert destination is not None, "the step claim has not ended"
+    return destination
 
 
 def source_host(run: MoveRun) -> str | None:
@@ -81,7 +80,7 @@ def selection_of(run: MoveRun) -> Selection:
 
 
 def record(run: MoveRun, **values: Any) -> Write:
-    """SQL that changes columns of the migration record. Moves without a record write nothing."""
+    """Return the SQL callback that updates the migration record. It does nothing for a move without a record."""
 
     def write(connection: Connection) -> None:
         if run.params.migration:

@@ -1,6 +1,6 @@
-"""Brings other services in line with the row of a server that has moved, or has failed to.
+"""Synchronizes ports, volumes, allocations and server groups with a server's row after a move or a failed move.
 
-The same functions finish a move, undo it, and repair what a conductor has changed after it had lost the workflow.
+The same functions finish a move, undo it, and repair changes that a conductor made after losing the workflow.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from kilonova.workflows.moves.state import MoveRun, MoveState
 
 
 def bind_ports(api: ApiContext, server: Server, vifs: Iterable[Vif]) -> list[Vif]:
-    """Bind these ports to `server.host`, or to no host. Returns their vifs, also those of ports that are not found."""
-    wanted = list(vifs)
-    ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid)} if wanted else {}
+    """Bind ports to `server.host`, or to no host if it is None. Returns all their vifs, even for missing ports."""
+    requested = list(vifs)
+    ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid)} if requested else {}
     bound = []
-    for vif in wanted:
+    for vif in requested:
         port = None
         if vif["id"] in ports:
             with suppress(PortNotFound):
@@ -42,22 +42,22 @@ def bind_ports(api: ApiContext, server: Server, vifs: Iterable[Vif]) -> list[Vif
 def align_volumes(
     api: ApiContext, run: MoveRun, check: Callable[[], None] | None = None, before: Sequence[Disk] = ()
 ) -> None:
-    """Complete the attachments that the server's block devices name, and delete its others to the same volumes.
+    """Complete the volume attachments in the server's block devices, and delete other attachments of those volumes.
 
-    check: called before anything is changed; it raises if the other attachments may be those of a later workflow. By
-    default it checks that this conductor still runs the workflow. before: the disks on the source, if the
-    state of the run no longer has them.
+    check: called before any attachment is deleted; it raises if the other attachments may belong to a later workflow.
+    The default checks that this conductor still owns the workflow. before: the disks on the source, if the run's state
+    no longer has them.
     """
     if not any(disk.volume_id for disk in run.state.source_disks) and check is None:
         return
-    found = api.volumes.list_attachments(None, all_tenants=True, instance_id=run.subject)
+    attachments = api.volumes.list_attachments(None, all_tenants=True, instance_id=run.subject)
     devices = device_volumes.volumes_of(block_devices.of(api.cells.database(run.database), run.subject))
     used = {device.attachment_id for device in devices}
-    moved = {one.volume_id for one in devices} | {one.volume_id for one in before or run.state.source_disks}
-    unused = [row["id"] for row in found if row["id"] not in used and row["volume_id"] in moved]
+    moved = {disk.volume_id for disk in devices} | {disk.volume_id for disk in before or run.state.source_disks}
+    unused = [row["id"] for row in attachments if row["id"] not in used and row["volume_id"] in moved]
     if unused:
         check() if check else run.note("unused_attachments", unused)
-    for row in found:
+    for row in attachments:
         if row["id"] in used and row["status"] == "attaching":
             api.volumes.complete_attachment(None, row["id"])
     for attachment in unused:
@@ -70,21 +70,24 @@ def hold_hosts(api: ApiContext, group: str | None, server: str, *hosts: str | No
         group_hosts.correct(api.cells.api, group, server, {host for host in hosts if host})
 
 
-def compensated(act: StepFunction[Any, MoveState]) -> StepFunction[Any, MoveState]:
-    """Return the step function `act`.
+def compensated(step_function: StepFunction[Any, MoveState]) -> StepFunction[Any, MoveState]:
+    """Wrap a step function so that other services are resynchronized if the workflow is lost during the step.
 
-    If another conductor adopts the workflow meanwhile, all is aligned after its end.
+    If another conductor adopts the workflow, the synchronization runs after the workflow has ended.
     """
 
     def do(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
         run.on_fenced(partial(_align_all, api, run, run.state), at_end=True)
-        return act(api, run)
+        return step_function(api, run)
 
     return do
 
 
 def _align_all(api: ApiContext, run: MoveRun, earlier: MoveState) -> None:
-    """earlier: the state at the time of the step, because a workflow that was undone has none."""
+    """Synchronize volumes, ports, server group and allocations with the server's row.
+
+    earlier: the workflow's state at the time of the step, because an undone workflow has no state.
+    """
     database = api.cells.database(run.database)
     check_idle(api, run)
     with database.read() as connection:
@@ -98,28 +101,30 @@ def _align_all(api: ApiContext, run: MoveRun, earlier: MoveState) -> None:
     if not server.deleted:
         bind_ports(api, server, server.network_info)
     hold_hosts(api, earlier.group, server.uuid, host, unconfirmed.source_compute if unconfirmed else None)
-    wanted = dict(_own_allocations(api, server, (earlier.source, run.state.destination, run.params.destination)))
+    desired = dict(_own_allocations(api, server, (earlier.source, run.state.destination, run.params.destination)))
     if run.params.migration and (unconfirmed is None or unconfirmed.uuid != run.params.migration):
-        wanted[run.params.migration] = {}
-    allocations.assign(api, server, wanted)
+        desired[run.params.migration] = {}
+    allocations.assign(api, server, desired)
 
 
 def _own_allocations(api: ApiContext, server: Server, known: Iterable[Location | None]) -> Mapping[str, Any]:
-    """Return the allocations that a server needs, if it holds others.
+    """Return the allocations to assign to the server, or an empty mapping if they need no change.
 
-    A reconciler claims a location that is unknown here.
+    If the server's location is not among `known`, a reconciler claims it later.
     """
     if server.deleted or server.host is None:
         return {server.uuid: {}}
     if server.compute_id in api.placement.allocations(server.uuid)["allocations"]:
         return {}
-    here = (server.host, server.instance_type_id)
-    found = [one for one in known if one is not None and (one.host, one.flavor.id) == here]
-    return {server.uuid: found[0].allocations} if found else {}
+    current = (server.host, server.instance_type_id)
+    matches = [
+        location for location in known if location is not None and (location.host, location.flavor.id) == current
+    ]
+    return {server.uuid: matches[0].allocations} if matches else {}
 
 
 def check_idle(api: ApiContext, run: MoveRun) -> None:
-    """Raise TryAgain while a workflow works on the server."""
+    """Raise TryAgain if a workflow is running for the server."""
     with api.cells.database(run.database).read() as connection:
         if any(row.attended for row in leftovers.standing(connection, [run.subject]).values()):
             raise TryAgain(f"Another workflow works on server {run.subject}.")

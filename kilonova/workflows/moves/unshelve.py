@@ -44,7 +44,7 @@ LOG = logging.getLogger(__name__)
 
 @declare
 def unshelve() -> Workflow[Move, MoveState]:
-    """Builds an offloaded server on a host that the scheduler chooses, from the image of its root disk."""
+    """Build an offloaded server from the image of its root disk, on a host that the scheduler selects."""
     steps = (
         SETTLE,
         Step("image", check_image, NOTHING, why="No host is claimed for a server that has lost its disk.", tries=TRIES),
@@ -80,13 +80,13 @@ def unshelve_on_host() -> Workflow[NoParams, NoState]:
 
 
 class ShelvedImageMissing(Conflict):
-    """Somebody has deleted the image with the root disk of a shelved server."""
+    """The image that holds the root disk of a shelved server has been deleted."""
 
     code, message = "shelved_image_missing", "The image {image} with the root disk of the shelved server is gone."
 
 
 def check_image(api: ApiContext, run: AnyRun) -> None:
-    """Raise ShelvedImageMissing."""
+    """Raise ShelvedImageMissing if the image of the server's root disk no longer exists."""
     image = server_of(api, run).system_metadata.get(SHELVED_IMAGE)
     try:
         if image:
@@ -105,12 +105,12 @@ def delete_image(api: ApiContext, server: Server) -> None:
 
 def _delete_image(api: ApiContext, run: AnyRun) -> None:
     server = server_of(api, run)
-    run.note("image", server.system_metadata.get(SHELVED_IMAGE))  # fails if it may be that of a later shelving
+    run.note("image", server.system_metadata.get(SHELVED_IMAGE))  # fails if the image may belong to a later shelve
     delete_image(api, server)
 
 
 def release(api: ApiContext, run: MoveRun) -> None:
-    """Pin the server to the requested zone, and release what it needed while it had no host."""
+    """Pin the server to the requested zone, and delete its volume reservations and its shelved image."""
     with api.cells.api.write() as connection:
         requests.change_spec(connection, run.subject, availability_zone=run.params.zone or None)
     finish_on_destination.disconnect_source(api, run)
@@ -120,18 +120,23 @@ def release(api: ApiContext, run: MoveRun) -> None:
 def _forget_shelving(uuid: str, connection: Connection) -> None:
     server = servers.read(connection, uuid)
     if server is not None:
-        kept = {key: value for key, value in server.system_metadata.items() if key not in (SHELVED_AT, SHELVED_IMAGE)}
-        servers.change(connection, uuid, {"system_metadata": kept})
+        metadata = {
+            key: value for key, value in server.system_metadata.items() if key not in (SHELVED_AT, SHELVED_IMAGE)
+        }
+        servers.change(connection, uuid, {"system_metadata": metadata})
 
 
 def unshelved(api: ApiContext, run: MoveRun) -> Write:
-    """Return the server is ACTIVE."""
+    """Set the server to ACTIVE, and remove the shelving keys from its system metadata."""
     values = finish_on_destination.state_after(run) | {"launched_at": clock.utcnow()}
     return finish_on_destination.end_task(api, run, values, partial(_forget_shelving, run.subject))
 
 
 def unshelved_with_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
-    """Return the server is on its new host. If its guest does not run, it is in ERROR and keeps the image."""
+    """Finish an unshelve that failed after the host switch.
+
+    If the guest does not run, the server is set to ERROR and keeps its image.
+    """
     if failure.step == RUN.name:
         finish_on_destination.try_once(api, run, finish_on_destination.disconnect_source)
         return finish_on_destination.end_task(api, run, finish_on_destination.state_after(run, failure))
@@ -140,19 +145,22 @@ def unshelved_with_error(api: ApiContext, run: MoveRun, failure: Failure) -> Wri
 
 
 def still_shelved(api: ApiContext, run: AnyRun, _failure: Failure) -> Write:
-    """The server keeps its state, also without its image: the image service may only have hidden that for a while."""
+    """Clear the task_state after a failed unshelve.
+
+    The server stays shelved even if its image is missing, because the image may only be hidden temporarily.
+    """
     return finish_on_destination.end_task(api, run, {})
 
 
 def started(api: ApiContext, run: AnyRun) -> Write:
-    """Return the server is ACTIVE."""
+    """Set the server to ACTIVE after its guest was started on its existing host."""
     values = {"vm_state": states.ACTIVE, "power_state": states.RUNNING}
     more = (partial(guest_spec.store_connections, run), partial(_forget_shelving, run.subject))
     return finish_on_destination.end_task(api, run, values, *more)
 
 
 def started_with_error(api: ApiContext, run: AnyRun, _failure: Failure) -> Write:
-    """Return the guest runs. An image that cannot be deleted now is left to its owner."""
+    """Set the server to ACTIVE although deleting its image has failed. If a last try fails too, the image remains."""
     with suppress(Unavailable):
         _delete_image(api, run)
     return started(api, run)
