@@ -1,0 +1,1 @@
+"""Hypervisor drivers: their protocols, the libvirt and simulated drivers, and a conformance suite."""

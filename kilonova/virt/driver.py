@@ -1,8 +1,8 @@
-"""The protocols of hypervisor drivers. A driver implements those that its hypervisor can do.
+"""The protocols of hypervisor drivers. A driver implements those that its hypervisor supports.
 
-Callers reach a protocol only through `need`, so that an operation whose protocol is missing answers Unsupported (501).
-Drivers know guests and hosts; they must not know workflows, databases, the API, or each other.
-`docs/extend/drivers.md` explains how to write one, `virt/conformance/rules.py` tests it.
+Callers get a protocol only through `need`, so an operation whose protocol is missing raises Unsupported (501). Drivers
+know guests and hosts; they must not depend on workflows, databases, the API, or each other. `docs/extend/drivers.md`
+explains how to write a driver, and `virt/conformance/rules.py` tests it.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ T = TypeVar("T")
 PowerTarget = Literal["running", "paused", "suspended", "shutdown", "reboot-soft"]
 Device = Disk | Vif
 Keep = Literal["nothing", "root", "ephemeral", "all"]
-"""Disks on the host itself that stay when a guest is removed: none, the root disk, ephemeral disks and swap, or all."""
+"""Which local disks to preserve when a guest is removed: none, the root disk, ephemeral disks and swap, or all."""
 
 
 class HostUnknown(NotFound):
@@ -37,25 +37,25 @@ class GuestNotFound(NotFound):
 
 
 class HypervisorSilent(TryAgain):
-    """The hypervisor has died or hangs. Any call may raise it, and may have been carried out all the same."""
+    """The hypervisor is down or hangs. Any driver call may raise this, and may still have taken effect."""
 
     code, message = "hypervisor_silent", "The hypervisor of the host does not answer."
 
 
 class GuestFailed(KilonovaError):
-    """The hypervisor could not do it; another host may."""
+    """The hypervisor failed to carry out the operation; it may succeed on another host."""
 
     code, message = "guest_failed", "The hypervisor failed: {reason}"
 
 
 class GuestAborted(KilonovaError):
-    """The hypervisor could not do it, and no other host will."""
+    """The hypervisor failed to carry out the operation, and it would fail on every other host too."""
 
     code, message = "guest_aborted", "The hypervisor gave up: {reason}"
 
 
 class GuestUnharmed(Conflict):
-    """The hypervisor did not do it, and the guest is as it was before: its server keeps its state."""
+    """The operation failed without changing the guest, so the server keeps its state instead of going to ERROR."""
 
     code, message = "guest_unharmed", "The hypervisor refused, and the guest is as it was: {reason}"
 
@@ -65,7 +65,7 @@ class GuestNotRunning(GuestUnharmed):
 
 
 class ConsoleUnavailable(Invalid):
-    """The host does not offer consoles of this type, or its operator has switched them off."""
+    """The host does not support this console type, or the operator has disabled it."""
 
     code, message = "console_unavailable", "Unavailable console type {type}."
 
@@ -86,7 +86,7 @@ class NotInDriver(Unsupported):
 
 @dataclass(frozen=True, slots=True)
 class GuestState:
-    """A guest as the hypervisor sees it; power_state is a number of `core.states`."""
+    """A guest as the hypervisor reports it. `power_state` is a power state constant of `core.states`."""
 
     server: str
     name: str
@@ -94,370 +94,400 @@ class GuestState:
 
 
 Changed = Callable[[str, GuestState, str], None]
-"""`changed(host, guest, reason)`: the reason as a few words for people, as "shut down by the guest"."""
+"""Callback `changed(host, guest, reason)`. The reason is human-readable, such as "shut down by the guest"."""
 
 
 class Sources(Protocol):
-    """What a driver may ask for while it makes a guest or a snapshot. The agent provides it."""
+    """The agent's services for a driver: image download, image upload and config drive contents."""
 
     def image(self, image: str) -> ImageData:
-        """Read an image of the image service. ImageNotFound, ImageNotActive, Unavailable."""
+        """Download an image from the image service. Raises ImageNotFound, ImageNotActive or Unavailable."""
         ...
 
     def upload(self, image: str, data: ImageData) -> None:
-        """Store bytes and their formats in an image's record; one that has its bytes is done, and none are read.
+        """Upload data and its formats to an existing image. Reads nothing if the image already has data.
 
-        ImageNotFound, ImageConflict, QuotaExceeded, Unavailable.
+        Raises ImageNotFound, ImageConflict, QuotaExceeded or Unavailable.
         """
         ...
 
     def config_drive(self, guest: GuestSpec) -> Mapping[str, bytes]:
-        """Return the files of the guest's config drive by their paths, for a volume with the label `config-2`.
+        """Return the files of the guest's config drive by path, for a file system labelled `config-2`.
 
-        Unavailable.
+        Raises Unavailable if they cannot be fetched.
         """
         ...
 
 
 class Driver(Protocol):
-    """What every driver has."""
+    """The base protocol that every hypervisor driver implements."""
 
     name: str
     quick: bool
-    """Whether every command ends within about a millisecond, so that it may run on the thread that brings it."""
+    """Whether every command ends within about a millisecond, so that it may run on the receiving thread."""
 
     def capabilities(self) -> frozenset[str]:
-        """Standard COMPUTE_* traits of what the driver can do; the same for all its hosts."""
+        """Return the standard COMPUTE_* traits of the driver, which are the same for all its hosts."""
         ...
 
     def close(self) -> None:
-        """Let go of files and connections; guests stay as they are."""
+        """Close the driver's files and connections. Guests are not affected."""
         ...
 
 
 @runtime_checkable
 class Inventory(Protocol):
-    """Which hosts there are and what they have. All but `hosts` raise HostUnknown."""
+    """Driver protocol that lists hosts and their resources. All methods but `hosts` raise HostUnknown."""
 
     def hosts(self) -> Sequence[str]:
-        """Names of the hosts served, in a stable order."""
+        """Return the names of the driver's hosts, in a stable order."""
         ...
 
     def identity(self, host: str) -> HostIdentity:
-        """Who the host is; the same at every call."""
+        """Return the host's name, UUID and hypervisor details, which are the same at every call."""
         ...
 
     def state(self, host: str) -> HostState:
-        """Sizes, devices and traits as they are now."""
+        """Return the host's current capacity, devices and traits."""
         ...
 
     def connector(self, host: str) -> Mapping[str, Any]:
-        """How the host reaches volumes, in the volume service's words: host, ip, initiator, nqn, multipath …"""
+        """Return the host's volume connector in Cinder's format: host, ip, initiator, nqn, multipath and so on."""
         ...
 
     def usage(self, hosts: Iterable[str]) -> Mapping[str, Usage]:
-        """What the guests of these hosts hold; a host without guests may be left out."""
+        """Return the resources that guests use on each host. Hosts without guests may be omitted."""
         ...
 
 
 @runtime_checkable
 class Health(Protocol):
-    """Hypervisors that can die or hang while their agent runs. Their hosts are disabled for that time."""
+    """Driver protocol that reports unreachable hypervisors. Their hosts are disabled until they recover."""
 
     def silent_hosts(self) -> Collection[str]:
-        """Return the hosts whose hypervisor does not answer.
+        """Return the hosts whose hypervisor is unreachable, without blocking.
 
-        Does not wait. `Inventory` gives its last answers for them.
+        For these hosts, `Inventory` returns its last known values.
         """
         ...
 
 
 @runtime_checkable
 class Lifecycle(Protocol):
-    """Guests come, change power state, and go. Every command done already is done: repeating it changes nothing.
+    """Driver protocol to create and remove guests and change their power state. All methods are idempotent.
 
-    `remove` may come while another call for the same guest is running in another thread; that one may then fail.
+    `remove` may run concurrently with another call for the same guest; that call may then fail.
     """
 
     def start(self, host: str, guest: GuestSpec, *, paused: bool = False) -> GuestState:
-        """Make what is missing of the guest, its disks and connections, and start it, paused on request.
+        """Create the guest and any missing disks and connections, and start it, optionally paused.
 
-        A guest that is there and not off is done. One that is off, or whose disks were kept by `remove`, is started
-        with the devices of this spec and the content of its disks. Its shares are mounted already (`Shares`).
-        The root disk of one that is `existing` is never made anew. GuestFailed, GuestAborted: nothing new is left then.
+        Does nothing if the guest exists and is not shut off. A guest that is shut off, or whose disks `remove`
+        preserved, starts with the devices of this spec and its existing disks. Its shares are already mounted
+        (`Shares`). If the spec has `existing` set, the root disk is never recreated. Raises GuestFailed or
+        GuestAborted, after removing all that this call created.
         """
         ...
 
     def remove(self, host: str, server: str, disks: Sequence[Disk], *, keep: Keep = "nothing") -> None:
-        """Stop the guest without asking it, disconnect its volumes, unmount its shares, and delete its local disks.
+        """Force the guest off, disconnect its volumes, unmount its shares, and delete its local disks.
 
-        disks: those of its spec, also when the guest itself is gone already; none for a guest whose server nobody knows
-        any more. A guest that is not there is done.
+        disks: the disks of its spec, even if the guest is already gone; empty if its server is unknown. Succeeds if the
+        guest does not exist.
         """
         ...
 
     def power(self, host: str, server: str, state: PowerTarget, timeout: int) -> GuestState:
-        """Bring the guest to the state; from off, "running" starts it as it last was.
+        """Change the guest's power state. "running" starts a stopped guest with its last configuration.
 
-        timeout: seconds for a clean shutdown, after which the guest is stopped; 0 stops it at once. GuestNotFound;
-        GuestNotRunning where a guest that is off should pause or suspend; GuestUnharmed.
+        timeout: seconds to wait for a clean shutdown before forcing the guest off; 0 forces it off at once. Raises
+        GuestNotFound, GuestUnharmed, or GuestNotRunning on a request to pause or suspend a stopped guest.
         """
         ...
 
     def guest(self, host: str, server: str) -> GuestState:
-        """Return the guest as it is. GuestNotFound."""
+        """Return the guest's current state. Raises GuestNotFound."""
         ...
 
     def guests(self, host: str) -> Sequence[GuestState]:
-        """All guests of a host, those that nobody asked for included; in NOSTATE if only their files are left."""
+        """List all guests of a host, including orphans. A guest of which only files remain is in NOSTATE."""
         ...
 
 
 @runtime_checkable
 class Watch(Protocol):
-    """Guests that change by themselves: they shut down, crash, or are paused by a full disk."""
+    """Driver protocol for unrequested power state changes, such as a shutdown from inside or a crash."""
 
     def watch(self, changed: Changed) -> None:
-        """Call `changed` from now on, from any thread, for each change that no call of these protocols has made."""
+        """Register a callback for power state changes that no driver call caused. It may run on any thread."""
         ...
 
 
 @runtime_checkable
 class Pinning(Protocol):
-    """Guests get the host CPUs, memory pages and devices that their spec names, and the driver remembers which.
+    """Driver protocol that tracks the host CPUs, memory pages and PCI devices dedicated to each guest.
 
-    `start` has written it down when it returns, `remove` has forgotten it.
+    The guest's spec names them. The driver has recorded them when `start` returns, and released them when `remove`
+    returns.
     """
 
     def held(self, hosts: Iterable[str]) -> Mapping[str, Sequence[Held]]:
-        """What the guests of these hosts have for themselves; guests without, and hosts without such, are left out."""
+        """Return the dedicated resources of each guest, by host. Omits guests and hosts that have none."""
         ...
 
 
 @runtime_checkable
 class Devices(Protocol):
-    """Disks and interfaces of a guest that runs or is off. A volume is known by its id, an interface by its port's."""
+    """Driver protocol to attach and detach volumes and interfaces of a running or stopped guest.
+
+    A volume is identified by its id, an interface by its port id.
+    """
 
     def attach(self, host: str, server: str, device: Device) -> None:
-        """Connect the device and give it to the guest; attached already is done. GuestNotFound, GuestUnharmed."""
+        """Connect the device to the host and attach it to the guest.
+
+        Idempotent. Raises GuestNotFound or GuestUnharmed.
+        """
         ...
 
     def detach(self, host: str, server: str, device: Device, timeout: int) -> None:
-        """Take the device from the guest and disconnect it; not attached is done.
+        """Detach the device from the guest and disconnect it from the host. Idempotent.
 
-        Returns when the guest has let go of it; GuestUnharmed when it has not after `timeout` seconds. GuestNotFound.
+        Returns once the guest has released the device. Raises GuestUnharmed if it has not within `timeout` seconds, and
+        GuestNotFound.
         """
         ...
 
 
 @runtime_checkable
 class Growing(Protocol):
-    """Disks that become larger while guests use them. The driver has the capability COMPUTE_VOLUME_EXTEND."""
+    """Driver protocol to extend attached volumes. The driver also reports the trait COMPUTE_VOLUME_EXTEND."""
 
     def grow(self, host: str, server: str, disk: Disk) -> None:
-        """Tell a guest the size that an attached disk has now; one that is off learns it when it starts.
+        """Notify the guest of an attached volume's new size. A stopped guest sees it at its next start.
 
-        GuestNotFound; GuestUnharmed for a disk that it does not have.
+        Raises GuestNotFound, or GuestUnharmed if the volume is not attached.
         """
         ...
 
 
 @runtime_checkable
 class Swapping(Protocol):
-    """The data of a disk move to another one while the guest uses it."""
+    """Driver protocol to replace an attached volume with another while the guest runs."""
 
     def swap(self, host: str, server: str, old: Disk, new: Disk) -> None:
-        """Copy all data, and have the guest use the new disk from then on. Done already is done.
+        """Copy all data from the old volume to the new one, and switch the guest over. Idempotent.
 
-        GuestNotFound; GuestUnharmed when the guest has kept the old disk.
+        Raises GuestNotFound, or GuestUnharmed if the guest still uses the old volume.
         """
         ...
 
 
 @runtime_checkable
 class Snapshots(Protocol):
-    """Root disks on the host itself, copied into images from which guests can be started."""
+    """Driver protocol to copy a guest's local root disk into a bootable image."""
 
     def snapshot(self, host: str, server: str, image: str) -> None:
-        """Give the root disk as it is now to `Sources.upload`. The guest has the same power state afterwards.
+        """Upload the current root disk through `Sources.upload`, preserving the guest's power state.
 
-        GuestNotFound, GuestUnharmed, GuestFailed, and what `upload` raises.
+        Raises GuestNotFound, GuestUnharmed, GuestFailed, and the errors of `upload`.
         """
         ...
 
 
 @runtime_checkable
 class Quiescing(Protocol):
-    """Guests that flush and freeze their file systems, so that snapshots of their volumes are consistent."""
+    """Driver protocol to flush and freeze a guest's file systems, for consistent volume snapshots."""
 
     def quiesce(self, host: str, server: str, on: bool) -> None:
-        """Freeze them, or thaw them; done already is done, and a guest that is off is thawed.
+        """Freeze the guest's file systems if `on`, else thaw them. Idempotent.
 
-        GuestNotFound; GuestUnharmed when the guest cannot freeze them, for instance because it does not run.
+        A stopped guest counts as thawed. Raises GuestNotFound, or GuestUnharmed if the guest cannot freeze them, for
+        example because it is not running.
         """
         ...
 
 
 @runtime_checkable
 class VolumeSnapshots(Protocol):
-    """Snapshots of volumes that are files, as on NFS, which only the hypervisor can take while a guest has them open.
+    """Driver protocol for assisted snapshots of file-backed volumes, such as those on NFS.
 
-    A snapshot freezes the file that the guest writes to, and begins another one on top of it. All files of a volume are
-    in one folder, and are named without it.
+    Only the hypervisor can snapshot such a volume while a guest has it open. A snapshot makes the active file read-only
+    and adds a new overlay file on top. All files of a volume are in one directory, and their names have no path.
     """
 
     def take_snapshot(self, host: str, server: str, volume: str, file: str) -> None:
-        """Have the guest write to this new file; one that does so already is done. GuestNotFound, GuestUnharmed."""
+        """Redirect the guest's writes on a volume to the new overlay `file`.
+
+        Idempotent. Raises GuestNotFound or GuestUnharmed.
+        """
         ...
 
     def merge_snapshot(self, host: str, server: str, volume: str, file: str | None, into: str | None) -> None:
-        """Merge a file with the one below it; merged already is done. GuestNotFound, GuestUnharmed.
+        """Delete a volume snapshot by merging files of the volume's backing chain.
 
-        `file` goes into the file `into` below it, to which the guest writes then if it wrote to `file`. If `file` is
-        None, what is above `into` goes into the file that the guest writes to, for None all of the files below that.
+        `file` is committed into its backing file `into`, which becomes the active file if `file` was. If `file` is
+        None, the files above `into` are pulled into the active file; if `into` is None too, all backing files are.
+        Idempotent. Raises GuestNotFound or GuestUnharmed.
         """
         ...
 
 
 @runtime_checkable
 class Shares(Protocol):
-    """Shares of the shared file system service: the host mounts them, guests find them through virtiofs.
+    """Driver protocol for Manila shares, which the host mounts and exposes to guests through virtiofs.
 
-    Hosts that can do it have the traits COMPUTE_STORAGE_VIRTIO_FS and COMPUTE_MEM_BACKING_FILE. Several guests of a
-    host may have the same share.
+    Supporting hosts have the traits COMPUTE_STORAGE_VIRTIO_FS and COMPUTE_MEM_BACKING_FILE. Several guests of a host
+    may have the same share.
     """
 
     def mount(self, host: str, server: str, share: Share) -> None:
-        """Mount a share for a guest that is to be started; mounted already is done. ShareFailed."""
+        """Mount a share on the host for a guest that is about to start. Idempotent. Raises ShareFailed."""
         ...
 
     def unmount(self, host: str, server: str, share: Share) -> None:
-        """Unmount a share that the guest had; it stays mounted for other guests. Not mounted is done.
+        """Unmount a guest's share from the host, unless other guests still use it. Idempotent.
 
-        ShareFailed; GuestUnharmed while the guest is not off.
+        Raises ShareFailed, or GuestUnharmed if the guest is not shut off.
         """
         ...
 
 
 @runtime_checkable
 class ImageCache(Protocol):
-    """Images that a host keeps, so that later guests start from them without a download."""
+    """Driver protocol for a host's image cache, from which guests start without a download."""
 
     def cache_image(self, host: str, image: str) -> None:
-        """Load the image unless the host has it. ImageNotFound, ImageNotActive, Unavailable, GuestFailed."""
+        """Download the image into the host's cache, unless it is cached already.
+
+        Raises ImageNotFound, ImageNotActive, Unavailable or GuestFailed.
+        """
         ...
 
     def cached_images(self, host: str) -> Collection[str]:
-        """Return the ids of the images that the host has."""
+        """Return the ids of the images in the host's cache."""
         ...
 
 
 @runtime_checkable
 class Rescue(Protocol):
-    """A guest is started from another image, so that its user can repair its own root disk."""
+    """Driver protocol to boot a guest from a rescue image, so that its user can repair the root disk."""
 
     def rescue(self, host: str, guest: GuestSpec, with_image: Image, device: str | None, bus: str | None) -> GuestState:
-        """Stop the guest and start it from the image, its own root disk attached as well. Done already is done.
+        """Stop the guest and boot it from the rescue image, with its own root disk attached too.
 
-        device and bus: as in `bus.guest_commands.Rescue`. GuestFailed, GuestUnharmed.
+        device, bus: as in `bus.guest_commands.Rescue`. Idempotent. Raises GuestFailed or GuestUnharmed.
         """
         ...
 
     def unrescue(self, host: str, guest: GuestSpec) -> GuestState:
-        """Stop the rescue system and start the guest from its own disks; one that is not in rescue is left as it is.
+        """Stop the rescue system and boot the guest from its own disks. Does nothing if it is not in rescue.
 
-        GuestFailed, GuestNotFound.
+        Raises GuestFailed or GuestNotFound.
         """
         ...
 
 
 @runtime_checkable
 class Moving(Protocol):
-    """Resize and cold migration. The guest has two versions until one is discarded: its original, and a copy.
+    """Driver protocol for resize and cold migration.
 
-    Both may be on one host. Then all other calls concern the current one. The other is off, and `Pinning` lists what
-    it holds under any other id. `remove` deletes both, unless it keeps the disks.
+    Until one is discarded, the guest has two versions: the original and a resized copy. If both are on one host, all
+    other driver calls act on the current version. The other version is shut off, and `Pinning` lists its resources
+    under an id other than the server's. `remove` deletes both versions, unless it preserves the disks.
     """
 
     def pack(self, host: str, server: str, migration: str) -> Mapping[str, Any]:
-        """Make a guest that is off the original. Returns what `unpack` needs to fetch it, as JSON. GuestNotFound."""
+        """Mark a stopped guest as the original of a migration, and return JSON data for `unpack` to fetch it.
+
+        Raises GuestNotFound.
+        """
         ...
 
     def unpack(self, host: str, guest: GuestSpec, migration: str, packed: Mapping[str, Any]) -> None:
-        """Create the copy with the sizes of this spec, off and current. It replaces a leftover guest. GuestFailed."""
+        """Create the resized copy on the destination, shut off, and make it the current version.
+
+        Replaces a stale guest of the same server. Raises GuestFailed.
+        """
         ...
 
     def activate(self, host: str, server: str, migration: str, version: Version) -> None:
-        """Make a version the current one; current already is done. GuestNotFound if the host does not have it."""
+        """Make the original or the copy the guest's current version. Idempotent.
+
+        Raises GuestNotFound if the host does not have that version.
+        """
         ...
 
     def discard(self, host: str, server: str, migration: str, version: Version, disks: Sequence[Disk]) -> None:
-        """Delete a version as `remove` does, and no other guest; the other one is current then. Not there is done."""
+        """Delete the original or the copy of this migration as `remove` would, and make the other current.
+
+        Deletes no other guest. Succeeds if the version does not exist.
+        """
         ...
 
 
 @runtime_checkable
 class Passwords(Protocol):
-    """Guests whose administrator's password can be changed from outside, mostly through an agent in the guest."""
+    """Driver protocol to set a guest's admin password, usually through a guest agent."""
 
     def set_password(self, host: str, server: str, password: str) -> None:
-        """Change it, and return when the guest has done so. GuestNotFound, GuestUnharmed."""
+        """Set the admin password and wait until the guest has applied it. Raises GuestNotFound or GuestUnharmed."""
         ...
 
 
 @runtime_checkable
 class CrashDumps(Protocol):
-    """Guests whose kernel can be told to write a crash dump, mostly by a non-maskable interrupt."""
+    """Driver protocol to trigger a kernel crash dump, usually with a non-maskable interrupt."""
 
     def crash_dump(self, host: str, server: str) -> None:
-        """Tell the guest, and do not wait for what it does then. GuestNotFound, GuestUnharmed."""
+        """Trigger a crash dump in the guest without waiting for it. Raises GuestNotFound or GuestUnharmed."""
         ...
 
 
 @runtime_checkable
 class Console(Protocol):
-    """What a guest wrote on its serial console."""
+    """Driver protocol to read a guest's serial console log."""
 
     def console_output(self, host: str, server: str) -> str:
-        """Return all of it. GuestNotFound."""
+        """Return the guest's whole console log. Raises GuestNotFound."""
         ...
 
 
 @runtime_checkable
 class RemoteConsoles(Protocol):
-    """Consoles that users open: VNC, SPICE, serial and WebMKS. Users reach them through the console proxy."""
+    """Driver protocol for VNC, SPICE, serial and WebMKS consoles, which users reach through the console proxy."""
 
     def console_address(self, host: str, server: str, kind: ConsoleKind) -> ConsoleAddress:
-        """Where the guest's console listens now, for as long as the guest runs.
+        """Return the address on which the guest's console listens. It is valid while the guest runs.
 
-        ConsoleUnavailable if its guests have no console of this kind; GuestNotFound; GuestOff.
+        Raises ConsoleUnavailable if the host does not support this console type, GuestNotFound or GuestOff.
         """
         ...
 
 
 @runtime_checkable
 class Insight(Protocol):
-    """Counters of running guests."""
+    """Driver protocol for the CPU, memory, disk and network statistics of running guests."""
 
     def diagnostics(self, host: str, server: str) -> Diagnostics:
-        """What the hypervisor measures of the guest. GuestNotFound."""
+        """Return the hypervisor's statistics for the guest. Raises GuestNotFound."""
         ...
 
 
 def need(driver: Driver, protocol: Callable[..., T]) -> T:
-    """Return the driver as one of the protocols of this file. NotInDriver when it does not implement it."""
+    """Return the driver typed as the given protocol. Raises NotInDriver if it does not implement the protocol."""
     if _implements(type(driver), protocol):
         return driver  # type: ignore[return-value]  # just checked; a protocol class is no type[T] to mypy
     raise NotInDriver(driver=driver.name, protocol=getattr(protocol, "__name__", "that").lower())
 
 
 def offers(driver: Driver, protocol: Callable[..., object]) -> bool:
-    """Return whether the driver implements a protocol, for what can be done without."""
+    """Return whether the driver implements a protocol. Use it for optional features."""
     return _implements(type(driver), protocol)
 
 
 def silent_hosts(driver: Driver) -> frozenset[str]:
-    """Return the hosts whose hypervisor does not answer; none for a driver without `Health`."""
+    """Return the hosts whose hypervisor is unreachable; empty if the driver does not implement `Health`."""
     return frozenset(need(driver, Health).silent_hosts() if offers(driver, Health) else ())
 
 

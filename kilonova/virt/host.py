@@ -1,4 +1,4 @@
-"""A host as its driver describes it: an identity that never changes, a state that does, and what its guests hold."""
+"""Types with which a driver describes a host: its fixed identity, current state and resource usage."""
 
 from __future__ import annotations
 
@@ -11,10 +11,11 @@ from kilonova.core.pci.devices import PciDevice
 
 @dataclass(frozen=True, slots=True)
 class HostIdentity:
-    """A hypervisor. uuid is its node's, the same for ever; hypervisor_version a number that grows.
+    """The fixed facts about a hypervisor host.
 
-    supported_instances: (architecture, hypervisor type, virtual machine mode) of guests that it can run.
-    booted_at: when the host was started, in ISO 8601; None if the driver does not know.
+    uuid: the compute node's permanent UUID. hypervisor_version: a number that grows with each version.
+    supported_instances: the (architecture, hypervisor type, VM mode) of guests that it can run. booted_at: the host's
+    boot time in ISO 8601; None if unknown.
     """
 
     host: str
@@ -30,7 +31,10 @@ class HostIdentity:
 
 @dataclass(frozen=True, slots=True)
 class CellFacts:
-    """One NUMA node: its CPUs and the threads of each core as masks, MiB of memory, pages as (KiB, number)."""
+    """A NUMA node of a host.
+
+    cpus: a bit mask of its CPUs. cores: a bit mask of sibling threads for each core. pages: (size in KiB, count).
+    """
 
     id: int
     cpus: int
@@ -44,13 +48,13 @@ class CellFacts:
 
 @dataclass(frozen=True, slots=True)
 class HostState:
-    """A host at this moment, read anew for each report. Memory in MiB, disk in GiB.
+    """The current capacity and traits of a host, read anew for each report. Memory in MiB, disk in GiB.
 
-    free_disk_gb: what is free on the disk of the guests, None where the driver does not look. traits: standard traits
-    that the driver knows to tell, and whether the host has them; other traits are left to operators. cells: its NUMA
-    nodes, none where the driver does not know them. devices: every PCI device, offered or not. full: it has no
-    room for another guest, whatever its guests have claimed. overhead_mb: memory that the hypervisor itself takes for
-    the present guests and one more; it is reserved in Placement. guest_overhead_mb: the same for one guest.
+    free_disk_gb: free space on the guests' disk; None if the driver does not measure it. traits: the standard traits
+    that the driver manages, and whether the host has each; other traits are left to operators. cells: the NUMA nodes;
+    empty if unknown. devices: all PCI devices, whether or not guests may use them. full: the host cannot take another
+    guest, regardless of claims. overhead_mb: the hypervisor's memory overhead for the present guests plus one, which is
+    reserved in Placement. guest_overhead_mb: the overhead of one guest.
     """
 
     vcpus: int
@@ -67,7 +71,7 @@ class HostState:
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """What the guests of a host hold. memory in MiB, disk in GiB."""
+    """The resources that the guests of a host use. Memory in MiB, disk in GiB."""
 
     guests: int = 0
     vcpus: int = 0
@@ -77,7 +81,10 @@ class Usage:
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """What one guest has for itself: its NUMA topology (a text of `core.numa.wire`) and addresses of PCI devices."""
+    """The host resources dedicated to one guest: its NUMA topology and PCI device addresses.
+
+    numa_topology is serialized by `core.numa.wire`.
+    """
 
     server: str
     numa_topology: str

@@ -1,11 +1,11 @@
-"""The conformance suite of drivers: rules that every driver must keep, as functions that take a bench.
+"""The conformance suite of drivers: rules that every driver must obey, as functions of a test harness.
 
     @pytest.mark.parametrize("rule", conformance.RULES, ids=lambda rule: rule.name)
-    def test_my_driver_keeps_the_rules(rule, bench):
-        rule.check(bench)
+    def test_my_driver_keeps_the_rules(rule, harness):
+        rule.check(harness)
 
-A rule about a protocol that the driver does not implement, or for which the bench has nothing to try it with, raises
-`NotTried`. `docs/extend/drivers.md` says more.
+A rule raises `Skipped` if the driver does not implement its protocol, or the harness lacks a fixture that it needs.
+See `docs/extend/drivers.md`.
 """
 
 from kilonova.virt.conformance.harness import Bench, NotTried, Rule

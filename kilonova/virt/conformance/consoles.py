@@ -1,4 +1,4 @@
-"""Rules of the conformance suite about consoles that users open. `conformance` lists them."""
+"""Driver conformance rules for remote consoles."""
 
 from __future__ import annotations
 
@@ -12,37 +12,37 @@ from kilonova.virt.driver import ConsoleUnavailable, GuestNotFound, GuestOff, Re
 _SECONDS = 10.0
 
 
-def a_running_guest_has_a_console_that_listens(bench: Bench) -> None:
-    """At least one kind; one that is off has none."""
-    spec, consoles = bench.started(), need(bench.driver, RemoteConsoles)
+def a_running_guest_has_a_console_that_listens(harness: Bench) -> None:
+    """Check that a running guest has a console that accepts connections, and a stopped guest has none."""
+    spec, consoles = harness.started(), need(harness.driver, RemoteConsoles)
     offered = 0
     for kind in sorted(set(CONSOLE_TYPES.values())):
         try:
-            address = consoles.console_address(bench.host, spec.uuid, kind)
+            address = consoles.console_address(harness.host, spec.uuid, kind)
         except ConsoleUnavailable:
             continue
         offered += 1
         _connect(address).close()
-        bench.lifecycle.power(bench.host, spec.uuid, "shutdown", 0)
-        assert _error(consoles, bench.host, spec.uuid) is GuestOff
-        bench.lifecycle.power(bench.host, spec.uuid, "running", 0)
+        harness.lifecycle.power(harness.host, spec.uuid, "shutdown", 0)
+        assert _error(consoles, harness.host, spec.uuid) is GuestOff
+        harness.lifecycle.power(harness.host, spec.uuid, "running", 0)
     assert offered, "no kind of console is offered"
-    bench.clean(spec)
-    assert _error(consoles, bench.host, spec.uuid) is GuestNotFound
+    harness.clean(spec)
+    assert _error(consoles, harness.host, spec.uuid) is GuestNotFound
 
 
 def _connect(address: ConsoleAddress) -> socket.socket:
     """Return a connection to a console. Raises OSError if it does not listen."""
     if not address.host.startswith("/"):
         return socket.create_connection((address.host, address.port or address.tls_port or 0), _SECONDS)
-    made = socket.socket(socket.AF_UNIX)
-    made.settimeout(_SECONDS)
-    made.connect(address.host)
-    return made
+    sock = socket.socket(socket.AF_UNIX)
+    sock.settimeout(_SECONDS)
+    sock.connect(address.host)
+    return sock
 
 
 def _error(consoles: RemoteConsoles, host: str, server: str) -> type[KilonovaError] | None:
-    """Return the error of the first kind that the driver offers."""
+    """Return the class of the error that `console_address` raises for the first supported console type."""
     for kind in sorted(set(CONSOLE_TYPES.values())):
         try:
             consoles.console_address(host, server, kind)

@@ -19,19 +19,19 @@ from kilonova.virt.driver import (
 
 
 class NotTried(Exception):
-    """The rule does not apply; the words say why."""
+    """The conformance rule does not apply to this driver; the message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True)
 class Bench:
-    """A driver and what the rules try it with.
+    """A driver under test, and the fixtures that the conformance rules need.
 
-    guest: makes the spec of a new guest that boots within `patience` seconds. reopen: answers a second driver object on
-    the same hypervisor and closes nothing, as after a kill of the agent. disk, vif, share, rescue_image: things that
-    exist and may be attached. moved_disk: the same volume as `disk`, in another place. pinned: a spec with a
-    numa_topology or pci_devices. shut_down: has a guest shut down by itself. peer: another host, with its driver.
-    empty_image: makes a record without data in the image service of the driver's `Sources`, and answers its id.
-    booted: waits until a guest that was started can take orders.
+    guest: builds the spec of a new guest that boots within `patience` seconds. reopen: returns a second driver object
+    for the same hypervisor without closing the first, as after the agent was killed. disk, vif, share, rescue_image:
+    existing resources that may be attached. moved_disk: the same volume as `disk` at another location. pinned: a spec
+    with a numa_topology or pci_devices. shut_down: makes a guest shut down from inside. peer: a second host and its
+    driver. empty_image: creates an image without data in the image service of the driver's `Sources`, and returns its
+    id. booted: waits until a started guest has booted.
     """
 
     driver: Driver
@@ -56,7 +56,7 @@ class Bench:
         return need(self.driver, Lifecycle)
 
     def started(self, **changes: Any) -> GuestSpec:
-        """Return a new guest that runs."""
+        """Start a new guest and return its spec. `changes` replaces fields of the default spec."""
         spec = msgspec.structs.replace(self.guest(), **changes)
         reached = self.lifecycle.start(self.host, spec)
         assert reached.power_state == states.RUNNING, f"the started guest is {reached}"
@@ -64,7 +64,7 @@ class Bench:
         return spec
 
     def clean(self, spec: GuestSpec) -> None:
-        """Remove a guest and prove that it is gone."""
+        """Remove a guest and assert that the driver no longer lists it."""
         self.lifecycle.remove(self.host, spec.uuid, spec.disks)
         assert spec.uuid not in {guest.server for guest in self.lifecycle.guests(self.host)}, (
             "the removed guest is there"
@@ -73,7 +73,7 @@ class Bench:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """One rule: the protocol that it is about, and the fields of the bench that it needs."""
+    """A conformance rule, with the protocol that it tests and the harness fields that it needs."""
 
     name: str
     protocol: Callable[..., Any]
@@ -81,7 +81,7 @@ class Rule:
     run: Callable[[Bench], None]
 
     def check(self, bench: Bench) -> None:
-        """AssertionError when the driver breaks the rule; NotTried."""
+        """Run the rule. Raises AssertionError if the driver violates it, and Skipped if it does not apply."""
         if not offers(bench.driver, self.protocol):
             raise NotTried(f"the {bench.driver.name} driver does not offer {self.protocol.__name__}")
         for name in self.needs:
@@ -91,7 +91,7 @@ class Rule:
 
 
 def refused(call: Callable[[], object], error: type[Exception]) -> bool:
-    """Return whether the call raises the error."""
+    """Return whether `call` raises an exception of the given class."""
     try:
         call()
     except error:

@@ -1,4 +1,4 @@
-"""Rules of the conformance suite about live migration. `conformance` lists them."""
+"""Driver conformance rules for live migration."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ from kilonova.virt.live_migration import LiveMigration, MigrationAborted
 
 
 class _Move:
-    """A guest on the bench's host for which the peer has made an offer."""
+    """A live migration from the harness's host to its peer, prepared on the destination but not started."""
 
-    def __init__(self, bench: Bench, spec: GuestSpec) -> None:
-        assert bench.peer is not None
-        peer, self.to = bench.peer
-        self.bench, self.spec, self.id, self.there = bench, spec, ids.new_uuid(), need(peer, Lifecycle)
-        self.source, self.destination = need(bench.driver, LiveMigration), need(peer, LiveMigration)
-        description = self.source.describe(bench.host, spec.uuid)
+    def __init__(self, harness: Bench, spec: GuestSpec) -> None:
+        assert harness.peer is not None
+        peer, self.to = harness.peer
+        self.bench, self.spec, self.id, self.there = harness, spec, ids.new_uuid(), need(peer, Lifecycle)
+        self.source, self.destination = need(harness.driver, LiveMigration), need(peer, LiveMigration)
+        description = self.source.describe(harness.host, spec.uuid)
         self.destination.offer(self.to, self.id, spec, description)
         offer = self.destination.offer(self.to, self.id, spec, description)
-        self.plan: Plan = self.source.check(bench.host, spec.uuid, self.id, offer, None)
+        self.plan: Plan = self.source.check(harness.host, spec.uuid, self.id, offer, None)
 
     def sent(self) -> Progress:
         deadline = clock.monotonic() + self.bench.patience
@@ -51,34 +51,40 @@ class _Move:
         self.bench.clean(self.spec)
 
 
-def a_guest_keeps_its_power_state_over_a_live_migration(bench: Bench) -> None:
-    """Also one that was paused only to complete the migration."""
-    move = _Move(bench, bench.started())
-    move.source.migrate(bench.host, move.spec.uuid, move.plan)
-    move.source.steer(bench.host, move.spec.uuid, move.id, "pause")
+def a_guest_keeps_its_power_state_over_a_live_migration(harness: Bench) -> None:
+    """Check that a live migration preserves the guest's power state.
+
+    A guest that was paused only to force completion must run afterwards.
+    """
+    move = _Move(harness, harness.started())
+    move.source.migrate(harness.host, move.spec.uuid, move.plan)
+    move.source.steer(harness.host, move.spec.uuid, move.id, "pause")
     move.finish(states.RUNNING)
-    paused = bench.started()
-    bench.lifecycle.power(bench.host, paused.uuid, "paused", 0)
-    _Move(bench, paused).finish(states.POWER_PAUSED)
+    paused = harness.started()
+    harness.lifecycle.power(harness.host, paused.uuid, "paused", 0)
+    _Move(harness, paused).finish(states.POWER_PAUSED)
 
 
-def a_withdrawn_offer_leaves_nothing(bench: Bench) -> None:
-    """The withdrawal of another migration does not touch it."""
-    move = _Move(bench, bench.started())
+def a_withdrawn_offer_leaves_nothing(harness: Bench) -> None:
+    """Check that rolling back a prepared live migration leaves no guest on the destination.
+
+    The rollback of a different migration must not affect the prepared guest.
+    """
+    move = _Move(harness, harness.started())
     move.destination.withdraw(move.to, move.spec.uuid, ids.new_uuid(), ())
     assert move.there.guest(move.to, move.spec.uuid).power_state != states.RUNNING
     move.roll_back()
 
 
-def after_an_abort_the_guest_runs_on_one_host(bench: Bench) -> None:
-    """The abort may come too late."""
-    move = _Move(bench, bench.started())
-    move.source.migrate(bench.host, move.spec.uuid, move.plan)
-    move.source.steer(bench.host, move.spec.uuid, move.id, "abort")
+def after_an_abort_the_guest_runs_on_one_host(harness: Bench) -> None:
+    """Check that the guest runs on exactly one host after an abort, even if the abort came too late."""
+    move = _Move(harness, harness.started())
+    move.source.migrate(harness.host, move.spec.uuid, move.plan)
+    move.source.steer(harness.host, move.spec.uuid, move.id, "abort")
     try:
         move.sent()
     except MigrationAborted:
-        assert move.id not in move.source.outgoing(bench.host)
+        assert move.id not in move.source.outgoing(harness.host)
         move.roll_back()
     else:
         move.finish(states.RUNNING)

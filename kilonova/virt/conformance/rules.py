@@ -69,74 +69,74 @@ def _refuses(error: type[Exception], call: Callable[[], object]) -> None:
 
 
 @_rule(Inventory)
-def hosts_have_a_lasting_identity_and_a_size(bench: Bench) -> None:
-    inventory = need(bench.driver, Inventory)
-    assert bench.host in inventory.hosts()
+def hosts_have_a_lasting_identity_and_a_size(harness: Bench) -> None:
+    inventory = need(harness.driver, Inventory)
+    assert harness.host in inventory.hosts()
     assert list(inventory.hosts()) == list(inventory.hosts())
-    identity, state = inventory.identity(bench.host), inventory.state(bench.host)
-    assert identity == inventory.identity(bench.host)
-    assert identity.host == bench.host
+    identity, state = inventory.identity(harness.host), inventory.state(harness.host)
+    assert identity == inventory.identity(harness.host)
+    assert identity.host == harness.host
     assert ids.is_uuid_like(identity.uuid)
     assert min(state.vcpus, state.memory_mb, state.local_gb) > 0
 
 
 @_rule(Inventory)
-def a_host_that_is_not_served_is_unknown(bench: Bench) -> None:
-    inventory, lifecycle = need(bench.driver, Inventory), bench.lifecycle
+def a_host_that_is_not_served_is_unknown(harness: Bench) -> None:
+    inventory, lifecycle = need(harness.driver, Inventory), harness.lifecycle
     for call in (inventory.identity, inventory.state, inventory.connector, lifecycle.guests):
         _refuses(HostUnknown, lambda call=call: call("no-such-host"))  # type: ignore[misc]
 
 
 @_rule(Inventory)
-def a_connector_names_its_host(bench: Bench) -> None:
-    assert need(bench.driver, Inventory).connector(bench.host)["host"] == bench.host
+def a_connector_names_its_host(harness: Bench) -> None:
+    assert need(harness.driver, Inventory).connector(harness.host)["host"] == harness.host
 
 
 @_rule(Inventory)
-def traits_are_standard_traits(bench: Bench) -> None:
+def traits_are_standard_traits(harness: Bench) -> None:
     known = set(os_traits.get_traits())
-    assert bench.driver.capabilities() <= {name for name in known if name.startswith("COMPUTE_")}
-    assert set(need(bench.driver, Inventory).state(bench.host).traits) <= known
+    assert harness.driver.capabilities() <= {name for name in known if name.startswith("COMPUTE_")}
+    assert set(need(harness.driver, Inventory).state(harness.host).traits) <= known
 
 
 @_rule(Inventory)
-def usage_counts_guests(bench: Bench) -> None:
-    inventory = need(bench.driver, Inventory)
+def usage_counts_guests(harness: Bench) -> None:
+    inventory = need(harness.driver, Inventory)
 
-    def counted() -> tuple[int, int]:
-        used = inventory.usage([bench.host]).get(bench.host)
+    def get_usage() -> tuple[int, int]:
+        used = inventory.usage([harness.host]).get(harness.host)
         return (used.guests, used.vcpus) if used else (0, 0)
 
-    guests, vcpus = counted()
-    spec = bench.started()
-    assert counted() == (guests + 1, vcpus + spec.vcpus)
-    bench.clean(spec)
-    assert counted() == (guests, vcpus)
+    guests, vcpus = get_usage()
+    spec = harness.started()
+    assert get_usage() == (guests + 1, vcpus + spec.vcpus)
+    harness.clean(spec)
+    assert get_usage() == (guests, vcpus)
 
 
 # -- lifecycle -------------------------------------------------------------------------------------------------------
 
 
 @_rule(Lifecycle)
-def a_start_repeated_changes_nothing(bench: Bench) -> None:
-    spec = bench.started()
-    assert bench.lifecycle.start(bench.host, spec) == bench.lifecycle.guest(bench.host, spec.uuid)
-    assert [guest.server for guest in bench.lifecycle.guests(bench.host)].count(spec.uuid) == 1
-    bench.clean(spec)
+def a_start_repeated_changes_nothing(harness: Bench) -> None:
+    spec = harness.started()
+    assert harness.lifecycle.start(harness.host, spec) == harness.lifecycle.guest(harness.host, spec.uuid)
+    assert [guest.server for guest in harness.lifecycle.guests(harness.host)].count(spec.uuid) == 1
+    harness.clean(spec)
 
 
 @_rule(Lifecycle)
-def a_guest_started_paused_waits_until_it_may_run(bench: Bench) -> None:
-    spec = bench.guest()
-    assert bench.lifecycle.start(bench.host, spec, paused=True).power_state == states.POWER_PAUSED
-    assert bench.lifecycle.start(bench.host, spec, paused=True).power_state == states.POWER_PAUSED
-    assert bench.lifecycle.power(bench.host, spec.uuid, "running", 60).power_state == states.RUNNING
-    bench.clean(spec)
+def a_guest_started_paused_waits_until_it_may_run(harness: Bench) -> None:
+    spec = harness.guest()
+    assert harness.lifecycle.start(harness.host, spec, paused=True).power_state == states.POWER_PAUSED
+    assert harness.lifecycle.start(harness.host, spec, paused=True).power_state == states.POWER_PAUSED
+    assert harness.lifecycle.power(harness.host, spec.uuid, "running", 60).power_state == states.RUNNING
+    harness.clean(spec)
 
 
 @_rule(Lifecycle)
-def a_guest_reaches_every_power_state_twice(bench: Bench) -> None:
-    spec = bench.started()
+def a_guest_reaches_every_power_state_twice(harness: Bench) -> None:
+    spec = harness.started()
     targets: tuple[tuple[PowerTarget, int], ...] = (
         ("paused", states.POWER_PAUSED),
         ("running", states.RUNNING),
@@ -148,249 +148,252 @@ def a_guest_reaches_every_power_state_twice(bench: Bench) -> None:
     )
     for target, number in targets:
         for _ in range(2):
-            assert bench.lifecycle.power(bench.host, spec.uuid, target, int(bench.patience)).power_state == number
-        assert bench.lifecycle.guest(bench.host, spec.uuid).power_state == number
-    bench.clean(spec)
+            assert harness.lifecycle.power(harness.host, spec.uuid, target, int(harness.patience)).power_state == number
+        assert harness.lifecycle.guest(harness.host, spec.uuid).power_state == number
+    harness.clean(spec)
 
 
 @_rule(Lifecycle)
-def a_guest_that_is_off_starts_from_its_spec_and_does_not_pause(bench: Bench) -> None:
-    spec = bench.started()
-    assert bench.lifecycle.power(bench.host, spec.uuid, "shutdown", 0).power_state == states.SHUTDOWN
-    _refuses(GuestNotRunning, lambda: bench.lifecycle.power(bench.host, spec.uuid, "paused", 60))
-    assert bench.lifecycle.guest(bench.host, spec.uuid).power_state == states.SHUTDOWN
-    assert bench.lifecycle.start(bench.host, spec).power_state == states.RUNNING
-    bench.clean(spec)
+def a_guest_that_is_off_starts_from_its_spec_and_does_not_pause(harness: Bench) -> None:
+    spec = harness.started()
+    assert harness.lifecycle.power(harness.host, spec.uuid, "shutdown", 0).power_state == states.SHUTDOWN
+    _refuses(GuestNotRunning, lambda: harness.lifecycle.power(harness.host, spec.uuid, "paused", 60))
+    assert harness.lifecycle.guest(harness.host, spec.uuid).power_state == states.SHUTDOWN
+    assert harness.lifecycle.start(harness.host, spec).power_state == states.RUNNING
+    harness.clean(spec)
 
 
 @_rule(Lifecycle)
-def a_removed_guest_whose_disks_were_kept_starts_again(bench: Bench) -> None:
-    spec = bench.started()
+def a_removed_guest_whose_disks_were_kept_starts_again(harness: Bench) -> None:
+    spec = harness.started()
     for _ in range(2):
-        bench.lifecycle.remove(bench.host, spec.uuid, spec.disks, keep="all")
-    _refuses(GuestNotFound, lambda: bench.lifecycle.guest(bench.host, spec.uuid))
-    assert bench.lifecycle.start(bench.host, spec).power_state == states.RUNNING
-    bench.clean(spec)
+        harness.lifecycle.remove(harness.host, spec.uuid, spec.disks, keep="all")
+    _refuses(GuestNotFound, lambda: harness.lifecycle.guest(harness.host, spec.uuid))
+    assert harness.lifecycle.start(harness.host, spec).power_state == states.RUNNING
+    harness.clean(spec)
 
 
 @_rule(Lifecycle)
-def a_guest_gets_a_new_root_disk_and_keeps_its_ephemeral_ones(bench: Bench) -> None:
-    spec = bench.started()
+def a_guest_gets_a_new_root_disk_and_keeps_its_ephemeral_ones(harness: Bench) -> None:
+    spec = harness.started()
     for _ in range(2):
-        bench.lifecycle.remove(bench.host, spec.uuid, spec.disks, keep="ephemeral")
-    assert bench.lifecycle.start(bench.host, spec).power_state == states.RUNNING
-    bench.clean(spec)
+        harness.lifecycle.remove(harness.host, spec.uuid, spec.disks, keep="ephemeral")
+    assert harness.lifecycle.start(harness.host, spec).power_state == states.RUNNING
+    harness.clean(spec)
 
 
 @_rule(Lifecycle)
-def removing_what_is_not_there_is_done(bench: Bench) -> None:
-    spec = bench.started()
+def removing_what_is_not_there_is_done(harness: Bench) -> None:
+    spec = harness.started()
     for _ in range(2):
-        bench.clean(spec)
-    bench.lifecycle.remove(bench.host, ids.new_uuid(), ())
+        harness.clean(spec)
+    harness.lifecycle.remove(harness.host, ids.new_uuid(), ())
 
 
 @_rule(Lifecycle)
-def a_guest_that_is_not_there_is_not_found(bench: Bench) -> None:
-    nobody = ids.new_uuid()
-    _refuses(GuestNotFound, lambda: bench.lifecycle.guest(bench.host, nobody))
-    _refuses(GuestNotFound, lambda: bench.lifecycle.power(bench.host, nobody, "running", 60))
+def a_guest_that_is_not_there_is_not_found(harness: Bench) -> None:
+    unknown_server = ids.new_uuid()
+    _refuses(GuestNotFound, lambda: harness.lifecycle.guest(harness.host, unknown_server))
+    _refuses(GuestNotFound, lambda: harness.lifecycle.power(harness.host, unknown_server, "running", 60))
 
 
 @_rule(Lifecycle)
-def a_removal_does_not_wait_for_a_start(bench: Bench) -> None:
-    """The start may fail then. The agent repeats the removal when it has ended, and nothing is left."""
-    spec, outcome = bench.guest(), list[object]()
+def a_removal_does_not_wait_for_a_start(harness: Bench) -> None:
+    """Check that `remove` does not block on a concurrent `start` of the same guest.
+
+    The start may fail. The agent repeats the removal after the start has ended, which must leave nothing behind.
+    """
+    spec, outcome = harness.guest(), list[object]()
 
     def start() -> None:
         try:
-            outcome.append(bench.lifecycle.start(bench.host, spec))
+            outcome.append(harness.lifecycle.start(harness.host, spec))
         except Exception as error:
             outcome.append(error)
 
     starting = threads.start("conformance", start)
-    bench.lifecycle.remove(bench.host, spec.uuid, spec.disks)
-    starting.join(bench.patience)
-    assert outcome, f"the start did not end within {bench.patience} seconds"
-    bench.clean(spec)
+    harness.lifecycle.remove(harness.host, spec.uuid, spec.disks)
+    starting.join(harness.patience)
+    assert outcome, f"the start did not end within {harness.patience} seconds"
+    harness.clean(spec)
 
 
 @_rule(Lifecycle, "reopen")
-def guests_outlive_their_agent(bench: Bench) -> None:
-    spec = bench.started()
-    assert bench.reopen is not None
-    second = bench.reopen()
-    assert need(second, Lifecycle).guest(bench.host, spec.uuid).power_state == states.RUNNING
-    need(second, Lifecycle).remove(bench.host, spec.uuid, spec.disks)
+def guests_outlive_their_agent(harness: Bench) -> None:
+    spec = harness.started()
+    assert harness.reopen is not None
+    second = harness.reopen()
+    assert need(second, Lifecycle).guest(harness.host, spec.uuid).power_state == states.RUNNING
+    need(second, Lifecycle).remove(harness.host, spec.uuid, spec.disks)
     second.close()
 
 
 @_rule(Pinning, "pinned")
-def guests_hold_what_their_spec_names_until_they_are_removed(bench: Bench) -> None:
-    spec, pinning = bench.pinned, need(bench.driver, Pinning)
+def guests_hold_what_their_spec_names_until_they_are_removed(harness: Bench) -> None:
+    spec, pinning = harness.pinned, need(harness.driver, Pinning)
     assert spec is not None
-    bench.lifecycle.start(bench.host, spec)
-    found = {held.server: held for held in pinning.held([bench.host])[bench.host]}[spec.uuid]
-    assert (found.numa_topology, found.pci_devices) == (spec.numa_topology, spec.pci_devices)
-    bench.clean(spec)
-    assert spec.uuid not in {held.server for held in pinning.held([bench.host]).get(bench.host, ())}
+    harness.lifecycle.start(harness.host, spec)
+    result = {held.server: held for held in pinning.held([harness.host])[harness.host]}[spec.uuid]
+    assert (result.numa_topology, result.pci_devices) == (spec.numa_topology, spec.pci_devices)
+    harness.clean(spec)
+    assert spec.uuid not in {held.server for held in pinning.held([harness.host]).get(harness.host, ())}
 
 
 # -- devices, rescue, console ----------------------------------------------------------------------------------------
 
 
 @_rule(Devices, "disk")
-def disks_are_attached_and_detached_once(bench: Bench) -> None:
-    assert bench.disk is not None
-    _attached_and_detached(bench, bench.disk)
+def disks_are_attached_and_detached_once(harness: Bench) -> None:
+    assert harness.disk is not None
+    _attached_and_detached(harness, harness.disk)
 
 
 @_rule(Growing, "disk")
-def an_attached_disk_grows(bench: Bench) -> None:
-    assert bench.disk is not None
-    spec, larger = bench.started(), msgspec.structs.replace(bench.disk, size=(bench.disk.size or 1) + 1)
-    _refuses(GuestUnharmed, lambda: need(bench.driver, Growing).grow(bench.host, spec.uuid, larger))
-    need(bench.driver, Devices).attach(bench.host, spec.uuid, bench.disk)
+def an_attached_disk_grows(harness: Bench) -> None:
+    assert harness.disk is not None
+    spec, larger = harness.started(), msgspec.structs.replace(harness.disk, size=(harness.disk.size or 1) + 1)
+    _refuses(GuestUnharmed, lambda: need(harness.driver, Growing).grow(harness.host, spec.uuid, larger))
+    need(harness.driver, Devices).attach(harness.host, spec.uuid, harness.disk)
     for state in ("running", "shutdown"):
-        bench.lifecycle.power(bench.host, spec.uuid, state, 0)
+        harness.lifecycle.power(harness.host, spec.uuid, state, 0)
         for _ in range(2):
-            need(bench.driver, Growing).grow(bench.host, spec.uuid, larger)
-    bench.clean(spec)
-    _refuses(GuestNotFound, lambda: need(bench.driver, Growing).grow(bench.host, spec.uuid, larger))
+            need(harness.driver, Growing).grow(harness.host, spec.uuid, larger)
+    harness.clean(spec)
+    _refuses(GuestNotFound, lambda: need(harness.driver, Growing).grow(harness.host, spec.uuid, larger))
 
 
 @_rule(Swapping, "disk", "moved_disk")
-def a_disk_is_replaced_by_another_one(bench: Bench) -> None:
-    assert bench.disk is not None
-    assert bench.moved_disk is not None
-    old, new, spec = bench.disk, bench.moved_disk, bench.started()
-    _refuses(GuestUnharmed, lambda: need(bench.driver, Swapping).swap(bench.host, spec.uuid, old, new))
-    need(bench.driver, Devices).attach(bench.host, spec.uuid, old)
+def a_disk_is_replaced_by_another_one(harness: Bench) -> None:
+    assert harness.disk is not None
+    assert harness.moved_disk is not None
+    old, new, spec = harness.disk, harness.moved_disk, harness.started()
+    _refuses(GuestUnharmed, lambda: need(harness.driver, Swapping).swap(harness.host, spec.uuid, old, new))
+    need(harness.driver, Devices).attach(harness.host, spec.uuid, old)
     for _ in range(2):
-        need(bench.driver, Swapping).swap(bench.host, spec.uuid, old, new)
-    bench.clean(spec)
+        need(harness.driver, Swapping).swap(harness.host, spec.uuid, old, new)
+    harness.clean(spec)
 
 
 @_rule(Devices, "vif")
-def interfaces_are_attached_and_detached_once(bench: Bench) -> None:
-    assert bench.vif is not None
-    _attached_and_detached(bench, bench.vif)
+def interfaces_are_attached_and_detached_once(harness: Bench) -> None:
+    assert harness.vif is not None
+    _attached_and_detached(harness, harness.vif)
 
 
-def _attached_and_detached(bench: Bench, device: Device) -> None:
-    spec, devices = bench.started(), need(bench.driver, Devices)
+def _attached_and_detached(harness: Bench, device: Device) -> None:
+    spec, devices = harness.started(), need(harness.driver, Devices)
     for state in ("running", "shutdown"):
-        bench.lifecycle.power(bench.host, spec.uuid, state, 0)
+        harness.lifecycle.power(harness.host, spec.uuid, state, 0)
         for _ in range(2):
-            devices.attach(bench.host, spec.uuid, device)
+            devices.attach(harness.host, spec.uuid, device)
         for _ in range(2):
-            devices.detach(bench.host, spec.uuid, device, int(bench.patience))
-    bench.clean(spec)
-    _refuses(GuestNotFound, lambda: devices.attach(bench.host, spec.uuid, device))
-    _refuses(GuestNotFound, lambda: devices.detach(bench.host, spec.uuid, device, 1))
+            devices.detach(harness.host, spec.uuid, device, int(harness.patience))
+    harness.clean(spec)
+    _refuses(GuestNotFound, lambda: devices.attach(harness.host, spec.uuid, device))
+    _refuses(GuestNotFound, lambda: devices.detach(harness.host, spec.uuid, device, 1))
 
 
 @_rule(Shares, "share")
-def shares_are_mounted_before_the_start_and_unmounted_after_the_end(bench: Bench) -> None:
-    spec, shares, share = bench.guest(), need(bench.driver, Shares), bench.share
+def shares_are_mounted_before_the_start_and_unmounted_after_the_end(harness: Bench) -> None:
+    spec, shares, share = harness.guest(), need(harness.driver, Shares), harness.share
     assert share is not None
     for _ in range(2):
-        shares.mount(bench.host, spec.uuid, share)
+        shares.mount(harness.host, spec.uuid, share)
     spec = msgspec.structs.replace(spec, shares=(share,))
-    assert bench.lifecycle.start(bench.host, spec).power_state == states.RUNNING
-    _refuses(GuestUnharmed, lambda: shares.unmount(bench.host, spec.uuid, share))
-    bench.lifecycle.power(bench.host, spec.uuid, "shutdown", 0)
+    assert harness.lifecycle.start(harness.host, spec).power_state == states.RUNNING
+    _refuses(GuestUnharmed, lambda: shares.unmount(harness.host, spec.uuid, share))
+    harness.lifecycle.power(harness.host, spec.uuid, "shutdown", 0)
     for _ in range(2):
-        shares.unmount(bench.host, spec.uuid, share)
-    bench.clean(spec)
-    shares.unmount(bench.host, spec.uuid, share)
+        shares.unmount(harness.host, spec.uuid, share)
+    harness.clean(spec)
+    shares.unmount(harness.host, spec.uuid, share)
 
 
 @_rule(Rescue, "rescue_image")
-def a_guest_is_rescued_and_comes_back(bench: Bench) -> None:
-    spec, rescue, image = bench.started(), need(bench.driver, Rescue), bench.rescue_image
+def a_guest_is_rescued_and_comes_back(harness: Bench) -> None:
+    spec, rescue, image = harness.started(), need(harness.driver, Rescue), harness.rescue_image
     assert image is not None
     for _ in range(2):
-        assert rescue.rescue(bench.host, spec, image, None, None).power_state == states.RUNNING
+        assert rescue.rescue(harness.host, spec, image, None, None).power_state == states.RUNNING
     for _ in range(2):
-        assert rescue.unrescue(bench.host, spec).power_state == states.RUNNING
-    bench.lifecycle.power(bench.host, spec.uuid, "shutdown", 0)
-    assert rescue.rescue(bench.host, spec, image, "disk", "virtio").power_state == states.RUNNING
-    bench.clean(spec)
-    _refuses(GuestNotFound, lambda: rescue.unrescue(bench.host, spec))
+        assert rescue.unrescue(harness.host, spec).power_state == states.RUNNING
+    harness.lifecycle.power(harness.host, spec.uuid, "shutdown", 0)
+    assert rescue.rescue(harness.host, spec, image, "disk", "virtio").power_state == states.RUNNING
+    harness.clean(spec)
+    _refuses(GuestNotFound, lambda: rescue.unrescue(harness.host, spec))
 
 
 @_rule(VolumeSnapshots, "disk")
-def snapshots_of_a_volume_are_taken_and_merged(bench: Bench) -> None:
-    assert bench.disk is not None
-    spec, snapshots, volume = bench.started(), need(bench.driver, VolumeSnapshots), str(bench.disk.volume_id)
-    _refuses(GuestUnharmed, lambda: snapshots.take_snapshot(bench.host, spec.uuid, volume, "volume.1"))
-    need(bench.driver, Devices).attach(bench.host, spec.uuid, bench.disk)
+def snapshots_of_a_volume_are_taken_and_merged(harness: Bench) -> None:
+    assert harness.disk is not None
+    spec, snapshots, volume = harness.started(), need(harness.driver, VolumeSnapshots), str(harness.disk.volume_id)
+    _refuses(GuestUnharmed, lambda: snapshots.take_snapshot(harness.host, spec.uuid, volume, "volume.1"))
+    need(harness.driver, Devices).attach(harness.host, spec.uuid, harness.disk)
     for _ in range(2):
-        snapshots.take_snapshot(bench.host, spec.uuid, volume, "volume.1")
+        snapshots.take_snapshot(harness.host, spec.uuid, volume, "volume.1")
     for _ in range(2):
-        snapshots.merge_snapshot(bench.host, spec.uuid, volume, "volume.1", "volume")
-    snapshots.merge_snapshot(bench.host, spec.uuid, volume, None, None)
-    bench.clean(spec)
-    _refuses(GuestNotFound, lambda: snapshots.take_snapshot(bench.host, spec.uuid, volume, "volume.1"))
-    _refuses(GuestNotFound, lambda: snapshots.merge_snapshot(bench.host, spec.uuid, volume, None, None))
+        snapshots.merge_snapshot(harness.host, spec.uuid, volume, "volume.1", "volume")
+    snapshots.merge_snapshot(harness.host, spec.uuid, volume, None, None)
+    harness.clean(spec)
+    _refuses(GuestNotFound, lambda: snapshots.take_snapshot(harness.host, spec.uuid, volume, "volume.1"))
+    _refuses(GuestNotFound, lambda: snapshots.merge_snapshot(harness.host, spec.uuid, volume, None, None))
 
 
 @_rule(ImageCache, "rescue_image")
-def a_cached_image_stays_on_its_host(bench: Bench) -> None:
-    assert bench.rescue_image is not None
-    cache, image = need(bench.driver, ImageCache), bench.rescue_image.id
+def a_cached_image_stays_on_its_host(harness: Bench) -> None:
+    assert harness.rescue_image is not None
+    cache, image = need(harness.driver, ImageCache), harness.rescue_image.id
     for _ in range(2):
-        cache.cache_image(bench.host, image)
-        assert list(cache.cached_images(bench.host)).count(image) == 1
+        cache.cache_image(harness.host, image)
+        assert list(cache.cached_images(harness.host)).count(image) == 1
 
 
 @_rule(Console)
-def the_console_has_what_the_guest_wrote(bench: Bench) -> None:
-    spec, console = bench.started(), need(bench.driver, Console)
-    deadline = clock.monotonic() + bench.patience
-    while not console.console_output(bench.host, spec.uuid) and clock.monotonic() < deadline:
+def the_console_has_what_the_guest_wrote(harness: Bench) -> None:
+    spec, console = harness.started(), need(harness.driver, Console)
+    deadline = clock.monotonic() + harness.patience
+    while not console.console_output(harness.host, spec.uuid) and clock.monotonic() < deadline:
         clock.sleep(0.1)
-    assert console.console_output(bench.host, spec.uuid), f"nothing on the console within {bench.patience} seconds"
-    bench.clean(spec)
-    _refuses(GuestNotFound, lambda: console.console_output(bench.host, spec.uuid))
+    assert console.console_output(harness.host, spec.uuid), f"nothing on the console within {harness.patience} seconds"
+    harness.clean(spec)
+    _refuses(GuestNotFound, lambda: console.console_output(harness.host, spec.uuid))
 
 
 @_rule(Insight)
-def diagnostics_describe_a_running_guest(bench: Bench) -> None:
-    spec, insight = bench.started(), need(bench.driver, Insight)
-    found = insight.diagnostics(bench.host, spec.uuid)
-    assert found.power_state == states.RUNNING
-    assert found.driver in ("libvirt", "ironic", "vmwareapi", "hyperv", "xenapi"), "clients refuse other names"
-    assert (len(found.cpus), found.config_drive) == (spec.vcpus, spec.config_drive)
-    assert {nic.mac_address for nic in found.nics} == {vif.mac for vif in spec.vifs}
-    bench.clean(spec)
-    _refuses(GuestNotFound, lambda: insight.diagnostics(bench.host, spec.uuid))
+def diagnostics_describe_a_running_guest(harness: Bench) -> None:
+    spec, source = harness.started(), need(harness.driver, Insight)
+    result = source.diagnostics(harness.host, spec.uuid)
+    assert result.power_state == states.RUNNING
+    assert result.driver in ("libvirt", "ironic", "vmwareapi", "hyperv", "xenapi"), "clients refuse other names"
+    assert (len(result.cpus), result.config_drive) == (spec.vcpus, spec.config_drive)
+    assert {nic.mac_address for nic in result.nics} == {vif.mac for vif in spec.vifs}
+    harness.clean(spec)
+    _refuses(GuestNotFound, lambda: source.diagnostics(harness.host, spec.uuid))
 
 
 @_rule(Watch, "shut_down")
-def a_guest_that_shuts_down_by_itself_is_told_of(bench: Bench) -> None:
-    told, come = list[tuple[str, GuestState]](), threading.Event()
+def a_guest_that_shuts_down_by_itself_is_told_of(harness: Bench) -> None:
+    events, received = list[tuple[str, GuestState]](), threading.Event()
 
     def changed(host: str, guest: GuestState, reason: str) -> None:
         if reason:
-            told.append((host, guest))
-            come.set()
+            events.append((host, guest))
+            received.set()
 
-    need(bench.driver, Watch).watch(changed)
-    spec = bench.started()
-    assert bench.shut_down is not None
-    bench.shut_down(spec.uuid)
-    assert come.wait(bench.patience), f"nothing was told within {bench.patience} seconds"
-    assert (told[0][0], told[0][1].server, told[0][1].power_state) == (bench.host, spec.uuid, states.SHUTDOWN)
-    assert bench.lifecycle.guest(bench.host, spec.uuid).power_state == states.SHUTDOWN
-    bench.clean(spec)
+    need(harness.driver, Watch).watch(changed)
+    spec = harness.started()
+    assert harness.shut_down is not None
+    harness.shut_down(spec.uuid)
+    assert received.wait(harness.patience), f"nothing was told within {harness.patience} seconds"
+    assert (events[0][0], events[0][1].server, events[0][1].power_state) == (harness.host, spec.uuid, states.SHUTDOWN)
+    assert harness.lifecycle.guest(harness.host, spec.uuid).power_state == states.SHUTDOWN
+    harness.clean(spec)
 
 
 @_rule(Health)
-def a_host_that_answers_is_not_silent(bench: Bench) -> None:
-    bench.lifecycle.guests(bench.host)
-    assert bench.host not in silent_hosts(bench.driver)
+def a_host_that_answers_is_not_silent(harness: Bench) -> None:
+    harness.lifecycle.guests(harness.host)
+    assert harness.host not in silent_hosts(harness.driver)
 
 
 _rule(Snapshots, "empty_image")(snapshots.a_snapshot_keeps_the_power_state_and_can_be_started)

@@ -1,4 +1,4 @@
-"""Rules of the conformance suite about what a running guest is told to do. `conformance` lists them."""
+"""Driver conformance rules for setting the admin password and triggering a crash dump."""
 
 from __future__ import annotations
 
@@ -8,23 +8,23 @@ from kilonova.virt.conformance.harness import Bench, refused
 from kilonova.virt.driver import CrashDumps, GuestNotFound, GuestUnharmed, Passwords, need
 
 
-def only_a_running_guest_changes_its_password(bench: Bench) -> None:
-    """Each may be asked for twice."""
-    passwords = need(bench.driver, Passwords)
-    _only_while_it_runs(bench, lambda server: passwords.set_password(bench.host, server, "a new one"))
+def only_a_running_guest_changes_its_password(harness: Bench) -> None:
+    """Check that `set_password` can be repeated on a running guest, and fails on a stopped or removed guest."""
+    passwords = need(harness.driver, Passwords)
+    _only_while_it_runs(harness, lambda server: passwords.set_password(harness.host, server, "a new one"))
 
 
-def only_a_running_guest_writes_a_crash_dump(bench: Bench) -> None:
-    """Each may be asked for twice."""
-    dumps = need(bench.driver, CrashDumps)
-    _only_while_it_runs(bench, lambda server: dumps.crash_dump(bench.host, server))
+def only_a_running_guest_writes_a_crash_dump(harness: Bench) -> None:
+    """Check that `crash_dump` can be repeated on a running guest, and fails on a stopped or removed guest."""
+    dumps = need(harness.driver, CrashDumps)
+    _only_while_it_runs(harness, lambda server: dumps.crash_dump(harness.host, server))
 
 
-def _only_while_it_runs(bench: Bench, order: Callable[[str], object]) -> None:
-    spec = bench.started()
+def _only_while_it_runs(harness: Bench, command: Callable[[str], object]) -> None:
+    spec = harness.started()
     for _ in range(2):
-        order(spec.uuid)
-    bench.lifecycle.power(bench.host, spec.uuid, "shutdown", 0)
-    assert refused(lambda: order(spec.uuid), GuestUnharmed), "a guest that is off carries out an order"
-    bench.clean(spec)
-    assert refused(lambda: order(spec.uuid), GuestNotFound), "a guest that is gone carries out an order"
+        command(spec.uuid)
+    harness.lifecycle.power(harness.host, spec.uuid, "shutdown", 0)
+    assert refused(lambda: command(spec.uuid), GuestUnharmed), "a guest that is off carries out an order"
+    harness.clean(spec)
+    assert refused(lambda: command(spec.uuid), GuestNotFound), "a guest that is gone carries out an order"

@@ -1,4 +1,4 @@
-"""Rules of the conformance suite about snapshots of guests. `conformance` lists them."""
+"""Driver conformance rules for guest snapshots and quiescing."""
 
 from __future__ import annotations
 
@@ -7,28 +7,28 @@ from kilonova.virt.conformance.harness import Bench, refused
 from kilonova.virt.driver import GuestNotFound, GuestUnharmed, Quiescing, Snapshots, need
 
 
-def a_snapshot_keeps_the_power_state_and_can_be_started(bench: Bench) -> None:
-    """Each may be asked for twice."""
-    assert bench.empty_image is not None
-    spec, snapshots = bench.started(), need(bench.driver, Snapshots)
+def a_snapshot_keeps_the_power_state_and_can_be_started(harness: Bench) -> None:
+    """Check that a snapshot can be repeated, preserves the power state, and yields a bootable image."""
+    assert harness.empty_image is not None
+    spec, snapshots = harness.started(), need(harness.driver, Snapshots)
     for state in ("paused", "running", "suspended", "shutdown"):
-        before, image = bench.lifecycle.power(bench.host, spec.uuid, state, 0), bench.empty_image()
+        before, image = harness.lifecycle.power(harness.host, spec.uuid, state, 0), harness.empty_image()
         for _ in range(2):
-            snapshots.snapshot(bench.host, spec.uuid, image)
-        assert bench.lifecycle.guest(bench.host, spec.uuid) == before, f"the guest is no longer {state}"
-    bench.clean(spec)
-    bench.clean(bench.started(image=Image(image, {"instance_uuid": spec.uuid})))
-    image = bench.empty_image()
-    assert refused(lambda: snapshots.snapshot(bench.host, spec.uuid, image), GuestNotFound)
+            snapshots.snapshot(harness.host, spec.uuid, image)
+        assert harness.lifecycle.guest(harness.host, spec.uuid) == before, f"the guest is no longer {state}"
+    harness.clean(spec)
+    harness.clean(harness.started(image=Image(image, {"instance_uuid": spec.uuid})))
+    image = harness.empty_image()
+    assert refused(lambda: snapshots.snapshot(harness.host, spec.uuid, image), GuestNotFound)
 
 
-def only_a_running_guest_freezes_its_file_systems(bench: Bench) -> None:
-    """Each may be asked for twice."""
-    spec, quiescing = bench.started(), need(bench.driver, Quiescing)
+def only_a_running_guest_freezes_its_file_systems(harness: Bench) -> None:
+    """Check that quiescing is idempotent, and that a stopped guest cannot be quiesced."""
+    spec, quiescing = harness.started(), need(harness.driver, Quiescing)
     for on in (False, True, True, False, False):
-        quiescing.quiesce(bench.host, spec.uuid, on)
-    bench.lifecycle.power(bench.host, spec.uuid, "shutdown", 0)
-    assert refused(lambda: quiescing.quiesce(bench.host, spec.uuid, True), GuestUnharmed)
-    quiescing.quiesce(bench.host, spec.uuid, False)
-    bench.clean(spec)
-    assert refused(lambda: quiescing.quiesce(bench.host, spec.uuid, True), GuestNotFound)
+        quiescing.quiesce(harness.host, spec.uuid, on)
+    harness.lifecycle.power(harness.host, spec.uuid, "shutdown", 0)
+    assert refused(lambda: quiescing.quiesce(harness.host, spec.uuid, True), GuestUnharmed)
+    quiescing.quiesce(harness.host, spec.uuid, False)
+    harness.clean(spec)
+    assert refused(lambda: quiescing.quiesce(harness.host, spec.uuid, True), GuestNotFound)

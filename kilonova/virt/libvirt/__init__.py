@@ -1,1 +1,1 @@
-"""The libvirt driver: guests under QEMU and KVM. `driver` has the class; `docs/extend/drivers.md` explains the rest."""
+"""The libvirt driver for QEMU and KVM guests. The class is in `driver`; see `docs/extend/drivers.md`."""

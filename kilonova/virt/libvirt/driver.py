@@ -1,4 +1,4 @@
-"""The driver class. It finds the host of each call, hands the call to a module, and translates the errors."""
+"""The libvirt driver class, which dispatches each call to a module function and translates its errors."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ T = TypeVar("T")
 
 
 def _asks(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[Concatenate[LibvirtDriver, str, P], T]:
-    """Return the method for a function of a host."""
+    """Wrap a function of a Hypervisor as a driver method that takes a host name and translates errors."""
 
     def method(driver: LibvirtDriver, host: str, /, *args: P.args, **kwargs: P.kwargs) -> T:
         with errors.translated(_server(args) if args else host):
@@ -42,9 +42,9 @@ def _asks(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[Concate
 
 
 def _changes(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[Concatenate[LibvirtDriver, str, P], T]:
-    """Return the method for a function that changes a guest.
+    """Wrap a function that changes a guest as a driver method.
 
-    `Watch` does not tell of the states that it passes through.
+    `Watch` does not report the power states that the guest passes through during the call.
     """
 
     def method(driver: LibvirtDriver, host: str, /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -56,14 +56,15 @@ def _changes(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[Conc
 
 
 def _server(args: Sequence[object]) -> str:
-    """Return the server that a call is about: that of its spec, or else its first argument."""
+    """Return the server id of a driver call: that of its GuestSpec argument, else the first argument."""
     return next((arg.uuid for arg in args if isinstance(arg, GuestSpec)), None) or str(args[0])
 
 
 class LibvirtDriver:
-    """The protocols of `virt.driver` for one or several hosts.
+    """The libvirt implementation of the `virt.driver` protocols, for one or more hosts.
 
-    Raises HypervisorSilent unless all answer at the start, and NovaDomainsFound.
+    The constructor raises HypervisorUnreachable unless all hosts respond, and NovaDomainsFound if a host has guests of
+    Nova.
     """
 
     name = "libvirt"
@@ -84,7 +85,7 @@ class LibvirtDriver:
             threads.start(f"image-cache-{host.name}", partial(image_cache.keep_clean, host, self._closed))
 
     def hypervisor(self, host: str) -> Hypervisor:
-        """Return the host of a name. Raises HostUnknown."""
+        """Return the Hypervisor of a host name. Raises HostUnknown."""
         if host not in self._hosts:
             raise HostUnknown(host=host)
         return self._hosts[host]
@@ -118,18 +119,24 @@ class LibvirtDriver:
         return {host: self._latest(host, inventory.usage) for host in hosts}
 
     def held(self, hosts: Iterable[str]) -> Mapping[str, Sequence[Held]]:
-        """Never an earlier answer, by which two guests could get the same CPUs."""
+        """Return the guests' dedicated resources by host.
+
+        Never uses a cached result: stale data could give two guests the same CPUs.
+        """
         return {host: held for host in hosts if (held := _asks(inventory.held)(self, host))}
 
-    def _latest(self, host: str, question: Callable[[Hypervisor], T]) -> T:
-        """The host's answer; while it is silent, its last one, so that the agent can go on for the other hosts."""
+    def _latest(self, host: str, query: Callable[[Hypervisor], T]) -> T:
+        """Query a host, falling back to its last result while it is unreachable.
+
+        The fallback lets the agent continue to serve its other hosts.
+        """
         try:
-            self._answers[host, question] = _asks(question)(self, host)
+            self._answers[host, query] = _asks(query)(self, host)
         except HypervisorSilent:
-            if (host, question) not in self._answers:
+            if (host, query) not in self._answers:
                 raise
-        answer: T = self._answers[host, question]
-        return answer
+        result: T = self._answers[host, query]
+        return result
 
     connector = _asks(volumes.connector)
 

@@ -1,4 +1,4 @@
-"""Turns the errors of libvirt, of programs and of files into those of the driver protocol."""
+"""Translates libvirt, subprocess and OS errors into the errors of the driver protocols."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ _LONGEST_REASON: Final = 300
 
 @contextmanager
 def translated(server: str, failure: type[KilonovaError] = GuestFailed) -> Iterator[None]:
-    """Raise HypervisorSilent for a lost connection, GuestNotFound for a missing domain, and else `failure`."""
+    """Translate libvirt, subprocess and OS errors that the block raises into driver errors.
+
+    Raises HypervisorUnreachable for a lost connection, GuestNotFound for a missing domain, and `failure` otherwise.
+    """
     try:
         yield
     except (libvirt.libvirtError, OSError, subprocess.SubprocessError) as error:
@@ -49,15 +52,15 @@ def ignoring(*codes: int) -> Iterator[None]:
 
 
 def connection_lost(error: Any) -> bool:
-    """Return whether the daemon died or hung during a call, which it may or may not have carried out."""
+    """Return whether the error means that libvirtd died or hung. The call may still have taken effect."""
     if not isinstance(error, libvirt.libvirtError):
         return isinstance(error, HypervisorSilent)
-    of_transport = error.get_error_domain() in (libvirt.VIR_FROM_RPC, libvirt.VIR_FROM_REMOTE)
+    from_transport = error.get_error_domain() in (libvirt.VIR_FROM_RPC, libvirt.VIR_FROM_REMOTE)
     broken = (libvirt.VIR_ERR_SYSTEM_ERROR, libvirt.VIR_ERR_INTERNAL_ERROR, libvirt.VIR_ERR_RPC)
-    return of_transport and error.get_error_code() in broken
+    return from_transport and error.get_error_code() in broken
 
 
 def reason(error: BaseException) -> str:
-    """Return the error for the owner of a server, without the paths and addresses of the host."""
+    """Return the error's text for the server's owner, with host paths and addresses removed."""
     text = getattr(error, "stderr", None) or getattr(error, "strerror", None) or error
     return _PLACE.sub("…", " ".join(str(text).split()))[:_LONGEST_REASON]

@@ -1,4 +1,4 @@
-"""The CPUs and memory of a domain. NUMA cells, pinned CPUs and huge pages are those that the agent has claimed."""
+"""Builds the CPU and memory elements of a domain, with the claimed NUMA cells, pinning and huge pages."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from kilonova.virt.libvirt.domain_xml.elements import add, put
 from kilonova.virt.libvirt.settings import LibvirtSettings
 
 _SMALL_PAGE_KB: Final = 4
-# Current distributions need x86-64-v2. Richer models emulate slowly, and on Intel's Linux isolates its page tables.
+# Current distributions need x86-64-v2. Richer models emulate slowly, and Intel models make Linux enable KPTI.
 _EMULATED_MODEL: Final = "qemu64"
 _EMULATED_FLAGS: Final = ("ssse3", "sse4.1", "sse4.2", "popcnt", "-svm")
 
@@ -40,10 +40,10 @@ def cpu_model(settings: LibvirtSettings) -> ET.Element:
 
 
 def add_cpus(domain: ET.Element, settings: LibvirtSettings, spec: GuestSpec, cells: Sequence[CellFacts]) -> None:
-    """Add the guest's CPUs and memory. cells: those of the host."""
+    """Add the guest's CPU and memory elements to the domain. cells: the host's NUMA nodes."""
     claimed = read_guest(spec.numa_topology) if spec.numa_topology else None
-    every = sum(cell.cpus for cell in cells)
-    shared = cpus.parse(settings.cpu_shared_set, every=every) if settings.cpu_shared_set else 0
+    all_cpus = sum(cell.cpus for cell in cells)
+    shared = cpus.parse(settings.cpu_shared_set, every=all_cpus) if settings.cpu_shared_set else 0
     add(domain, "memory", spec.memory_mb, unit="MiB")
     add(domain, "vcpu", spec.vcpus, cpuset=cpus.text(shared) if shared and not claimed else None)
     domain.append(cpu_model(settings))
@@ -52,12 +52,12 @@ def add_cpus(domain: ET.Element, settings: LibvirtSettings, spec: GuestSpec, cel
     if claimed:
         for cell in claimed.cells:
             _add_cell(domain, cell)
-        _add_pinning(domain, claimed, {cell.id: cell.cpus & (shared or every) for cell in cells}, shared)
+        _add_pinning(domain, claimed, {cell.id: cell.cpus & (shared or all_cpus) for cell in cells}, shared)
         _add_realtime(domain, settings, spec)
 
 
 def _topology(spec: GuestSpec, claimed: GuestTopology | None) -> tuple[int, ...]:
-    """Sockets, cores and threads within the limits: with most of the preferred numbers, then with most sockets."""
+    """Choose (sockets, cores, threads) within the limits: the closest to the preferred counts, then most sockets."""
     preferred = [row.of(spec) for row in properties.TOPOLOGY]
     limits = [row.of(spec) or spec.vcpus for row in properties.TOPOLOGY_LIMITS]
     if claimed and not any(preferred):
@@ -81,13 +81,13 @@ def _add_cell(domain: ET.Element, cell: GuestCell) -> None:
 
 
 def _add_pinning(domain: ET.Element, claimed: GuestTopology, floating: Mapping[int, int], shared: int) -> None:
-    """floating: for each cell of the host, the CPUs on which unpinned guest CPUs run."""
+    """Pin the vCPUs and emulator threads. floating: by host cell, the CPU mask for unpinned vCPUs."""
     used = isolated = 0
     for cell in claimed.cells:
-        places = dict.fromkeys(cpus.members(cell.cpuset), floating[cell.host_cell or 0])
-        places |= {vcpu: cpus.of([host_cpu]) for vcpu, host_cpu in cell.pinning}
+        masks = dict.fromkeys(cpus.members(cell.cpuset), floating[cell.host_cell or 0])
+        masks |= {vcpu: cpus.of([host_cpu]) for vcpu, host_cpu in cell.pinning}
         isolated |= cell.emulator
-        for vcpu, mask in sorted(places.items()):
+        for vcpu, mask in sorted(masks.items()):
             add(domain, "cputune/vcpupin", vcpu=vcpu, cpuset=cpus.text(mask))
             used |= mask
     emulator = shared if claimed.emulator_threads == "share" else isolated
@@ -97,8 +97,8 @@ def _add_pinning(domain: ET.Element, claimed: GuestTopology, floating: Mapping[i
 def _add_realtime(domain: ET.Element, settings: LibvirtSettings, spec: GuestSpec) -> None:
     if not properties.REALTIME.of(spec):
         return
-    every, mask = cpus.first(spec.vcpus), properties.REALTIME_MASK.of(spec)
-    chosen = cpus.text(cpus.parse(mask, every=every) if mask else every)
+    all_cpus, mask = cpus.first(spec.vcpus), properties.REALTIME_MASK.of(spec)
+    chosen = cpus.text(cpus.parse(mask, every=all_cpus) if mask else all_cpus)
     priority = settings.realtime_scheduler_priority
     add(domain, properties.REALTIME.becomes, vcpus=chosen, scheduler="fifo", priority=priority)
     add(domain, "memoryBacking/nosharepages")

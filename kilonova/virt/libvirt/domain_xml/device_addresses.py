@@ -1,4 +1,4 @@
-"""Where libvirt has put the tagged devices of a guest, for the guest's metadata."""
+"""Reads the bus addresses of a guest's devices from its domain XML, for device tagging metadata."""
 
 from __future__ import annotations
 
@@ -12,14 +12,16 @@ from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.network import interfaces
 from kilonova.virt.libvirt.storage import disks
 
-_OTHER_BUSES: Final = ("scsi", "ide", "usb")  # those that the format of the metadata knows
+_OTHER_BUSES: Final = ("scsi", "ide", "usb")  # the non-PCI buses of the metadata format
 
 
 def of(spec: GuestSpec, domain: ET.Element) -> tuple[DeviceAddress, ...]:
     """Return the addresses of the ports and of the tagged disks in the XML of a defined domain."""
     ports = [(vif.id, interfaces.element_of(domain, vif)) for vif in spec.vifs]
     tagged = [(disk.device, _element_of(domain, spec, disk)) for disk in spec.disks if disk.tag and disk.device]
-    return tuple(found for name, element in ports + tagged if element is not None for found in _address(name, element))
+    return tuple(
+        address for name, element in ports + tagged if element is not None for address in _address(name, element)
+    )
 
 
 def _element_of(domain: ET.Element, spec: GuestSpec, disk: Disk) -> ET.Element | None:

@@ -1,4 +1,4 @@
-"""The XML of a guest's domain, and of the devices that are attached to it later.
+"""Builds the XML of a guest's domain, and of hot-plugged disks and interfaces.
 
 These functions read no files and do not call libvirt. They raise GuestAborted for a guest that no host can build.
 """
@@ -32,9 +32,10 @@ def domain_xml(
     cells: Sequence[CellFacts] = (),
     mounts: Mapping[str, Path] = {},
 ) -> str:
-    """Return the whole domain. serial_port: the TCP port of its serial console. cells: the NUMA nodes of the host.
+    """Build the complete domain XML of a guest.
 
-    mounts: where the host has mounted the guest's shares, by their tags.
+    serial_port: the TCP port of its serial console. cells: the host's NUMA nodes. mounts: the host's mount points of
+    the guest's shares, by tag.
     """
     spec = record.spec
     domain = ET.Element("domain", type=host.settings.virt_type)
@@ -54,12 +55,12 @@ def domain_xml(
 
 
 def disk_xml(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collection[str]) -> str:
-    """Return one more disk. taken: the targets of the domain's disks, such as vda."""
+    """Build the XML of a disk to attach. taken: the target names in use, such as vda."""
     return as_text(storage.disk(host, spec, drive, taken))
 
 
 def interface_xml(host: Hypervisor, spec: GuestSpec, vif: Vif) -> str:
-    """Return one more interface, on the tap that `interfaces.plug` makes."""
+    """Build the XML of an interface to attach. It uses the tap device that `interfaces.plug` creates."""
     return as_text(_interface(host, spec, vif))
 
 

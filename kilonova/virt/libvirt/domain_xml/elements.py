@@ -1,4 +1,4 @@
-"""Builds XML. Values are only ever attributes or text of elements, so no value can add markup."""
+"""Helpers that build XML elements. Values become only attributes or text, so they cannot inject markup."""
 
 from __future__ import annotations
 
@@ -13,13 +13,16 @@ def add(parent: ET.Element, path: str, text: object = None, /, **attributes: obj
     """Append a new element at a path, and create its missing ancestors. Attributes that are None are left out."""
     *ancestors, tag = path.split("/")
     present = {name: str(value) for name, value in attributes.items() if value is not None}
-    made = ET.SubElement(_reach(parent, ancestors), tag, present)
-    made.text = None if text is None else str(text)
-    return made
+    element = ET.SubElement(_reach(parent, ancestors), tag, present)
+    element.text = None if text is None else str(text)
+    return element
 
 
 def put(parent: ET.Element, path: str, value: object) -> None:
-    """Make an XPath such as `clock/timer[@name='hpet']/@present` have a value. None changes nothing."""
+    """Set the text or attribute at an XPath such as `clock/timer[@name='hpet']/@present`.
+
+    Creates missing elements. Does nothing if the value is None.
+    """
     if value is None:
         return
     steps, _, attribute = path.partition("/@")
@@ -31,7 +34,7 @@ def put(parent: ET.Element, path: str, value: object) -> None:
 
 
 def as_text(element: ET.Element) -> str:
-    """Return the document that libvirt takes."""
+    """Serialize an element to an XML string for libvirt."""
     return ET.tostring(element, encoding="unicode")
 
 

@@ -1,4 +1,4 @@
-"""The mainboard of a domain: chipset, firmware, clock, and what it tells the guest about itself."""
+"""Builds the platform elements of a domain: machine type, firmware, kernel, SMBIOS and clock."""
 
 from __future__ import annotations
 
@@ -16,33 +16,33 @@ from kilonova.virt.libvirt.storage.drives import Drive
 
 ARCHITECTURE: Final = "x86_64"
 DIRECT_BOOT: Final = {"kernel": "os/kernel", "ramdisk": "os/initrd"}
-"""The roles of drives that QEMU loads into memory, with their places in a domain."""
+"""The drive roles of direct kernel boot, and the XPath of each in a domain."""
 
 _PCIE_PORTS: Final = 16
 _PRODUCT: Final = "OpenStack Compute"  # cloud-init looks for the metadata service only on products that it knows
 
 
 def machine_type(host: Hypervisor, spec: GuestSpec) -> str:
-    """Return the image's machine type, else the host's.
+    """Return the image's machine type, else the host's, or q35 if secure boot or an IOMMU needs it.
 
-    Raises GuestAborted if the image's lacks what the guest needs.
+    Raises GuestAborted if the guest needs q35 but the image requests another type.
     """
-    asked = properties.MACHINE.of(spec)
-    machine: str = asked or lookup(host.settings.hw_machine_type, ARCHITECTURE) or "pc"
+    requested = properties.MACHINE.of(spec)
+    machine: str = requested or lookup(host.settings.hw_machine_type, ARCHITECTURE) or "pc"
     if "q35" in machine or not (properties.SECURE_BOOT.of(spec) == "required" or properties.IOMMU.of(spec)):
         return machine
-    if asked:
-        raise GuestAborted(reason=f"Secure boot and IOMMUs need a q35 machine, but hw_machine_type is {asked}.")
+    if requested:
+        raise GuestAborted(reason=f"Secure boot and IOMMUs need a q35 machine, but hw_machine_type is {requested}.")
     return "q35"
 
 
 def is_q35(host: Hypervisor, spec: GuestSpec) -> bool:
-    """Return whether the guest has PCIe, and no IDE."""
+    """Return whether the guest has a q35 machine type, which has PCIe and no IDE."""
     return "q35" in machine_type(host, spec)
 
 
 def add_machine(domain: ET.Element, host: Hypervisor, spec: GuestSpec, drives: Sequence[Drive]) -> None:
-    """Add all that this module describes."""
+    """Add the machine type, firmware, kernel, SMBIOS and clock elements to the domain."""
     add(domain, "os/type", "hvm", arch=ARCHITECTURE, machine=machine_type(host, spec))
     add(domain, "features/acpi")
     add(domain, "features/apic")
@@ -59,11 +59,11 @@ def add_machine(domain: ET.Element, host: Hypervisor, spec: GuestSpec, drives: S
 
 
 def _add_firmware(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
-    wish = properties.SECURE_BOOT.of(spec)
-    if properties.FIRMWARE.of(spec) == "bios" and wish != "required":
-        add(domain, "os/bios", useserial="yes")  # so the console log tells when nothing boots
+    secure_boot = properties.SECURE_BOOT.of(spec)
+    if properties.FIRMWARE.of(spec) == "bios" and secure_boot != "required":
+        add(domain, "os/bios", useserial="yes")  # so that the console log shows a boot failure
         return
-    secure = wish in ("required", "optional") and is_q35(host, spec)
+    secure = secure_boot in ("required", "optional") and is_q35(host, spec)
     put(domain, properties.FIRMWARE.becomes, "efi")
     for feature in ("enrolled-keys", "secure-boot"):
         add(domain, properties.SECURE_BOOT.becomes, enabled="yes" if secure else "no", name=feature)

@@ -1,4 +1,4 @@
-"""The devices of a domain besides disks and interfaces: consoles, input, TPM, and PCI devices of the host."""
+"""Builds a domain's devices other than disks and interfaces: consoles, input, TPM and PCI passthrough."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _PCI_PARTS: Final = ("domain", "bus", "slot", "function")
 
 
 def add_peripherals(domain: ET.Element, host: Hypervisor, spec: GuestSpec, serial_port: int | None) -> None:
-    """Add all that this module describes, to a domain that has its other devices."""
+    """Add console, video, input, TPM and passthrough devices to a domain that has its disks and interfaces."""
     _add_serial_port(domain, host, spec, serial_port)
     _add_graphics(domain, host, spec)
     _add_video(domain, spec)
@@ -54,18 +54,18 @@ def _add_graphics(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None
 
 def _add_video(domain: ET.Element, spec: GuestSpec) -> None:
     properties.apply([properties.VIDEO_MODEL], spec, domain)
-    asked, limit = properties.VIDEO_RAM.of(spec), properties.VIDEO_RAM_LIMIT.of(spec)
-    if asked and limit:
-        if asked > limit:
-            raise GuestAborted(reason=f"The image asks for {asked} MiB of video memory; the flavor allows {limit}.")
-        put(domain, properties.VIDEO_RAM.becomes, asked * 1024)
+    requested, limit = properties.VIDEO_RAM.of(spec), properties.VIDEO_RAM_LIMIT.of(spec)
+    if requested and limit:
+        if requested > limit:
+            raise GuestAborted(reason=f"The image asks for {requested} MiB of video memory; the flavor allows {limit}.")
+        put(domain, properties.VIDEO_RAM.becomes, requested * 1024)
 
 
 def _add_input(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
     if bus := properties.INPUT_BUS.of(spec):
         add(domain, "devices/input", type="keyboard", bus=bus)
-    usual = None if host.settings.emulated or properties.USB_MODEL.of(spec) == "none" else "usb"
-    if bus := bus or properties.POINTER.of(spec) or usual:
+    default_bus = None if host.settings.emulated or properties.USB_MODEL.of(spec) == "none" else "usb"
+    if bus := bus or properties.POINTER.of(spec) or default_bus:
         add(domain, "devices/input", type="tablet", bus=bus)
 
 
@@ -105,7 +105,9 @@ def _add_iommu(domain: ET.Element, spec: GuestSpec) -> None:
 
 
 def _add_pci_devices(domain: ET.Element, spec: GuestSpec) -> None:
-    handles = (one["attach_handle_info"] for one in spec.accelerators if one.get("attach_handle_type") == "PCI")
+    handles = (
+        request["attach_handle_info"] for request in spec.accelerators if request.get("attach_handle_type") == "PCI"
+    )
     for address in (*spec.pci_devices, *map("{domain}:{bus}:{device}.{function}".format_map, handles)):
         parts = {name: f"0x{part}" for name, part in zip(_PCI_PARTS, re.split("[:.]", address), strict=True)}
         add(add(domain, "devices/hostdev", mode="subsystem", type="pci", managed="yes"), "source/address", **parts)

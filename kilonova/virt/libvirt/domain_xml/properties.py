@@ -1,7 +1,7 @@
-"""Extra specs of flavors and properties of images, each on one row with what it becomes in a domain.
+"""The table that maps flavor extra specs and image properties to domain XML.
 
-The driver reads them only through these rows, so each value is checked. `docs/reference/guest-hardware.md` is made
-from them.
+The driver reads them only through these rows, so every value is validated. `docs/reference/guest-hardware.md` is
+generated from the table.
 """
 
 from __future__ import annotations
@@ -19,7 +19,11 @@ from kilonova.virt.libvirt.domain_xml.property_values import Values, flag, match
 
 @dataclass(frozen=True, slots=True)
 class Property:
-    """names: extra specs (with a colon) and image properties; the first that is set counts. becomes: an XPath."""
+    """A guest hardware setting that comes from flavor extra specs or image properties.
+
+    names: space-separated extra specs (with a colon) and image properties; the first that is set wins. becomes: the
+    XPath in the domain XML that receives the value.
+    """
 
     names: str
     values: Values
@@ -28,7 +32,10 @@ class Property:
     default: str | None = None
 
     def of(self, spec: GuestSpec) -> Any:
-        """Return the guest's value, else the default, else None. Raises GuestAborted for an invalid one."""
+        """Return the guest's value of this property, else the default, else None.
+
+        Raises GuestAborted if the value is invalid.
+        """
         for name in self.names.split():
             source = (spec.flavor.get("extra_specs") or {}) if ":" in name else spec.image.properties
             if source.get(name) not in (None, ""):
@@ -43,7 +50,7 @@ class Property:
 
 
 def apply(rows: Iterable[Property], spec: GuestSpec, element: ET.Element) -> None:
-    """Write the guest's value of each row to the row's place below an element."""
+    """Write the guest's value of each property to the property's XPath below `element`."""
     for row in rows:
         put(element, row.becomes, row.of(spec))
 
@@ -52,7 +59,7 @@ BUSES: Final = one_of("virtio", "scsi", "sata", "ide", "usb")
 _LEVELS: Final = ("sockets", "cores", "threads")
 
 # fmt: off
-# -- rows that the functions of `*_xml` combine with other rows or with options
+# -- rows that the XML builders combine with other rows or with options
 
 MACHINE: Final = Property(
     "hw_machine_type", matching(r"pc|q35|pc-(i440fx|q35)-[a-z0-9.]+", "pc, q35, or a version such as pc-q35-7.2"),

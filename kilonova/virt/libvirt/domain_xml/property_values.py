@@ -1,4 +1,4 @@
-"""The values that an extra spec or image property may have, and what each is called in a domain."""
+"""Value types of extra specs and image properties, which validate a value and convert it for domain XML."""
 
 from __future__ import annotations
 
@@ -13,7 +13,11 @@ _FALSE: Final = ("0", "f", "false", "off", "n", "no")
 
 @dataclass(frozen=True, slots=True)
 class Values:
-    """`parse` returns the value for the domain, None to leave it out, or raises ValueError or KeyError."""
+    """The valid values of an extra spec or image property.
+
+    `parse` returns the value for the domain XML, or None to omit it. It raises ValueError or KeyError for an invalid
+    value.
+    """
 
     description: str
     parse: Callable[[str], Any]
@@ -21,19 +25,19 @@ class Values:
 
 
 def one_of(*same: str, **renamed: Any) -> Values:
-    """Words that libvirt knows by the same name, and others with their translation."""
+    """Return an enum type. `same` values go to libvirt unchanged; `renamed` maps others to libvirt's names."""
     choices = {word: word for word in same} | renamed
     return Values(", ".join(choices), lambda text: choices[text.lower()], choices)
 
 
 def flag(true: Any = True, false: Any = False) -> Values:
-    """Return a boolean, with what each of its values becomes."""
+    """Return a boolean type whose values are converted to `true` and `false`."""
     words = dict.fromkeys(_TRUE, true) | dict.fromkeys(_FALSE, false)
     return Values("true, false", lambda text: words[text.lower()], {"true": true, "false": false})
 
 
 def number(least: int = 0, most: int | None = None) -> Values:
-    """Return an integer within bounds."""
+    """Return an integer type with inclusive bounds."""
 
     def parse(text: str) -> int:
         value = int(text)
@@ -45,7 +49,7 @@ def number(least: int = 0, most: int | None = None) -> Values:
 
 
 def matching(pattern: str, description: str) -> Values:
-    """Return a text that matches a regular expression."""
+    """Return a string type whose values must match a regular expression."""
 
     def parse(text: str) -> str:
         if not re.fullmatch(pattern, text):

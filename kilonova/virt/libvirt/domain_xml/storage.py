@@ -1,4 +1,4 @@
-"""The storage of a domain: disks with their buses, names and boot order, and shares."""
+"""Builds the storage elements of a domain: disks with their bus, target name and boot order, and shares."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _VIRTIO_SCSI: Final = "virtio-scsi"
 
 
 def add_disks(devices: ET.Element, host: Hypervisor, spec: GuestSpec, drives: Sequence[Drive]) -> None:
-    """Add the drives that are disks, and their controller."""
+    """Add a <disk> for each drive except kernel and ramdisk, and a SCSI controller if one is needed."""
     drives = sorted((drive for drive in drives if drive.role not in DIRECT_BOOT), key=_naming_order)
     booting = _boot_order(drives)
     for drive in drives:
@@ -53,20 +53,20 @@ def add_shares(domain: ET.Element, mounts: Mapping[str, Path]) -> None:
 
 
 def disk(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collection[str]) -> ET.Element:
-    """Return a <disk> whose target is none of those that are taken.
+    """Build a <disk> element whose target name is not in `taken`.
 
-    Raises GuestAborted if its bus has no place for it.
+    Raises GuestAborted if its bus has no free slot.
     """
     settings, bus = host.settings, _bus(host, spec, drive)
-    place = _free_place(drive, bus, taken)
+    slot = _free_place(drive, bus, taken)
     element = ET.Element("disk", type=drive.type, device=drive.device)
-    cache = "none" if drive.shareable else lookup(settings.disk_cachemodes, drive.type)  # hosts share no cache
+    cache = "none" if drive.shareable else lookup(settings.disk_cachemodes, drive.type)  # caches are per host
     cache = cache or ("writeback" if settings.emulated and drive.type == "file" else "none")
     add(element, "driver", name="qemu", type=drive.format, cache=cache, discard=settings.hw_disk_discard)
     _add_source(element, drive)
-    add(element, "target", dev=_PREFIXES[bus] + _LETTERS[place], bus=bus)
+    add(element, "target", dev=_PREFIXES[bus] + _LETTERS[slot], bus=bus)
     if bus == "scsi" and properties.SCSI_MODEL.of(spec) in (None, _VIRTIO_SCSI):
-        add(element, "address", type="drive", controller=0, unit=place)  # else each seventh disk gets a new controller
+        add(element, "address", type="drive", controller=0, unit=slot)  # else libvirt adds a controller per 7 disks
     if drive.device == "cdrom" or (drive.read_only and (drive.role != "config" or bus not in ("ide", "sata"))):
         add(element, "readonly")  # IDE and SATA have no read-only disks
     if drive.shareable:
@@ -89,15 +89,15 @@ def _add_source(element: ET.Element, drive: Drive) -> None:
 
 def _bus(host: Hypervisor, spec: GuestSpec, drive: Drive) -> str:
     q35 = is_q35(host, spec)
-    usual = {"cdrom": properties.CDROM_BUS.of(spec) or ("scsi" if q35 else "ide"), "floppy": "fdc"}
-    bus: str = drive.disk.bus or usual.get(drive.device) or properties.DISK_BUS.of(spec)
+    default_buses = {"cdrom": properties.CDROM_BUS.of(spec) or ("scsi" if q35 else "ide"), "floppy": "fdc"}
+    bus: str = drive.disk.bus or default_buses.get(drive.device) or properties.DISK_BUS.of(spec)
     if bus not in _PREFIXES or (bus == "ide" and q35):
         raise GuestAborted(reason=f"The guest's machine type has no disk bus {bus!r}.")
     return bus
 
 
 def _named_place(drive: Drive) -> int | None:
-    """Return the place that the device name asks for: 1 for /dev/vdb."""
+    """Return the slot that the drive's device name implies, such as 1 for /dev/vdb."""
     letters = _DEVICE_PREFIX.sub("", drive.disk.device or "")
     return _LETTERS.index(letters) if letters in _LETTERS else None
 
@@ -111,13 +111,20 @@ def _free_place(drive: Drive, bus: str, taken: Collection[str]) -> int:
 
 
 def _naming_order(drive: Drive) -> tuple[bool, bool, bool, int]:
-    """Return a rescue disk comes first, unless it names its bus: then the guest's own disks keep their names."""
+    """Return the sort key that decides the order in which drives get target names.
+
+    A rescue disk is first, unless it has an explicit bus: then the guest's own disks keep their names.
+    """
     leads, named = drive.role == "rescue" and not drive.disk.bus, _named_place(drive)
     return not leads, drive.role != "root", named is None, named or 0
 
 
 def _boot_order(drives: Sequence[Drive]) -> list[Drive]:
-    own = (
-        one for one in drives if one.role == "root" or (one.disk.boot_index is not None and one.disk.boot_index >= 0)
+    bootable = (
+        drive
+        for drive in drives
+        if drive.role == "root" or (drive.disk.boot_index is not None and drive.disk.boot_index >= 0)
     )
-    return [one for one in drives if one.role == "rescue"] or sorted(own, key=lambda one: one.disk.boot_index or 0)
+    return [drive for drive in drives if drive.role == "rescue"] or sorted(
+        bootable, key=lambda drive: drive.disk.boot_index or 0
+    )

@@ -25,7 +25,7 @@ _turns = itertools.count()
 
 
 def console_output(host: Hypervisor, server: str) -> str:
-    """Return the end of the log, without the sequences by which a guest could control the reader's terminal."""
+    """Return the end of the guest's console log, with terminal control sequences removed."""
     domains.get(host, server)
     log = host.directory(server).console_log
     newest = _tail(log, SHOWN_BYTES)
@@ -34,21 +34,24 @@ def console_output(host: Hypervisor, server: str) -> str:
 
 
 def rotate_log(host: Hypervisor, server: str) -> None:
-    """Cut a log that has grown too long down to its end. QEMU appends, so it goes on at the new end of the file."""
+    """Rotate the guest's console log and truncate its QEMU log if they exceed the size limit.
+
+    QEMU opens them in append mode, so it continues at the new end of the file.
+    """
     log = host.directory(server).console_log
     with suppress(OSError):  # the guest is gone, or the disk is full
         if log.stat().st_size > LONGEST_LOG:
             end = _tail(log, SHOWN_BYTES)
             os.truncate(log, 0)
             _rotated(log).write_bytes(end)
-    if host.log_path:  # a guest that misuses its devices makes QEMU complain without end
+    if host.log_path:  # a guest that misuses its devices can flood QEMU's log
         with suppress(OSError):
-            if (of_qemu := host.log_path / f"{domains.name(server)}.log").stat().st_size > LONGEST_LOG:
-                os.truncate(of_qemu, 0)
+            if (qemu_log := host.log_path / f"{domains.name(server)}.log").stat().st_size > LONGEST_LOG:
+                os.truncate(qemu_log, 0)
 
 
 def prepare(host: Hypervisor, server: str) -> None:
-    """Create the log before a start. One that libvirt creates is readable only by root."""
+    """Create the console log before the guest starts. If libvirt created it, only root could read it."""
     if not (log := host.directory(server).console_log).exists():
         log.touch(0o600)
 
@@ -60,7 +63,10 @@ def delete_sockets(host: Hypervisor, server: str) -> None:
 
 
 def console_address(host: Hypervisor, server: str, kind: ConsoleKind) -> ConsoleAddress:
-    """See `RemoteConsoles.console_address`."""
+    """Return the address on which the guest's serial, VNC or SPICE console listens.
+
+    Raises ConsoleUnavailable, GuestOff or GuestNotFound.
+    """
     domain, settings = domains.get(host, server), host.settings
     path = "devices/serial/source[@mode='bind']" if kind == "serial" else f"devices/graphics[@type='{kind}']"
     console = domains.xml(domain).find(path)
@@ -77,9 +83,10 @@ def console_address(host: Hypervisor, server: str, kind: ConsoleKind) -> Console
 
 
 def free_serial_port(host: Hypervisor) -> int | None:
-    """Return a TCP port for a serial console, if the host's consoles need one. GuestFailed.
+    """Return a free TCP port for a serial console, or None if the host's consoles need none.
 
-    The ports are tried in turn, so that two guests that are being defined at once get different ones.
+    Ports are tried round-robin, so guests that are defined concurrently get different ports. Raises GuestFailed if none
+    is free.
     """
     if host.socket_dir is not None or not host.settings.serial_enabled:
         return None

@@ -1,7 +1,7 @@
 """Attaches volumes and ports to guests, and detaches them.
 
-A device enters the guest's record before anything is connected, and leaves it last. The running domain and its
-definition are checked one by one, because a killed process may have changed only one of them.
+A device is added to the guest's record before anything is connected, and removed from it last. The live domain and its
+persistent definition are checked separately, because a killed agent may have changed only one of them.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _ASK_EACH: Final = 2.0  # seconds, besides the five that libvirt waits: a guest 
 
 
 def attach(host: Hypervisor, server: str, device: Device) -> None:
-    """See `Devices.attach`."""
+    """Connect a volume or port to the host and attach it to the guest. Idempotent."""
     domain = domains.get(host, server)
     _refuse_in(domain, states.POWER_SUSPENDED)
     try:
@@ -40,10 +40,13 @@ def attach(host: Hypervisor, server: str, device: Device) -> None:
 
 
 def detach(host: Hypervisor, server: str, device: Device, timeout: int) -> None:
-    """See `Devices.detach`."""
+    """Detach a volume or port from the guest and disconnect it from the host. Idempotent.
+
+    Raises GuestUnharmed if the guest does not release the device within `timeout` seconds.
+    """
     domain, deadline = domains.get(host, server), clock.monotonic() + timeout
     if _find(domain, device) is not None:
-        _refuse_in(domain, states.POWER_SUSPENDED, states.POWER_PAUSED)  # it would let go at some later time
+        _refuse_in(domain, states.POWER_SUSPENDED, states.POWER_PAUSED)  # the detach would complete later
     with errors.translated(server, GuestUnharmed):
         while (element := _in_use(domain, device)) is not None:
             _ask_to_release(domain, device, element)
@@ -81,13 +84,13 @@ def _ask_to_release(domain: Domain, device: Device, xml: str) -> None:
     try:
         domain.detachDeviceFlags(xml, libvirt.VIR_DOMAIN_AFFECT_LIVE)
     except libvirt.libvirtError as error:
-        asked_already = "already in the process of unplug" in str(error)  # libvirt has no code for QEMU's answer
-        if not asked_already and not domains.wait_until(lambda: _in_use(domain, device) is None, _ASK_EACH):
+        in_progress = "already in the process of unplug" in str(error)  # libvirt has no error code for this
+        if not in_progress and not domains.wait_until(lambda: _in_use(domain, device) is None, _ASK_EACH):
             raise
 
 
 def _forget(host: Hypervisor, domain: Domain, device: Device) -> None:
-    """Take a device that the guest does not use out of the definition, off the host, and out of the record."""
+    """Remove an unused device from the domain's definition, the host and the guest's record."""
     if (defined := _find(domain, device, inactive=True)) is not None:
         domain.detachDeviceFlags(defined, libvirt.VIR_DOMAIN_AFFECT_CONFIG)
     spec = domains.record_of(domain).spec
@@ -116,11 +119,11 @@ def _in_use(domain: Domain, device: Device) -> str | None:
 
 
 def _find(domain: Domain, device: Device, *, inactive: bool = False) -> str | None:
-    """Return the XML of a device in a domain or in its definition."""
+    """Return the XML of a device in the live domain or, if `inactive`, in its persistent definition."""
     xml = domains.xml(domain, inactive=inactive)
     if isinstance(device, Disk):
-        found = xml.find(f"devices/disk[serial='{device.volume_id}']")
+        element = xml.find(f"devices/disk[serial='{device.volume_id}']")
     else:  # the caller may know only the id of a port that was deleted
         vif = next((vif for vif in domains.record_of(domain).spec.vifs if vif.id == device.id), device)
-        found = interfaces.element_of(xml, vif)
-    return None if found is None else ET.tostring(found, encoding="unicode")
+        element = interfaces.element_of(xml, vif)
+    return None if element is None else ET.tostring(element, encoding="unicode")

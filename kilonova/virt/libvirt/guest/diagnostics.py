@@ -1,4 +1,4 @@
-"""The counters of a running guest, from libvirt's statistics of its domain."""
+"""Builds the diagnostics of a running guest from libvirt's domain statistics."""
 
 from __future__ import annotations
 
@@ -27,15 +27,15 @@ _DISK: Final = {
 
 
 def diagnostics(host: Hypervisor, server: str) -> Diagnostics:
-    """See `Insight.diagnostics`."""
+    """Return the CPU, memory, disk and network statistics of a guest. Raises GuestNotFound."""
     domain = domains.get(host, server)
     spec, xml = domains.record_of(domain).spec, domains.xml(domain)
     groups = libvirt.VIR_DOMAIN_STATS_VCPU | libvirt.VIR_DOMAIN_STATS_BALLOON
     groups |= libvirt.VIR_DOMAIN_STATS_INTERFACE | libvirt.VIR_DOMAIN_STATS_BLOCK
-    found = domain.connect().domainListGetStats([domain], groups, libvirt.VIR_CONNECT_GET_ALL_DOMAINS_STATS_NOWAIT)
-    if not found:
+    records = domain.connect().domainListGetStats([domain], groups, libvirt.VIR_CONNECT_GET_ALL_DOMAINS_STATS_NOWAIT)
+    if not records:
         raise GuestNotFound(server=server)
-    stats = found[0][1]
+    stats = records[0][1]
     return Diagnostics(
         domains.power_state(domain),
         driver="libvirt",
@@ -64,6 +64,6 @@ def _counters(stats: Stats, group: str, device: str, fields: Mapping[str, str]) 
 
 
 def _used_mb(stats: Stats, maximum: int) -> int | None:
-    """As the guest's balloon driver tells it; without one, what QEMU has taken."""
+    """Return the guest's used memory in MiB, from its balloon driver or else from QEMU's resident size."""
     kib = maximum * 1024 - stats["balloon.unused"] if "balloon.unused" in stats else stats.get("balloon.rss")
     return None if kib is None else max(0, min(maximum, int(kib) // 1024))

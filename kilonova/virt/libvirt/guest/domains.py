@@ -1,6 +1,6 @@
-"""Finds the domains of guests in libvirt, reads their state and record, and ends them.
+"""Looks up, inspects, stops and undefines the libvirt domains of guests.
 
-Domains without a record belong to somebody else: the driver neither lists nor changes them.
+A domain without Kilonova's metadata record is foreign: the driver neither lists nor changes it.
 """
 
 from __future__ import annotations
@@ -41,10 +41,10 @@ def is_foreign(host: Hypervisor, server: str) -> bool:
 
 
 def _has_record(domain: Domain) -> bool:
-    found = None
+    metadata = None
     with ignoring(libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_DOMAIN_METADATA):
-        found = domain.metadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, record.NAMESPACE)
-    return found is not None
+        metadata = domain.metadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, record.NAMESPACE)
+    return metadata is not None
 
 
 def _look_up(host: Hypervisor, server: str) -> Domain | None:
@@ -66,15 +66,15 @@ def get(host: Hypervisor, server: str) -> Domain:
 
 def all_of(host: Hypervisor) -> list[tuple[Domain, Record]]:
     """Return the domains of all guests of a host, with their records."""
-    found = []
+    guests = []
     for domain in host.connection.get().listAllDomains():
         with ignoring(libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_DOMAIN_METADATA):
-            found.append((domain, record_of(domain)))
-    return found
+            guests.append((domain, record_of(domain)))
+    return guests
 
 
 def record_of(domain: Domain) -> Record:
-    """What the driver has noted in a domain."""
+    """Read Kilonova's record from the domain's metadata."""
     return record.from_element(ET.fromstring(domain.metadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, record.NAMESPACE)))
 
 
@@ -91,12 +91,12 @@ def scope(domain: Domain) -> int:
 
 
 def xml(domain: Domain, *, inactive: bool = False) -> ET.Element:
-    """Return the domain as it is now, or its definition for the next start."""
+    """Return the parsed XML of the live domain or, if `inactive`, of its persistent definition."""
     return ET.fromstring(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE if inactive else 0))
 
 
 def disk_files(domain: ET.Element) -> dict[Path, str]:
-    """Return the targets, such as vda, of the disks in a domain's XML that are files."""
+    """Return the target name, such as vda, of each file-backed disk in a domain's XML, by path."""
     return {
         Path(source.attrib["file"]): target.attrib["dev"]
         for disk in domain.iterfind("devices/disk")
@@ -106,7 +106,7 @@ def disk_files(domain: ET.Element) -> dict[Path, str]:
 
 
 def power_state(domain: Domain) -> int:
-    """Return a number of `core.states`. A domain that is shutting down still runs."""
+    """Return the domain's power state as a `core.states` constant. Shutting down counts as running."""
     now, _reason = domain.state()
     if now == libvirt.VIR_DOMAIN_SHUTOFF:
         return states.POWER_SUSPENDED if domain.hasManagedSaveImage() else states.SHUTDOWN
@@ -118,12 +118,12 @@ def power_state(domain: Domain) -> int:
 
 
 def state(domain: Domain) -> GuestState:
-    """Return the guest of a domain as it is now."""
+    """Return the current GuestState of a domain."""
     return GuestState(domain.UUIDString(), record_of(domain).spec.name, power_state(domain))
 
 
 def stop(domain: Domain) -> None:
-    """Switch a domain off without asking its guest, and drop the memory that a suspension has saved."""
+    """Force a domain off, and delete its managed save image."""
     with ignoring(libvirt.VIR_ERR_OPERATION_INVALID, libvirt.VIR_ERR_NO_DOMAIN):  # it is off, or gone
         domain.destroy()
     with ignoring(libvirt.VIR_ERR_NO_DOMAIN):
@@ -132,7 +132,7 @@ def stop(domain: Domain) -> None:
 
 
 def undefine(domain: Domain) -> None:
-    """Have libvirt forget a domain. Its UEFI variables and the state of its TPM stay."""
+    """Undefine a domain, preserving its UEFI variables and TPM state."""
     with ignoring(libvirt.VIR_ERR_NO_DOMAIN):
         domain.undefineFlags(
             libvirt.VIR_DOMAIN_UNDEFINE_MANAGED_SAVE
@@ -142,7 +142,7 @@ def undefine(domain: Domain) -> None:
 
 
 def wait_until(reached: Callable[[], object], seconds: float) -> bool:
-    """Return whether a condition comes true within some seconds."""
+    """Poll `reached` for up to `seconds`, and return whether it became true."""
     deadline = clock.monotonic() + seconds
     while not reached():
         if clock.monotonic() >= deadline:

@@ -1,6 +1,6 @@
-"""Orders to the QEMU guest agent: set a password, freeze and thaw the file systems.
+"""Commands to the QEMU guest agent: set a password, freeze and thaw the file systems.
 
-The agent runs in the guest, which may be hostile. So each order has a time limit.
+The agent runs in the guest, which is untrusted, so every command has a timeout.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _ANSWER_SECONDS: Final = 20
 
 
 def set_password(host: Hypervisor, server: str, password: str) -> None:
-    """See `Passwords.set_password`. The image property os_admin_user names the user."""
+    """Set the guest's admin password. The image property os_admin_user overrides the user name."""
     domain = domains.get(host, server)
     image = domains.record_of(domain).spec.image.properties
     user = image.get("os_admin_user") or ("Administrator" if image.get("os_type") == "windows" else "root")
@@ -33,13 +33,16 @@ def set_password(host: Hypervisor, server: str, password: str) -> None:
 
 
 def quiesce(host: Hypervisor, server: str, on: bool) -> None:
-    """See `Quiescing.quiesce`."""
+    """Freeze the guest's file systems if `on`, else thaw them."""
     (_freeze if on else _thaw)(domains.get(host, server))
 
 
 @contextmanager
 def frozen(domain: Domain) -> Iterator[None]:
-    """Keep the file systems frozen, if the guest can. GuestUnharmed if it cannot and its image requires it."""
+    """Freeze the guest's file systems during the block, if the guest supports it.
+
+    Raises GuestUnharmed if freezing fails and the image has os_require_quiesce.
+    """
     try:
         try:
             _freeze(domain)
@@ -61,7 +64,7 @@ def _freeze(domain: Domain) -> None:
         try:
             domain.fsFreeze()
         except libvirt.libvirtError as error:
-            if "frozen state" not in str(error):  # the agent's answer when it has done so already
+            if "frozen state" not in str(error):  # the guest is already frozen
                 raise
 
 
@@ -81,7 +84,7 @@ def _agent(domain: Domain) -> Iterator[None]:
 
 
 def _obstacle(domain: Domain) -> str | None:
-    """Why the agent cannot be asked."""
+    """Return the reason why the guest agent is unavailable, or None if it is available."""
     if domains.power_state(domain) != states.RUNNING:
         return "the guest is not running"
     if (channel := domains.xml(domain).find(_CHANNEL)) is None:

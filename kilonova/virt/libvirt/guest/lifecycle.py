@@ -1,7 +1,7 @@
-"""Makes, starts and removes guests.
+"""Creates, starts and removes libvirt guests.
 
-Any step may be the last before the process is killed. So a domain is defined before its taps are made and undefined
-after they and its volume connections are gone: its record tells the next try what there is to clean up.
+The agent may be killed after any step. So a domain is defined before its taps are created, and undefined after its taps
+and volume connections are removed: a retry reads from its record what to clean up.
 """
 
 from __future__ import annotations
@@ -41,20 +41,20 @@ _locks_lock = threading.Lock()
 
 
 def start(host: Hypervisor, guest: GuestSpec, *, paused: bool = False) -> GuestState:
-    """See `Lifecycle.start`."""
-    known = domains.find(host, guest.uuid)
-    if known is not None:
+    """Create the guest if necessary and start it, optionally paused. Does nothing if it is already active."""
+    existing = domains.find(host, guest.uuid)
+    if existing is not None:
         starting = [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_STARTING_UP]  # for an agent that was killed
-        settled = domains.wait_until(lambda: known.state() != starting, _STARTING_SECONDS)
-        if settled and (now := domains.state(known)).power_state not in OFF:
+        settled = domains.wait_until(lambda: existing.state() != starting, _STARTING_SECONDS)
+        if settled and (now := domains.state(existing)).power_state not in OFF:
             return now
-        domains.stop(known)
+        domains.stop(existing)
     if not host.directory(guest.uuid).path.exists() and host.other_versions(guest.uuid):
         raise GuestFailed(reason="its disks were set aside by a resize that has not ended")
     _refuse_foreign(host, guest.uuid)
-    if guest.existing or known is not None:
+    if guest.existing or existing is not None:
         disks.require_root(guest, host.directory(guest.uuid))
-    with _undone_on_failure(host, guest, new=known is None):
+    with _undone_on_failure(host, guest, new=existing is None):
         host.directory(guest.uuid).borrow(host.name)
         started = launch(host, define(host, guest), paused=paused)
     if not paused:  # an evacuation starts its guest paused, and may still be undone until `power` is called
@@ -63,7 +63,7 @@ def start(host: Hypervisor, guest: GuestSpec, *, paused: bool = False) -> GuestS
 
 
 def remove(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep: Keep = "nothing") -> None:
-    """See `Lifecycle.remove`."""
+    """Remove a guest's domain, connections and share mounts, and the local disks that `keep` does not name."""
     if domains.is_foreign(host, server):
         LOG.warning("The domain %s on %s stays: Kilonova did not create it", server, host.name)
         return
@@ -79,17 +79,20 @@ def remove(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep: Keep =
 
 
 def define(host: Hypervisor, spec: GuestSpec) -> Domain:
-    """Make what is missing of a guest's disks, connect its volumes, and define its domain, which stays off."""
+    """Create a guest's missing disks, connect its volumes, and define its domain without starting it."""
     drives = drives_of(host, spec)
     domain = define_with(host, Record.of(spec), drives)
     if spec.config_drive:
-        found = device_addresses.of(spec, domains.xml(domain, inactive=True))
-        disks.write_config_drive(host, replace(spec, addresses=found), drives)
+        addresses = device_addresses.of(spec, domains.xml(domain, inactive=True))
+        disks.write_config_drive(host, replace(spec, addresses=addresses), drives)
     return domain
 
 
 def drives_of(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
-    """Get the disks of a guest ready, but for its config drive. Downloading an image can take minutes."""
+    """Prepare a guest's local disks and connect its volumes; the config drive is written later.
+
+    Can take minutes if an image must be downloaded.
+    """
     directory = host.directory(spec.uuid)
     directory.claim(host.name)
     return [*disks.prepare(host, spec, directory), *_connect_volumes(host, spec)]
@@ -100,8 +103,8 @@ def define_with(host: Hypervisor, record: Record, drives: Sequence[Drive]) -> Do
     server = record.spec.uuid
     _refuse_foreign(host, server)
     with _lock(host, server):
-        if (known := domains.find(host, server)) is not None:
-            interfaces.unplug_guest(host, server, domains.record_of(known).spec.vifs, keep=record.spec.vifs)
+        if (existing := domains.find(host, server)) is not None:
+            interfaces.unplug_guest(host, server, domains.record_of(existing).spec.vifs, keep=record.spec.vifs)
         return host.connection.get().defineXML(describe(host, record, drives))
 
 
@@ -114,14 +117,17 @@ def describe(host: Hypervisor, record: Record, drives: Sequence[Drive]) -> str:
 
 
 def connect(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
-    """Plug the ports of a guest that is about to arrive, and connect its volumes, which are returned."""
+    """Plug the ports and connect the volumes of an incoming guest, and return the volumes' drives."""
     for vif in spec.vifs:
         interfaces.plug(host, spec, vif)
     return _connect_volumes(host, spec)
 
 
 def launch(host: Hypervisor, domain: Domain, *, paused: bool = False) -> GuestState:
-    """Plug the ports of a domain that is off or suspended, and start it. If it dies at once, `events` tells of that."""
+    """Plug the ports of a stopped or suspended domain, and start it.
+
+    If the domain dies right after the start, the `events` module reports that.
+    """
     with _lock(host, domain.UUIDString()):
         spec = domains.record_of(domain).spec
         if not domain.isActive():
@@ -134,7 +140,7 @@ def launch(host: Hypervisor, domain: Domain, *, paused: bool = False) -> GuestSt
 
 
 def dismantle(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep_tpm: bool = True) -> None:
-    """Remove the domain of a guest with its taps, sockets and volume connections. Its directory stays."""
+    """Remove a guest's domain, taps, sockets and volume connections, but not its directory."""
     if (running := domains.find(host, server)) is not None:
         domains.stop(running)  # before the lock, since it ends a start that hangs
     with _lock(host, server):
@@ -168,7 +174,7 @@ def _connect_volumes(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
 
 @contextmanager
 def _undone_on_failure(host: Hypervisor, spec: GuestSpec, *, new: bool) -> Iterator[None]:
-    """Remove what a failed start has made of a new domain, unless the start is going to be repeated."""
+    """Roll back the domain and files of a new guest if the block fails, unless the start will be retried."""
     directory = host.directory(spec.uuid)
     owner, files = directory.owner, directory.files()
     try:
@@ -186,6 +192,9 @@ def _undone_on_failure(host: Hypervisor, spec: GuestSpec, *, new: bool) -> Itera
 
 
 def _lock(host: Hypervisor, server: str) -> threading.RLock:
-    """Keep a removal out of the short steps of a start. It is never held while disks are made."""
+    """Return the guest's lock, which serializes a removal with the short steps of a start.
+
+    It is never held while disks are created.
+    """
     with _locks_lock:
         return _locks.setdefault((host, server), threading.RLock())

@@ -1,4 +1,4 @@
-"""Brings guests to a power state. A suspended guest is a domain that is off, and whose memory libvirt has saved."""
+"""Changes the power state of guests. A suspended guest is an inactive domain with a managed save image."""
 
 from __future__ import annotations
 
@@ -21,7 +21,10 @@ _LONGEST_SHUTDOWN: Final = 500  # seconds that an image may ask for; workflows w
 
 
 def power(host: Hypervisor, server: str, state: PowerTarget, timeout: int) -> GuestState:
-    """See `Lifecycle.power`."""
+    """Change a guest's power state and return the result.
+
+    Raises GuestNotRunning on a request to pause or suspend a stopped guest.
+    """
     domain = domains.get(host, server)
     guest = domains.state(domain)
     if state in ("paused", "suspended") and guest.power_state in lifecycle.OFF:
@@ -31,9 +34,10 @@ def power(host: Hypervisor, server: str, state: PowerTarget, timeout: int) -> Gu
 
 
 def shut_down(host: Hypervisor, domain: Domain, timeout: int) -> int:
-    """Press the power button until the guest is off, and switch it off when its time is over. Returns the power state.
+    """Shut a guest down with ACPI, force it off after `timeout` seconds, and return its power state.
 
-    The image property os_shutdown_timeout replaces the timeout. GuestUnharmed if a hard reboot or a removal overtakes.
+    The image property os_shutdown_timeout overrides the timeout. Raises GuestUnharmed if a concurrent hard reboot or
+    removal stops the guest first.
     """
     server, run = domain.UUIDString(), domain.ID()
 
@@ -45,16 +49,16 @@ def shut_down(host: Hypervisor, domain: Domain, timeout: int) -> int:
 
     if timeout and domains.power_state(domain) == states.RUNNING:
         deadline = clock.monotonic() + _seconds_to_shut_down(domain, timeout)
-        while not ended() and (left := deadline - clock.monotonic()) > 0:
+        while not ended() and (remaining := deadline - clock.monotonic()) > 0:
             with suppress(libvirt.libvirtError):  # `ended` finds out why
                 domain.shutdownFlags(libvirt.VIR_DOMAIN_SHUTDOWN_ACPI_POWER_BTN)
-            domains.wait_until(ended, min(left, _PRESS_EACH))
+            domains.wait_until(ended, min(remaining, _PRESS_EACH))
     domains.stop(domain)
     return states.SHUTDOWN
 
 
 def crash_dump(host: Hypervisor, server: str) -> None:
-    """See `CrashDumps.crash_dump`."""
+    """Inject a non-maskable interrupt into the guest to trigger a crash dump."""
     with errors.translated(server, GuestUnharmed):
         domains.get(host, server).injectNMI()
 
@@ -64,8 +68,8 @@ def _destroyed(domain: Domain) -> bool:
 
 
 def _seconds_to_shut_down(domain: Domain, default: int) -> int:
-    asked = str(domains.record_of(domain).spec.image.properties.get("os_shutdown_timeout", ""))
-    return min(int(asked), _LONGEST_SHUTDOWN) if asked.isdecimal() else default
+    requested = str(domains.record_of(domain).spec.image.properties.get("os_shutdown_timeout", ""))
+    return min(int(requested), _LONGEST_SHUTDOWN) if requested.isdecimal() else default
 
 
 def _run(host: Hypervisor, domain: Domain, _timeout: int) -> int:
@@ -83,7 +87,7 @@ def _run(host: Hypervisor, domain: Domain, _timeout: int) -> int:
 
 
 def _reconnect_volumes(host: Hypervisor, domain: Domain) -> None:
-    """After a reboot of the host, the devices of a suspended guest's volumes are gone."""
+    """Reconnect the volumes whose devices are missing, as they are after a reboot of the host."""
     spec, defined = domains.record_of(domain).spec, domains.xml(domain)
     for disk in spec.disks:
         for source in defined.iterfind(f"devices/disk[serial='{disk.volume_id}']/source"):
@@ -99,7 +103,7 @@ def _pause(_host: Hypervisor, domain: Domain, _timeout: int) -> int:
 
 def _suspend(_host: Hypervisor, domain: Domain, _timeout: int) -> int:
     if domain.isActive():
-        with errors.translated(domain.UUIDString(), GuestUnharmed):  # after a failure, libvirt lets the guest go on
+        with errors.translated(domain.UUIDString(), GuestUnharmed):  # after a failure, libvirt resumes the guest
             domain.managedSave()
     return states.POWER_SUSPENDED
 

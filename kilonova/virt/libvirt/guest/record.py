@@ -1,6 +1,6 @@
-"""What the driver remembers of a guest. It is JSON in the metadata of the domain, so the driver has no database.
+"""The driver's record of a guest, stored as JSON in the domain's metadata instead of a database.
 
-Everybody who may connect to libvirt can read it, even on the read-only socket. So it has no secrets.
+Anyone who can connect to libvirt can read it, even on the read-only socket, so it contains no secrets.
 """
 
 from __future__ import annotations
@@ -24,40 +24,46 @@ ET.register_namespace(PREFIX, NAMESPACE)
 
 
 class Record(msgspec.Struct, frozen=True, omit_defaults=True):
-    """spec: with the devices that the guest has now. rescue_image: the id of the image, while it is in rescue."""
+    """The data that the driver stores in a domain's metadata.
+
+    spec: the guest's spec with its current devices. rescue_image: the rescue image's id while the guest is in rescue.
+    """
 
     spec: GuestSpec
     rescue_image: str | None = None
 
     @classmethod
     def of(cls, spec: GuestSpec, rescue_image: str | None = None) -> Record:
-        """Return the record of a guest that is about to be defined."""
+        """Build a record from a guest's spec, with the secrets removed."""
         return cls(_without_secrets(spec), rescue_image)
 
 
 def element(record: Record, *, qualified: bool = True) -> ET.Element:
-    """Return the child of a domain's <metadata>. libvirt's `setMetadata` takes it without its namespace."""
-    made = ET.Element(f"{{{NAMESPACE}}}guest" if qualified else "guest")
+    """Serialize a record as a child element of <metadata>.
+
+    qualified: include the XML namespace. libvirt's `setMetadata` needs the element without it.
+    """
+    node = ET.Element(f"{{{NAMESPACE}}}guest" if qualified else "guest")
     public = replace(record, spec=_without_secrets(record.spec))
-    made.text = json.dumps(msgspec.to_builtins(public))  # ASCII, since XML forbids some characters that names may have
-    return made
+    node.text = json.dumps(msgspec.to_builtins(public))  # ASCII, since XML forbids some characters that names may have
+    return node
 
 
-def from_element(found: ET.Element) -> Record:
-    """Return the reverse of `element`."""
-    return msgspec.json.decode(found.text or "", type=Record)
+def from_element(node: ET.Element) -> Record:
+    """Parse a record from its metadata element."""
+    return msgspec.json.decode(node.text or "", type=Record)
 
 
 def from_xml(domain_xml: str) -> Record | None:
-    """Return the record in the XML of a domain; None for a domain that this driver has not made."""
-    found = ET.fromstring(domain_xml).find(f"metadata/{{{NAMESPACE}}}guest")
-    return None if found is None else from_element(found)
+    """Return the record in the XML of a domain; None for a domain that this driver did not create."""
+    node = ET.fromstring(domain_xml).find(f"metadata/{{{NAMESPACE}}}guest")
+    return None if node is None else from_element(node)
 
 
 def _without_secrets(spec: GuestSpec) -> GuestSpec:
     return replace(
         spec,
-        existing=False,  # of one command, not of the guest
+        existing=False,  # applies to one command, not to the guest
         admin_password=None,
         user_data=None,
         key_data=None,

@@ -1,4 +1,4 @@
-"""Starts a guest from a rescue image, and from its own disks again. Both domains are made from the spec."""
+"""Rescues and unrescues libvirt guests. Both operations rebuild the domain from the guest's spec."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _SHUTDOWN_SECONDS: Final = 60
 
 
 def rescue(host: Hypervisor, guest: GuestSpec, with_image: Image, device: str | None, bus: str | None) -> GuestState:
-    """See `Rescue.rescue`. The guest runs on until the rescue disk is ready."""
+    """Reboot a guest from a rescue image. The guest keeps running until the rescue disk is ready."""
     domain, directory = domains.find(host, guest.uuid), host.directory(guest.uuid)
     disks.require_root(guest, directory)
     if domain is None or domains.record_of(domain).rescue_image != with_image.id:
@@ -28,7 +28,7 @@ def rescue(host: Hypervisor, guest: GuestSpec, with_image: Image, device: str | 
             directory.claim(host.name)
             directory.delete_files(guest_files.RESCUE_FILES)
             drives = [
-                _attached_as(one, device, bus) for one in disks.prepare_rescue(host, guest, with_image, directory)
+                _attached_as(drive, device, bus) for drive in disks.prepare_rescue(host, guest, with_image, directory)
             ]
         if domain is not None:
             power.shut_down(host, domain, _SHUTDOWN_SECONDS)
@@ -39,7 +39,10 @@ def rescue(host: Hypervisor, guest: GuestSpec, with_image: Image, device: str | 
 
 
 def unrescue(host: Hypervisor, guest: GuestSpec) -> GuestState:
-    """See `Rescue.unrescue`. The rescue disk is deleted last, so that a repeated call knows that it has to go on."""
+    """Reboot a rescued guest from its own disks.
+
+    The rescue disk is deleted last, so that a retry can detect an unfinished unrescue.
+    """
     domain, directory = domains.get(host, guest.uuid), host.directory(guest.uuid)
     if domains.record_of(domain).rescue_image is not None:
         power.shut_down(host, domain, _SHUTDOWN_SECONDS)  # so that the repairs are written to the disk

@@ -1,4 +1,4 @@
-"""Acts on all guests of a host while no agent serves it: shuts them down, or saves their memory and resumes them."""
+"""Shuts down, saves or resumes all guests of a host while its agent is not running."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def shut_down(connections: Sequence[Connection], timeout: float) -> None:
 
 
 def _press_buttons(connection: Connection) -> bool:
-    """Return whether guests may still run."""
+    """Send an ACPI shutdown to all active domains, and return whether any may still be running."""
     try:
         active = connection.get().listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE)
     except (HypervisorSilent, libvirt.libvirtError):
@@ -45,21 +45,24 @@ def _press_buttons(connection: Connection) -> bool:
 
 
 def is_migrating(host: Hypervisor) -> bool:
-    """Return whether a guest is leaving the host. Its memory cannot be saved then."""
+    """Return whether a live migration from this host is running, during which memory cannot be saved."""
     for domain, _ in domains.all_of(host):
-        with suppress(libvirt.libvirtError):  # it is off, or it arrives and its source has the job
+        with suppress(libvirt.libvirtError):  # it is off, or incoming: the source has the job
             if domain.jobStats().get("operation") == libvirt.VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT:
                 return True
     return False
 
 
 def memory_in_use(host: Hypervisor) -> int:
-    """Return the bytes that `save` writes at most."""
+    """Return the memory of all active guests in bytes, which is the most that `save` writes."""
     return sum(record.spec.memory_mb << 20 for domain, record in domains.all_of(host) if domain.isActive())
 
 
 def save(host: Hypervisor, note: Path) -> None:
-    """Write the memory of running and paused guests to files, and stop them. note: gets their ids, for `resume`."""
+    """Save the memory of all running and paused guests to disk, and stop them.
+
+    note: the file that receives their ids, for `resume`.
+    """
     active = [domain for domain, _ in domains.all_of(host) if domain.isActive()]
     note.write_text("\n".join(domain.UUIDString() for domain in active))
     for domain in active:
@@ -68,7 +71,10 @@ def save(host: Hypervisor, note: Path) -> None:
 
 
 def resume(host: Hypervisor, note: Path) -> None:
-    """Let the guests that `save` has stopped go on. One that cannot stays suspended, and its server will say so."""
+    """Resume the guests that `save` listed in the file `note`.
+
+    A guest that fails to resume stays suspended, and its server reports that state.
+    """
     for server in note.read_text().split() if note.exists() else ():
         try:
             domain = domains.get(host, server)
@@ -82,5 +88,5 @@ def resume(host: Hypervisor, note: Path) -> None:
 
 
 def _is_idle(domain: Domain) -> bool:
-    """libvirt finishes a save although its client was killed."""
+    """Return whether no save of the domain is running. libvirt continues a save after its client is killed."""
     return bool(domain.state() != [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_SAVE])

@@ -27,7 +27,7 @@ Domain = Any
 
 
 def missing() -> str | None:
-    """Why the binding cannot be loaded and how to install it; None if it can be loaded."""
+    """Return a message with install instructions if the libvirt binding cannot be loaded, else None."""
     try:
         _load()
     except ImportError as error:

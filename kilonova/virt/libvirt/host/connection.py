@@ -1,7 +1,7 @@
-"""The connection to one libvirt daemon. It is opened on demand, and again after the daemon has died or hung.
+"""The connection to a libvirt daemon, opened on demand and reopened after the daemon dies or hangs.
 
-libvirt's keepalive messages close the connection to a daemon that has stopped answering, which ends the calls that wait
-for it. Opening has no time limit in libvirt, so it runs in a thread of its own.
+libvirt's keepalive closes the connection to an unresponsive daemon, which aborts pending calls. libvirt has no timeout
+for opening a connection, so that runs in a separate thread.
 """
 
 from __future__ import annotations
@@ -24,7 +24,10 @@ _starting = threading.Lock()
 
 
 class Connection:
-    """Safe from any thread. patience: seconds of silence after which the daemon counts as hung."""
+    """A thread-safe, reconnecting connection to a libvirt daemon.
+
+    patience: seconds without a response after which the daemon counts as hung.
+    """
 
     def __init__(self, uri: str, patience: int = 20) -> None:
         self.uri, self._patience = uri, patience
@@ -35,7 +38,7 @@ class Connection:
         self._failure = ""
 
     def get(self) -> Any:
-        """Return a `virConnect` that is alive. Raises HypervisorSilent, at once if the daemon is known to hang."""
+        """Return a live `virConnect`. Raises HypervisorUnreachable, at once if the daemon is known to hang."""
         with self._lock:
             if self._open is not None and self._open.isAlive():
                 return self._open
@@ -51,7 +54,7 @@ class Connection:
         return opened
 
     def close(self) -> None:
-        """Let go of the connection. libvirt closes it when the calls that use it have ended."""
+        """Release the connection. libvirt closes it when the pending calls have ended."""
         with self._lock:
             self._open = None
 
@@ -71,7 +74,7 @@ class Connection:
 
 @cache
 def _start_event_loop() -> None:
-    """libvirt has one event loop for each process. It delivers events and sends the keepalive messages."""
+    """Start libvirt's process-wide event loop, which delivers events and sends keepalive messages."""
 
     def loop() -> None:
         while True:

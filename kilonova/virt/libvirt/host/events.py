@@ -1,7 +1,7 @@
-"""Watches the guests of one host, and whether its libvirt answers.
+"""Watches a host for power state changes of its guests, and for an unreachable libvirt.
 
-An event of libvirt is only a reason to look: what is told is the state that the domain has then. So a late event says
-nothing old, and after a lost connection a look at all domains makes up for the events that were missed.
+A libvirt event only triggers a check: the watcher reports the domain's state at the time of the check. So a late event
+never reports a stale state, and checking all domains after a reconnect makes up for missed events.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from kilonova.virt.libvirt.migration import live_state
 T = TypeVar("T")
 
 _LOOK_EACH: Final = 1.0  # seconds
-_RESTART_SECONDS: Final = 5.0  # of silence that a restart of libvirt may cause
+_RESTART_SECONDS: Final = 5.0  # how long a restart of libvirt may leave it unreachable
 _REASONS: Final = (
     ("SHUTOFF", "SHUTDOWN", "shut down by the guest"),
     ("SHUTOFF", "CRASHED", "its QEMU process has died"),
@@ -40,17 +40,17 @@ _REASONS: Final = (
     ("PAUSED", "STARTING_UP", None),
     ("PAUSED", "SHUTTING_DOWN", None),
 )
-"""libvirt's state and reason, and the words for people. None: a passing state, which is not told."""
+"""(libvirt state, libvirt reason, human-readable reason). None marks a transient state, which is not reported."""
 
 
 class Watcher:
-    """One thread for a host. It also keeps the console logs short."""
+    """A thread that reports power state changes of one host's guests, and rotates their console logs."""
 
     def __init__(self, host: Hypervisor) -> None:
         self._host = host
         self._lock = threading.Lock()
-        self._known: dict[str, int] = {}  # the power states that the agent has heard of
-        self._unseen: set[str] = set()  # guests that are older than this watcher, until its first look at them
+        self._known: dict[str, int] = {}  # the power states last reported to the agent
+        self._unseen: set[str] = set()  # guests that are older than this watcher, until their first check
         self._suspects: set[str] = set()
         self._busy = Counter[str]()
         self._wake, self._closed = threading.Event(), False
@@ -59,12 +59,12 @@ class Watcher:
 
     @property
     def silent(self) -> bool:
-        """Whether libvirt has not answered for longer than its restart takes."""
+        """Whether libvirt has been unreachable for longer than a restart of it takes."""
         since = self._silent_since
         return since is not None and clock.monotonic() - since > _RESTART_SECONDS
 
     def start(self, changed: Changed) -> None:
-        """Tell of changes from now on, and of the guests that do not run now."""
+        """Start the thread. It calls `changed` for each guest that is not running now, and for later changes."""
         threads.start(f"libvirt-watch-{self._host.name}", lambda: self._loop(changed))
 
     def close(self) -> None:
@@ -73,7 +73,10 @@ class Watcher:
         self._wake.set()
 
     def during(self, server: str, command: Callable[[], T]) -> T:
-        """Run a command for a guest. Afterwards, only a state other than the one that it returns is told."""
+        """Run a command that changes a guest, without reporting the guest's intermediate power states.
+
+        Afterwards, a change is reported only if the state differs from the one that the command returned.
+        """
         with self._lock:
             self._busy[server] += 1
         result = None
@@ -134,7 +137,7 @@ class Watcher:
             self._suspects.discard(server)
         guest, reason = self._read(server)
         with self._lock:
-            if self._busy[server] or server in self._suspects:  # what was read may be old; another look follows
+            if self._busy[server] or server in self._suspects:  # the state may be stale; another check follows
                 return
             unseen = server in self._unseen
             self._unseen.discard(server)
@@ -150,14 +153,14 @@ class Watcher:
     def _read(self, server: str) -> tuple[GuestState | None, str | None]:
         with errors.ignoring(libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_DOMAIN_METADATA):
             if (domain := domains.find(self._host, server)) is not None:
-                migrating = live_state.is_under_way(self._host, server)  # it pauses and stops domains on its way
+                migrating = live_state.is_under_way(self._host, server)  # a migration pauses and stops domains
                 return domains.state(domain), None if migrating else _reason(domain)
         return None, None
 
 
 def _reason(domain: Domain) -> str | None:
     now = domain.state()
-    for state, reason, words in _REASONS:
+    for state, reason, text in _REASONS:
         if now == [getattr(libvirt, f"VIR_DOMAIN_{state}"), getattr(libvirt, f"VIR_DOMAIN_{state}_{reason}")]:
-            return words
+            return text
     return "changed on the host"

@@ -16,8 +16,8 @@ from kilonova.virt.host import CellFacts
 def cpu_info(capabilities: ET.Element) -> dict[str, Any]:
     """Return the host's CPU as the API shows it."""
     topology = {"cells": len(cells(capabilities))}
-    for found in capabilities.iterfind("host/cpu/topology"):
-        topology |= {level: int(found.attrib[level]) for level in ("sockets", "cores", "threads")}
+    for element in capabilities.iterfind("host/cpu/topology"):
+        topology |= {level: int(element.attrib[level]) for level in ("sockets", "cores", "threads")}
     return {
         **{key: capabilities.findtext(f"host/cpu/{key}") for key in ("arch", "model", "vendor")},
         "topology": topology,
@@ -44,19 +44,19 @@ def _cell(cell: ET.Element) -> CellFacts:
 
 
 def part_of(cell: CellFacts, fraction: float) -> CellFacts:
-    """Return a node with a part of its memory, for one of several hosts on a machine."""
+    """Return a NUMA node scaled to a fraction of its memory, for hosts that share one machine."""
     pages = tuple((size, int(count * fraction)) for size, count in cell.pages)
     return replace(cell, memory_mb=int(cell.memory_mb * fraction), pages=pages)
 
 
 def pci_devices(directory: Path = Path("/sys/bus/pci/devices")) -> tuple[PciDevice, ...]:
-    """Every PCI device, by address."""
-    found = []
+    """List all PCI devices from sysfs, sorted by address."""
+    devices = []
     for path in sorted(directory.glob("*")):
         with suppress(FileNotFoundError):  # virtual functions come and go
             if is_address(path.name):
-                found.append(_pci_device(path))
-    return tuple(found)
+                devices.append(_pci_device(path))
+    return tuple(devices)
 
 
 def _pci_device(path: Path) -> PciDevice:

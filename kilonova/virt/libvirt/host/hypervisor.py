@@ -29,7 +29,7 @@ def run_here(argv: Sequence[str]) -> str:
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
 class Hypervisor:
-    """A libvirt daemon, and the places of its guests' files and devices."""
+    """A host of the libvirt driver: its libvirt connection, settings and file locations."""
 
     name: str
     connection: Connection
@@ -52,29 +52,31 @@ class Hypervisor:
     tap_owner: int | None = None
     """The user who may open the taps, for a libvirt without privileges."""
     memory_mb: int | None = None
-    """Its share of a machine that has several hosts, as is disk_gb. None: the whole machine."""
+    """With disk_gb, this host's share of a machine that runs several hosts. None: the whole machine."""
     disk_gb: int | None = None
 
     def may_clean(self, leftover: str) -> bool:
-        """Return whether a clean-up may delete something. In report-only mode, it is logged instead."""
+        """Return whether cleanup may delete `leftover`. In report-only mode, log it and return False."""
         if self.settings.report_only:
             LOG.warning("%s on %s would be deleted without [reconcilers] report_only", leftover, self.name)
         return not self.settings.report_only
 
     def tap(self, port: str) -> str:
-        """Return the name of a port's tap. The network service finds it by the beginning of the port's id."""
+        """Return the name of a port's tap device. The network service matches it by the prefix of the port id."""
         return self.tap_prefix + port[:11]
 
     def directory(self, server: str) -> GuestDirectory:
-        """Return the files of a guest's current version."""
+        """Return the guest's directory under `instances_path`. During a resize it holds the current version."""
         return GuestDirectory(self.instances_path / server)
 
     def other_versions(self, server: str = "*") -> list[GuestDirectory]:
-        """Return the versions of a guest, or of all guests, that resizes have set aside on this host."""
-        found = (GuestDirectory(path) for path in sorted(self.instances_path.glob(f"{server}.*")) if path.is_dir())
-        return [directory for directory in found if directory.owner == self.name]
+        """List the guest directories that resizes have set aside on this host, for one server or for all."""
+        directories = (
+            GuestDirectory(path) for path in sorted(self.instances_path.glob(f"{server}.*")) if path.is_dir()
+        )
+        return [directory for directory in directories if directory.owner == self.name]
 
     def console_socket(self, server: str, kind: ConsoleKind) -> Path:
-        """Return the unix socket of a console, on a host that has a `socket_dir`."""
+        """Return the path of a console's unix socket. The host must have a `socket_dir`."""
         assert self.socket_dir is not None
         return self.socket_dir / f"{server}.{kind}"

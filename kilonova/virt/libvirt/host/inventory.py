@@ -1,4 +1,4 @@
-"""Which guests a host has, and what they hold of it, from the records of their domains."""
+"""Lists a host's guests and their resource usage, from the records in their domains."""
 
 from __future__ import annotations
 
@@ -17,21 +17,23 @@ from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 
 
 def guest(host: Hypervisor, server: str) -> GuestState:
-    """See `Lifecycle.guest`."""
+    """Return the current state of a guest. Raises GuestNotFound."""
     return domains.state(domains.get(host, server))
 
 
 def guests(host: Hypervisor) -> Sequence[GuestState]:
-    """See `Lifecycle.guests`. Files without a domain count as a guest in no state, so that somebody removes them."""
-    found = {server: GuestState(server, "", states.NOSTATE) for server in sorted(orphans.with_files(host))}
-    for domain, noted in domains.all_of(host):
+    """List the guests of a host. Files without a domain are listed as a NOSTATE guest, so they get cleaned up."""
+    by_server = {server: GuestState(server, "", states.NOSTATE) for server in sorted(orphans.with_files(host))}
+    for domain, guest_record in domains.all_of(host):
         with errors.ignoring(libvirt.VIR_ERR_NO_DOMAIN):
-            found[noted.spec.uuid] = GuestState(noted.spec.uuid, noted.spec.name, domains.power_state(domain))
-    return list(found.values())
+            by_server[guest_record.spec.uuid] = GuestState(
+                guest_record.spec.uuid, guest_record.spec.name, domains.power_state(domain)
+            )
+    return list(by_server.values())
 
 
 def usage(host: Hypervisor) -> Usage:
-    """What the guests hold, with the memory that QEMU needs for each."""
+    """Return the resources that the host's guests use, including QEMU's memory overhead."""
     specs = _specs(host).values()
     return Usage(
         guests=len({spec.uuid for spec in specs}),
@@ -42,7 +44,7 @@ def usage(host: Hypervisor) -> Usage:
 
 
 def held(host: Hypervisor) -> list[Held]:
-    """Return the CPUs, memory pages and devices that guests have for themselves."""
+    """List the CPUs, memory pages and PCI devices that are dedicated to each guest."""
     return [
         Held(name, spec.numa_topology, spec.pci_devices)
         for name, spec in _specs(host).items()
@@ -51,10 +53,10 @@ def held(host: Hypervisor) -> list[Held]:
 
 
 def _specs(host: Hypervisor) -> dict[str, GuestSpec]:
-    """Return the guests by server, and the versions that resizes have set aside by the names of their directories."""
-    specs = {noted.spec.uuid: noted.spec for _, noted in domains.all_of(host)}
+    """Return the specs of guests by server id, and those of inactive resize versions by directory name."""
+    specs = {guest_record.spec.uuid: guest_record.spec for _, guest_record in domains.all_of(host)}
     for version in host.other_versions():
         with suppress(FileNotFoundError):
-            if (aside := record.from_xml(version.domain_xml.read_text())) is not None:
-                specs[version.path.name] = aside.spec
+            if (inactive := record.from_xml(version.domain_xml.read_text())) is not None:
+                specs[version.path.name] = inactive.spec
     return specs

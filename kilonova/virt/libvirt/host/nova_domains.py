@@ -1,4 +1,4 @@
-"""Keeps an agent off a host that has guests of Nova, whose ports, volumes and files it would take for leftovers."""
+"""Refuses to start the agent on a host with Nova guests, whose resources it would delete as orphans."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ class NovaDomainsFound(Conflict):
 
 def check_absent(host: Hypervisor) -> None:
     """Raise NovaDomainsFound if the host has a domain of Nova, running or not."""
-    found = []
+    names = []
     for domain in host.connection.get().listAllDomains():
         with errors.ignoring(libvirt.VIR_ERR_NO_DOMAIN):
             tags = [element.tag for element in domains.xml(domain).iterfind("metadata/*")]
-            of_nova = any(tag.startswith(_NOVA) and tag.endswith("}instance") for tag in tags)
-            if of_nova and f"{{{record.NAMESPACE}}}guest" not in tags:
-                found.append(domain.name())
-    if found:
-        more = f" and {len(found) - _MOST_NAMED} more" if len(found) > _MOST_NAMED else ""
-        raise NovaDomainsFound(host=host.name, names=", ".join(sorted(found)[:_MOST_NAMED]) + more)
+            is_nova = any(tag.startswith(_NOVA) and tag.endswith("}instance") for tag in tags)
+            if is_nova and f"{{{record.NAMESPACE}}}guest" not in tags:
+                names.append(domain.name())
+    if names:
+        more = f" and {len(names) - _MOST_NAMED} more" if len(names) > _MOST_NAMED else ""
+        raise NovaDomainsFound(host=host.name, names=", ".join(sorted(names)[:_MOST_NAMED]) + more)

@@ -1,4 +1,4 @@
-"""What a killed agent has left on a host, and no repeated command would find."""
+"""Cleans up the files and taps that a killed agent left on a host and that no retry would remove."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ def sweep(host: Hypervisor) -> None:
 
 
 def with_files(host: Hypervisor) -> set[str]:
-    """Return the servers of which the host owns a directory.
+    """Return the ids of the servers that have a guest directory owned by this host.
 
-    Only the control plane knows whether they still need it.
+    Only the control plane knows whether a directory is still needed.
     """
     owned = (path for path in host.instances_path.glob("*/") if guest_files.GuestDirectory(path).owner == host.name)
     return {server for path in owned if ids.is_uuid_like(server := path.name.partition(".")[0])}

@@ -1,4 +1,4 @@
-"""The QEMU processes of guests, as /proc shows them, for what libvirt does not know."""
+"""Finds the QEMU processes of guests in /proc, to read their uptime, which libvirt does not report."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _START_TIME: Final = 19  # the field of /proc/PID/stat, counted from the one aft
 
 
 def uptime(server: str) -> int | None:
-    """Seconds since the guest's QEMU has started on this host; None if it is not to be seen."""
+    """Return the seconds since the guest's QEMU process started, or None if the process is not visible."""
     for pid in of_guest(server):
         with suppress(OSError):
             ticks = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[_START_TIME])

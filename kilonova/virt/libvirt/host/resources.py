@@ -1,6 +1,6 @@
-"""What a host is and has, for the protocol `Inventory`.
+"""Reads a host's identity, capacity and traits for the `Inventory` protocol.
 
-libvirt is asked once about CPUs, memory and QEMU, so a host can be described while its libvirt restarts.
+CPU, memory and QEMU details are read from libvirt once and cached, so they are available while libvirt restarts.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from kilonova.virt.libvirt.host.binding import libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 
-_NODES: Final = "7f0c2f0e-5d0b-4a57-9d55-3b1f6f1c8a42"  # the namespace of their uuids
+_NODES: Final = "7f0c2f0e-5d0b-4a57-9d55-3b1f6f1c8a42"  # the namespace of compute node UUIDs
 _QEMU_MB: Final = 64  # what an emulating QEMU takes besides the guest's memory and the translated code
 _GIB: Final = 1024**3
 
@@ -42,7 +42,7 @@ class _Machine:
 
 
 def identity(host: Hypervisor) -> HostIdentity:
-    """Who the host is. Its uuid follows from its name."""
+    """Return the host's identity. Its UUID is derived from the host name."""
     return _machine(host).identity
 
 
@@ -57,7 +57,10 @@ def cells(host: Hypervisor) -> tuple[CellFacts, ...]:
 
 
 def overhead_mb(host: Hypervisor) -> int:
-    """MiB that emulation takes for each guest. What KVM takes is part of `reserved_host_memory_mb`, as in Nova."""
+    """Return QEMU's memory overhead per emulated guest in MiB.
+
+    With KVM it is 0: as in Nova, `reserved_host_memory_mb` covers the overhead.
+    """
     return _QEMU_MB + host.settings.tb_cache_size if host.settings.emulated else 0
 
 
@@ -87,22 +90,22 @@ def _guests(host: Hypervisor) -> int:
 @lru_cache(maxsize=1024)
 def _machine(host: Hypervisor) -> _Machine:
     connection, kind = host.connection.get(), host.settings.virt_type
-    of_host = ET.fromstring(connection.getCapabilities())
-    if of_host.find(f"guest/arch[@name='{ARCHITECTURE}']/domain[@type='{kind}']") is None:
+    host_caps = ET.fromstring(connection.getCapabilities())
+    if host_caps.find(f"guest/arch[@name='{ARCHITECTURE}']/domain[@type='{kind}']") is None:
         raise ConfigError(
             f"libvirt cannot run {ARCHITECTURE} guests with [libvirt] virt_type = {kind}. Install qemu-system-x86; "
             "on a host without KVM, set virt_type = qemu."
         )
-    of_domains = ET.fromstring(connection.getDomainCapabilities(None, ARCHITECTURE, "q35", kind))
-    _model, whole_mb, vcpus, *_ = connection.getInfo()
-    memory_mb = host.memory_mb or whole_mb
+    domain_caps = ET.fromstring(connection.getDomainCapabilities(None, ARCHITECTURE, "q35", kind))
+    _model, total_mb, vcpus, *_ = connection.getInfo()
+    memory_mb = host.memory_mb or total_mb
     return _Machine(
-        identity=_identity(host, connection.getVersion(), hardware.cpu_info(of_host)),
+        identity=_identity(host, connection.getVersion(), hardware.cpu_info(host_caps)),
         vcpus=vcpus,
         memory_mb=memory_mb,
-        cells=tuple(hardware.part_of(cell, memory_mb / whole_mb) for cell in hardware.cells(of_host)),
-        capabilities=traits.compute_traits(host.settings, of_domains),
-        traits=traits.cpu_traits(_guest_cpu_flags(host, of_domains)),
+        cells=tuple(hardware.part_of(cell, memory_mb / total_mb) for cell in hardware.cells(host_caps)),
+        capabilities=traits.compute_traits(host.settings, domain_caps),
+        traits=traits.cpu_traits(_guest_cpu_flags(host, domain_caps)),
     )
 
 
@@ -122,11 +125,11 @@ def _identity(host: Hypervisor, version: int, cpu_info: Mapping[str, Any]) -> Ho
     )
 
 
-def _guest_cpu_flags(host: Hypervisor, of_domains: ET.Element) -> set[str]:
+def _guest_cpu_flags(host: Hypervisor, domain_caps: ET.Element) -> set[str]:
     """Return the flags of the guests' CPU model, with those that the host and the options add and remove."""
     configured = cpu_model(host.settings)
     like_host = configured.get("mode", "").startswith("host-")
-    layers = [*(of_domains.iterfind("cpu/mode[@name='host-model']") if like_host else ()), configured]
+    layers = [*(domain_caps.iterfind("cpu/mode[@name='host-model']") if like_host else ()), configured]
     model = ET.Element("cpu")
     add(model, "arch", ARCHITECTURE)
     add(model, "model", name := layers[0].findtext("model", "qemu64"))

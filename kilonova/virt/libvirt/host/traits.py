@@ -51,7 +51,7 @@ _FLAG_OF_TRAIT: Final = {
 
 
 def compute_traits(settings: LibvirtSettings, domain_capabilities: ET.Element) -> frozenset[str]:
-    """Return the COMPUTE_* traits of what the driver can build on a host."""
+    """Return the COMPUTE_* traits that the driver supports on a host, given its domain capabilities."""
     paths = _IF_FOUND | (_TPM_IF_FOUND if settings.swtpm_enabled else {})
     names = [*_ALWAYS, *(name for name, path in paths.items() if domain_capabilities.find(path) is not None)]
     names += [f"{prefix}_{choice}" for prefix, row in _OF_CHOICES.items() for choice in row.values.choices]
@@ -61,7 +61,7 @@ def compute_traits(settings: LibvirtSettings, domain_capabilities: ET.Element) -
 
 
 def cpu_traits(flags: Collection[str]) -> dict[str, bool]:
-    """For each trait of x86 CPUs, whether a CPU with these flags has it."""
+    """Map each x86 CPU trait to whether a CPU with these flags has it."""
     present = set(map(_letters_and_digits, flags))
     names = (trait.removeprefix(_CPU) for trait in os_traits.get_traits(_CPU))
     return {"HW_ARCH_X86_64": True} | {

@@ -1,8 +1,9 @@
-"""Resize and cold migration: the original of a guest and its copy (`virt.driver.Moving`).
+"""Resize and cold migration of libvirt guests (`virt.driver.ColdMigration`).
 
-Each version has a directory with its disks, UEFI variables and TPM state. If both are in one `instances_path`, on one
-host or on shared storage, the one that is not current is set aside as `SERVER.MIGRATION.VERSION`. A copy is made and a
-version is deleted only under such a name, so the current version is complete whenever the agent is killed.
+The guest's two versions, the original and the copy, each have a directory with disks, UEFI variables and TPM state. If
+both are in one `instances_path`, on one host or on shared storage, the inactive version is renamed to
+`SERVER.MIGRATION.VERSION`. Directories are filled and deleted only under such a name, so the current version is
+complete whenever the agent is killed.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 
 
 def pack(host: Hypervisor, server: str, migration: str) -> Mapping[str, Any]:
-    """See `Moving.pack`."""
+    """Stop a guest and mark it as the migration's original. Return the data that `unpack` needs to fetch it."""
     domain = domains.get(host, server)
     if _find(host, server, migration, "original") is None:
         domains.stop(domain)
@@ -41,11 +42,14 @@ def pack(host: Hypervisor, server: str, migration: str) -> Mapping[str, Any]:
 
 
 def unpack(host: Hypervisor, guest: GuestSpec, migration: str, packed: Mapping[str, Any]) -> None:
-    """See `Moving.unpack`. After a failure, `discard` deletes what there is of the copy."""
+    """Copy the original's disks to this host and define the resized guest as the current version.
+
+    After a failure, `discard` deletes the partial copy.
+    """
     origin, server = msgspec.convert(packed, Origin), guest.uuid
     discard(host, server, migration, "copy", guest.disks)
     if origin.host != host.name:
-        lifecycle.remove(host, server, ())  # the remains of an earlier stay
+        lifecycle.remove(host, server, ())  # leftovers from when the guest was last on this host
     current, copy = host.directory(server), _aside(host, server, _mark(migration, "copy"))
     if current.path.exists() and current.version != _mark(migration, "original"):
         raise GuestFailed(reason="the destination has other disks of this server than those that are to be copied")
@@ -62,7 +66,7 @@ def unpack(host: Hypervisor, guest: GuestSpec, migration: str, packed: Mapping[s
 
 
 def activate(host: Hypervisor, server: str, migration: str, version: Version) -> None:
-    """See `Moving.activate`."""
+    """Make the migration's original or copy the guest's current version. Raises GuestNotFound."""
     directory = _find(host, server, migration, version)
     if directory is None:
         raise GuestNotFound(server=server)
@@ -71,7 +75,7 @@ def activate(host: Hypervisor, server: str, migration: str, version: Version) ->
 
 
 def discard(host: Hypervisor, server: str, migration: str, version: Version, disks: Sequence[Disk]) -> None:
-    """See `Moving.discard`."""
+    """Delete the migration's original or copy, and make the other version current if this host has it."""
     directory, current = _find(host, server, migration, version), host.directory(server)
     if directory is not None:
         if directory == current or current.owner != host.name:  # otherwise the domain is that of the other version
@@ -94,7 +98,7 @@ def _aside(host: Hypervisor, server: str, mark: str) -> GuestDirectory:
 
 
 def _find(host: Hypervisor, server: str, migration: str, version: Version) -> GuestDirectory | None:
-    """Return the directory of a version, if it is this host's."""
+    """Return the directory of a guest's original or copy, or None if this host does not own it."""
     mark, current = _mark(migration, version), host.directory(server)
     directory = current if current.version == mark else _aside(host, server, mark)
     return directory if directory.path.exists() and directory.belongs_to(host.name) else None

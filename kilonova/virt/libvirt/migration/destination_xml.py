@@ -1,6 +1,6 @@
-"""The XML with which a running guest goes on at the destination of its live migration.
+"""Rewrites a running guest's domain XML for the destination of a live migration.
 
-All that the guest can see must stay as it is. The parts that belong to a host are taken from the destination's offer.
+Guest-visible hardware must not change. Host-specific elements come from the domain that the destination has prepared.
 """
 
 from __future__ import annotations
@@ -16,7 +16,10 @@ from kilonova.virt.live_migration import CannotMigrate
 
 @dataclass(frozen=True, slots=True)
 class _Device:
-    """A kind of device. key: the child or its attribute that tells one from another. of_host: the host's children."""
+    """A device type whose XML has host-specific parts.
+
+    key: the child element or attribute that identifies a device. of_host: the tags of its host-specific children.
+    """
 
     path: str
     name: str
@@ -25,8 +28,8 @@ class _Device:
 
     def identity(self, device: ET.Element) -> str | None:
         child, _, attribute = self.key.partition("/@")
-        found = device.find(child)
-        return None if found is None else found.get(attribute) if attribute else found.text
+        element = device.find(child)
+        return None if element is None else element.get(attribute) if attribute else element.text
 
 
 _OF_HOST: Final = ("metadata", "vcpu", "cputune", "numatune", "seclabel")
@@ -41,7 +44,10 @@ _DEVICES: Final = (
 
 
 def for_destination(running: str, offered: str, directory: str, new_directory: str) -> str:
-    """Return the XML of the running domain, rewritten. Raises CannotMigrate if the offer lacks one of its devices."""
+    """Return the running domain's XML with the host-specific parts of the destination's XML, `offered`.
+
+    Raises CannotMigrate if `offered` lacks one of the guest's devices.
+    """
     domain, offer = ET.fromstring(running), ET.fromstring(offered)
     if _page_sizes(domain) != _page_sizes(offer):
         raise CannotMigrate(reason="the destination offers memory pages of another size")
@@ -52,10 +58,10 @@ def for_destination(running: str, offered: str, directory: str, new_directory: s
     for kind in _DEVICES:
         theirs = {kind.identity(device): device for device in offer.iterfind(f"devices/{kind.path}")}
         for device in domain.iterfind(f"devices/{kind.path}"):
-            if (there := theirs.get(kind.identity(device))) is None:
+            if (offered_device := theirs.get(kind.identity(device))) is None:
                 raise CannotMigrate(reason=f"the destination does not offer the {kind.name} {kind.identity(device)}")
-            device.attrib = dict(there.attrib)
-            _take(device, there, kind.of_host)
+            device.attrib = dict(offered_device.attrib)
+            _take(device, offered_device, kind.of_host)
     return ET.tostring(domain, encoding="unicode")
 
 
@@ -64,12 +70,12 @@ def _page_sizes(domain: ET.Element) -> list[dict[str, str]]:
 
 
 def _move_paths(domain: ET.Element, old: str, new: str) -> None:
-    def moved(text: str) -> str:
+    def relocate(text: str) -> str:
         return new + text.removeprefix(old) if text.startswith(old) else text
 
     for element in (*domain.iterfind("os//*"), *domain.iterfind("devices/disk/source")):
-        element.text = element.text and moved(element.text)
-        element.attrib = {name: moved(value) for name, value in element.items()}
+        element.text = element.text and relocate(element.text)
+        element.attrib = {name: relocate(value) for name, value in element.items()}
 
 
 def _take(ours: ET.Element, theirs: ET.Element, tags: Iterable[str]) -> None:

@@ -1,8 +1,8 @@
-"""Works around a defect of QEMU before 9.0 that corrupts the memory of emulated guests in a live migration.
+"""Works around a bug in QEMU before 9.0 that corrupts the memory of emulated guests in a live migration.
 
-QEMU collects changed pages 64 at a time, and then forgets to have the emulated CPU report the next write to them. The
-destination gets old content, and nothing fails. If the size of the memory is not a multiple of 64 pages, QEMU takes
-another way, which is right. libvirt rounds sizes to MiB, so the odd size is given on QEMU's command line.
+QEMU collects dirty pages 64 at a time, and then fails to re-arm write tracking for them in the emulated CPU. The
+destination silently gets stale pages. If the memory size is not a multiple of 64 pages, QEMU uses another code path,
+which is correct. libvirt rounds sizes to MiB, so the unaligned size is passed on QEMU's command line.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _NEEDS_ROUND_SIZE: Final = ("cpu/numa", "memoryBacking", "os[@firmware='efi']", 
 
 
 def made_reliable(host: Hypervisor, xml: str, memory_mb: int) -> str:
-    """Return the XML of a new domain, with an odd size of memory if it needs one and can have one."""
+    """Return a new domain's XML with an unaligned memory size, if it needs the workaround and supports it."""
     domain = ET.fromstring(xml)
     if is_reliable(host, domain) or any(map(domain.findall, _NEEDS_ROUND_SIZE)):
         return xml
@@ -32,10 +32,7 @@ def made_reliable(host: Hypervisor, xml: str, memory_mb: int) -> str:
 
 
 def is_reliable(host: Hypervisor, domain: ET.Element) -> bool:
-    """Return whether QEMU notices all writes of the guest.
-
-    If it does not, the guest must be paused while it is sent.
-    """
+    """Return whether QEMU tracks all memory writes of the guest. If not, it must be paused to migrate."""
     if domain.get("type") != "qemu" or domain.findall(_COMMAND_LINE):
         return True
     return bool(host.connection.get().getVersion() >= _FIXED_IN)

@@ -1,6 +1,6 @@
-"""Prepares both hosts for a live migration, and cleans up after it. `migration_job` sends the guest in between.
+"""Prepares both hosts for a live migration, and cleans up after it. `live_job` runs the transfer.
 
-From the offer to the withdrawal both hosts have a domain of the guest, so both count its memory and keep its CPUs.
+From `offer` until `withdraw`, both hosts have a domain for the guest, so both account for its memory and CPUs.
 """
 
 from __future__ import annotations
@@ -44,11 +44,11 @@ from kilonova.virt.live_migration import CannotMigrate
 
 LOG = logging.getLogger(__name__)
 
-_POST_COPY_SECONDS: Final = 10.0  # that `land` waits for the end of post-copy, before the agent has to ask again
+_POST_COPY_SECONDS: Final = 10.0  # how long `land` waits for post-copy to end before the agent must retry
 
 
 def describe(host: Hypervisor, server: str) -> DriverData:
-    """See `LiveMigration.describe`."""
+    """On the source, return the guest's local disks, machine type and CPU for the destination to check."""
     xml = domains.xml(_migratable(host, server))
     cpu = next(map(as_text, xml.iterfind("cpu[model]")), None)
     machine = next(xml.iterfind("os/type")).attrib["machine"]
@@ -57,13 +57,16 @@ def describe(host: Hypervisor, server: str) -> DriverData:
 
 
 def offer(host: Hypervisor, migration: str, guest: GuestSpec, description: DriverData) -> DriverData:
-    """See `LiveMigration.offer`. The waiting domain has no local disks, so that it cannot damage shared ones."""
+    """On the destination, check compatibility, prepare disks and connections, and define a placeholder domain.
+
+    The placeholder has no local disks, so that it cannot damage disks on shared storage.
+    """
     source, server, directory = msgspec.convert(description, Description), guest.uuid, host.directory(guest.uuid)
-    known = domains.find(host, server)
-    if source.origin.host == host.name or (known is not None and known.isActive()):
+    existing = domains.find(host, server)
+    if source.origin.host == host.name or (existing is not None and existing.isActive()):
         raise CannotMigrate(reason="the destination already runs a guest of this server")
     _check_hardware(host, source)
-    lifecycle.remove(host, server, ())  # the remains of an earlier stay, or of an earlier call
+    lifecycle.remove(host, server, ())  # leftovers of an earlier guest or an earlier call
     shared = directory.path.exists()
     if not shared:
         directory.claim(host.name)
@@ -71,7 +74,7 @@ def offer(host: Hypervisor, migration: str, guest: GuestSpec, description: Drive
     if not shared:
         _prepare_files(host, server, source)
     domain = lifecycle.define_with(host, Record.of(guest), lifecycle.connect(host, guest))
-    made = Destination(
+    destination = Destination(
         host=host.name,
         uri=host.peer_uri,
         address=host.address,
@@ -81,31 +84,39 @@ def offer(host: Hypervisor, migration: str, guest: GuestSpec, description: Drive
         copied=() if shared else source.disks,
         domain=domain.XMLDesc(),
     )
-    return dict(msgspec.to_builtins(made))
+    return dict(msgspec.to_builtins(destination))
 
 
 def check(host: Hypervisor, server: str, migration: str, offer: DriverData, block: bool | None) -> Plan:
-    """See `LiveMigration.check`. The hosts share their storage if this one sees the note of the other."""
-    domain, to = _migratable(host, server), msgspec.convert(offer, Destination)
-    if to.shared != (read_note(host.directory(server).migration_note(to.host), migration) is not None):
+    """On the source, validate the destination's offer and return the migration plan. Raises CannotMigrate.
+
+    The hosts share storage if the source can see the destination's migration state file.
+    """
+    domain, destination = _migratable(host, server), msgspec.convert(offer, Destination)
+    if destination.shared != (
+        read_note(host.directory(server).migration_note(destination.host), migration) is not None
+    ):
         raise CannotMigrate(reason="the destination has disks of this server that belong to a third host")
-    if block and to.shared:
+    if block and destination.shared:
         raise CannotMigrate(reason="block migration cannot be used with shared storage")
-    if block is False and to.copied:
+    if block is False and destination.copied:
         raise CannotMigrate(reason="the hosts do not share their storage, so local disks need block migration")
-    live_call.parameters(host, domain, to)  # refuses an offer that lacks a device
-    return Plan(migration, domain.maxMemory() * 1024, tuple(disk.size for disk in to.copied), offer)
+    live_call.parameters(host, domain, destination)  # refuses an offer that lacks a device
+    return Plan(migration, domain.maxMemory() * 1024, tuple(disk.size for disk in destination.copied), offer)
 
 
 def land(host: Hypervisor, server: str, migration: str, handover: DriverData) -> GuestState:
-    """See `LiveMigration.land`. A guest that will never get the rest of its memory is switched off."""
+    """On the destination, complete a live migration and return the guest's state.
+
+    A guest whose post-copy can never finish is forced off.
+    """
     domain, note = domains.get(host, server), read_note(note_path(host, server), migration)
     if not isinstance(note, Incoming):
         raise GuestNotFound(server=server)
     if not note.landed:
         host.directory(server).claim(host.name)
         ended = domains.wait_until(lambda: not in_post_copy(domain), _POST_COPY_SECONDS)
-        if not (ended or handover or post_copy_interrupted(domain)):  # the source is silent, and its QEMU still sends
+        if not (ended or handover or post_copy_interrupted(domain)):  # source unreachable, but still sending
             raise HypervisorSilent
         if not ended:
             domains.stop(domain)
@@ -118,7 +129,7 @@ def land(host: Hypervisor, server: str, migration: str, handover: DriverData) ->
 
 
 def withdraw(host: Hypervisor, server: str, migration: str, disks: Sequence[Disk]) -> bool:
-    """See `LiveMigration.withdraw`."""
+    """Remove this host's side of a live migration. Return False and do nothing if the guest runs here."""
     domain, note = domains.find(host, server), read_note(note_path(host, server), migration)
     if note is None:
         return True

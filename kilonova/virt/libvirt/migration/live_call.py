@@ -1,6 +1,6 @@
-"""The call that has libvirt send a guest. It returns only at the end, so it gets a thread.
+"""Runs libvirt's blocking live migration call, `migrateToURI3`, in a thread.
 
-The migration is peer-to-peer: the two daemons carry it out, and go on if the agent dies.
+The migration is peer-to-peer: the two libvirt daemons carry it out, and continue if the agent dies.
 """
 
 from __future__ import annotations
@@ -21,22 +21,25 @@ LOG = logging.getLogger(__name__)
 
 
 def parameters(host: Hypervisor, domain: Domain, to: Destination) -> dict[str, Any]:
-    """Return the parameters of libvirt's call. Raises CannotMigrate."""
+    """Build the parameters of `migrateToURI3`. Raises CannotMigrate if the destination lacks a device."""
     running, directory = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_MIGRATABLE), host.directory(domain.UUIDString())
     xml = destination_xml.for_destination(running, to.domain, str(directory.path), to.directory)
-    given = {
+    params = {
         libvirt.VIR_MIGRATE_PARAM_URI: f"tcp://{bracketed(to.address)}",
         libvirt.VIR_MIGRATE_PARAM_DEST_XML: xml,
         libvirt.VIR_MIGRATE_PARAM_PERSIST_XML: xml,
         libvirt.VIR_MIGRATE_PARAM_BANDWIDTH: host.settings.live_migration_bandwidth,
         libvirt.VIR_MIGRATE_PARAM_MIGRATE_DISKS: [disk.target for disk in to.copied],
     }
-    return {name: value for name, value in given.items() if value}
+    return {name: value for name, value in params.items() if value}
 
 
 def begin(host: Hypervisor, domain: Domain, to: Destination, resume: int = 0) -> Future[None]:
-    """Make the call. The result has libvirt's error if it fails. resume: the flag that continues a post-copy."""
-    ended: Future[None] = Future()
+    """Start the live migration in a thread, and return a future that holds libvirt's error if it fails.
+
+    resume: libvirt's flag to resume an interrupted post-copy, or 0.
+    """
+    future: Future[None] = Future()
 
     def send() -> None:
         try:
@@ -45,17 +48,17 @@ def begin(host: Hypervisor, domain: Domain, to: Destination, resume: int = 0) ->
             domain.migrateToURI3(to.uri, parameters(host, domain, to), _flags(host.settings, to) | resume)
         except Exception as error:
             LOG.warning("Sending guest %s to %s has failed: %s", domain.UUIDString(), to.host, error)
-            ended.set_exception(error)
+            future.set_exception(error)
         else:
-            ended.set_result(None)
+            future.set_result(None)
 
     threads.start("libvirt-migrate", send)
-    return ended
+    return future
 
 
 def _flags(settings: LibvirtSettings, to: Destination) -> int:
     post_copy = settings.live_migration_permit_post_copy
-    wanted = {
+    flags = {
         libvirt.VIR_MIGRATE_LIVE | libvirt.VIR_MIGRATE_PEER2PEER | libvirt.VIR_MIGRATE_PERSIST_DEST: True,
         libvirt.VIR_MIGRATE_NON_SHARED_INC: bool(to.copied),  # without a list, it would copy volumes onto themselves
         libvirt.VIR_MIGRATE_UNSAFE: to.kernel == kernel_id(),  # else libvirt refuses to share a local file system
@@ -63,4 +66,4 @@ def _flags(settings: LibvirtSettings, to: Destination) -> int:
         libvirt.VIR_MIGRATE_POSTCOPY: post_copy,
         libvirt.VIR_MIGRATE_AUTO_CONVERGE: settings.live_migration_permit_auto_converge and not post_copy,
     }
-    return sum(flag for flag, on in wanted.items() if on)
+    return sum(flag for flag, on in flags.items() if on)
