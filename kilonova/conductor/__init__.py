@@ -1,0 +1,1 @@
+"""The conductor service: runs workflows and reconcilers, and processes the reports of compute agents."""

@@ -1,7 +1,7 @@
-"""A server follows its guest, which has stopped, crashed or been paused by itself.
+"""Updates a server's state when its guest has stopped, crashed or paused without an API request.
 
-Nothing is written while something is being done to the server: the agent tells again afterwards. What is missed here
-the reconciler of guests finds later.
+Nothing is written while the server has a task in progress; the agent reports again afterwards. The `guests` reconciler
+later corrects any change that is missed here.
 """
 
 from __future__ import annotations
@@ -23,31 +23,34 @@ VM_STATES: Final[Mapping[int, str]] = {
     **{target.power_state: target.vm_state for target in OUTCOMES.values()},
     states.CRASHED: states.STOPPED,
 }
-"""The vm_state of a server whose guest is in a power state."""
+"""The server's vm_state for each power state of its guest."""
 
 
-def follow(cell: Database, told: GuestChanged, *, resume: bool = False) -> Followed:
-    """Write the state of a server as its guest has it, if the row has not changed since before the guest was read.
+def follow(cell: Database, change: GuestChanged, *, resume: bool = False) -> Followed:
+    """Store a guest's reported power state in its server, unless the server has changed since the guest was read.
 
-    resume: `resume_guests_state_on_host_boot`, by which the reconciler of guests starts those that were found off.
+    resume: the option `resume_guests_state_on_host_boot`. If set, guests that were found powered off are left to the
+    `guests` reconciler, which starts them.
     """
-    server = servers.get(cell, told.server)
-    if server is None or (resume and told.reason == CHANGED_UNSEEN):
+    server = servers.get(cell, change.server)
+    if server is None or (resume and change.reason == CHANGED_UNSEEN):
         return Followed(settled=True)
     if server.task_state is not None or server.vm_state == states.BUILDING:
         return Followed(settled=False)
-    started = server.vm_state == states.STOPPED and told.power_state == states.RUNNING  # the reconciler switches it off
-    if server.host != told.host or server.power_state == told.power_state or started:
+    started = (
+        server.vm_state == states.STOPPED and change.power_state == states.RUNNING
+    )  # the reconciler switches it off
+    if server.host != change.host or server.power_state == change.power_state or started:
         return Followed(settled=True)
-    if told.version != server.version:
+    if change.version != server.version:
         return Followed(settled=False, version=server.version)
-    values: dict[str, Any] = {"power_state": told.power_state}
-    if server.vm_state in VM_STATES.values():  # others, as a rescued server, keep theirs
-        values["vm_state"] = VM_STATES.get(told.power_state, server.vm_state)
+    values: dict[str, Any] = {"power_state": change.power_state}
+    if server.vm_state in VM_STATES.values():  # other states, such as rescued, are kept
+        values["vm_state"] = VM_STATES.get(change.power_state, server.vm_state)
     with cell.write() as connection:
         if not servers.change(connection, server.uuid, values, tasks=(None,), version=server.version):
             return Followed(settled=False)
         if values.get("vm_state") == states.STOPPED:
             actions.finished(connection, server.uuid, "stop", service_context(overwrite=False))
-    LOG.info("Server %s is %s: %s", server.uuid, values.get("vm_state", server.vm_state), told.reason)
+    LOG.info("Server %s is %s: %s", server.uuid, values.get("vm_state", server.vm_state), change.reason)
     return Followed(settled=True)

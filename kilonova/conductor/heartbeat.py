@@ -20,9 +20,10 @@ SCHEDULER = {"nova-scheduler": "scheduler"}
 
 
 class Heartbeat:
-    """Heartbeats of this process. binaries: topic by service name. report_interval: seconds.
+    """The sender of this process's service heartbeats.
 
-    A service that was deleted through the API is registered again at the next start.
+    binaries: the topic by service name. report_interval: seconds between heartbeats. A service that was deleted through
+    the API is registered again at the next start.
     """
 
     def __init__(self, cell: Database, host: str, binaries: Mapping[str, str], report_interval: float = 10) -> None:
@@ -45,7 +46,10 @@ class Heartbeat:
         clock.set_outage(None)
 
     def beat(self) -> None:
-        """Update the heartbeat of all services of this process. While that fails, hosts cannot be heard either."""
+        """Update the heartbeat of all services of this process.
+
+        A failure is recorded as an outage, during which the heartbeats of hosts cannot be stored either.
+        """
         try:
             services.beat_own(self._cell, self._rows)
         except Exception:

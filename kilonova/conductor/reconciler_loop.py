@@ -1,10 +1,11 @@
-"""Runs the reconcilers periodically, one after another in one thread, and by hand for an operator.
+"""Runs the reconcilers periodically, one after another in one thread, and on an operator's request.
 
-The first runs begin 20 seconds after the start, later ones every minute. In large clouds they come less often: see
-`rest`. A reconciler that fails is logged and runs again in its next turn. `leaks` counts repairs by reconciler since
-the start; it stays zero unless something was left over.
+The first runs begin 20 seconds after the start, later runs every minute, or less often in large clouds (see
+`get_delay`). A reconciler that fails is logged and runs again at its next interval. `leaks` counts the repairs of each
+reconciler since the start; it stays zero unless something has leaked.
 
-Findings that are held back (`findings.held_back`) are logged and counted in a metric until an operator applies them.
+Findings that need an operator's approval (`findings.get_hold_reasons`) are logged and counted in a metric until an
+operator applies them.
 """
 
 from __future__ import annotations
@@ -51,12 +52,12 @@ from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 
-_REST_FACTOR = 4  # times as long as the last run took
-_CORE_SHARE = 0.0025  # for each of the sweeps
+_REST_FACTOR = 4  # the delay is at least this many times the last run's duration
+_CORE_SHARE = 0.0025  # of one CPU core, for each reconciler in _FULL_SCANS
 _SWEEPS: Final = (mappings.find, quota_usage.find, ports.find, volumes.find, group_hosts.find, allocations.find)
 """Reconcilers that read the whole cloud in each run, and find nothing in a healthy one."""
 _RECOVERY_S = 300.0  # after a start, which may follow a restore or a power failure
-_MOST_SHOWN = 1000  # findings in an answer
+_MOST_SHOWN = 1000  # findings in a response
 FIRST_AFTER_S = 20.0
 """By then agents have sent heartbeats, and conductors have resumed the workflows of the last run."""
 
@@ -68,7 +69,7 @@ class NoSuchReconciler(NotFound):
 
 
 class NoSuchFinding(NotFound):
-    """An operator has chosen a finding that has disappeared, or that another reconciler has."""
+    """An operator has selected a finding that no longer exists, or that belongs to another reconciler."""
 
     code, message = "no_such_finding", "Reconciler {name} does not find {ids} now. Nothing was changed."
 
@@ -97,7 +98,10 @@ class RepairChoiceInvalid(Invalid):
 
 @dataclass(frozen=True, slots=True)
 class Reconciler:
-    """find(api, memory): what is to be repaired, or due. interval: seconds, 60 at least. purpose: in a sentence."""
+    """A periodic check for one kind of inconsistency or overdue task.
+
+    find(api, memory): returns its findings. interval: seconds between runs, at least 60. purpose: a short description.
+    """
 
     name: str
     interval: float
@@ -126,60 +130,70 @@ RECONCILERS: Final[tuple[Reconciler, ...]] = (
 
 
 def reconcile(row: Reconciler, api: ApiContext, memory: Memory, meters: Meters = OFF) -> int:
-    """Repair or report what a reconciler has found for long enough. Returns the number of repairs."""
-    found = list(row.find(api, memory))
-    ripe = due(memory, found)
+    """Run a reconciler, and repair or report the findings whose grace period is over. Returns the number of repairs."""
+    current = list(row.find(api, memory))
+    overdue = due(memory, current)
     if memory.pause(0):  # the process is stopping, and not everything was compared
         return 0
-    held = held_back(found, api.settings)
-    for one in ripe:  # `due` returns a finding with a time of grace ever less often, and others in each run
-        if one.key in held and (one.grace or one.key not in memory.reported):
+    held = held_back(current, api.settings)
+    for finding in overdue:  # findings with a grace period are due with back-off, all others in each run
+        if finding.key in held and (finding.grace or finding.key not in memory.reported):
             text = "Reconciler %s leaves finding %s to an operator (%s): %s"
-            LOG.log(logging.INFO if one.routine else logging.WARNING, text, row.name, one.id, held[one.key], one.text)
-    memory.reported.update(one.key for one in ripe)
+            LOG.log(
+                logging.INFO if finding.routine else logging.WARNING,
+                text,
+                row.name,
+                finding.id,
+                held[finding.key],
+                finding.text,
+            )
+    memory.reported.update(finding.key for finding in overdue)
     memory.reported.intersection_update(held)
-    pending = sum(one.key in memory.reported and not one.routine for one in found)
-    repaired = sum(not one.routine for one in _repair(one for one in ripe if one.key not in held))
+    pending = sum(finding.key in memory.reported and not finding.routine for finding in current)
+    repaired = sum(
+        not finding.routine for finding in _repair(finding for finding in overdue if finding.key not in held)
+    )
     meters.record(metrics.PENDING, pending, row.name)
     meters.record(metrics.REPAIRS, repaired, row.name)
     return repaired
 
 
 def rest(row: Reconciler, memory: Memory, *, took: float, cpu: float, uptime: float) -> float:
-    """Seconds until the next run, after one that took so many seconds, and so many of CPU.
+    """Return the seconds until a reconciler's next run, given its last run's wall time (`took`) and CPU time.
 
-    After the time of recovery a sweep keeps to its share of a core, unless one of its findings is due before.
+    After the recovery period that follows a start, a full scan is limited to its share of a CPU core, unless one of its
+    findings is due earlier.
     """
     usual = max(row.interval * ids.uniform(0.8, 1.2), _REST_FACTOR * took)
     if row.find not in _SWEEPS or uptime < _RECOVERY_S:
         return usual
     now = clock.monotonic()
-    return max(usual, min(cpu / _CORE_SHARE, MAX_DELAY_S, *(one.due - now for one in memory.suspects.values())))
+    return max(usual, min(cpu / _CORE_SHARE, MAX_DELAY_S, *(finding.due - now for finding in memory.suspects.values())))
 
 
 def _repair(findings: Iterable[Finding]) -> list[Finding]:
-    """Repair what can be repaired, and log it. Returns what was repaired."""
+    """Repair and log the findings that have a repair. Returns the repaired findings."""
     done = []
-    for one in findings:
-        if one.repair is not None and one.repair():
-            LOG.log(logging.INFO if one.routine else logging.WARNING, "%s", one.text)
-            done.append(one)
+    for finding in findings:
+        if finding.repair is not None and finding.repair():
+            LOG.log(logging.INFO if finding.routine else logging.WARNING, "%s", finding.text)
+            done.append(finding)
     return done
 
 
-def _chosen(row: Reconciler, found: Iterable[Finding], chosen_ids: Sequence[str]) -> list[Finding]:
-    """Return the findings with these ids. Raises NoSuchFinding and FindingNotRepairable."""
-    chosen = {one.id: one for one in found if one.id in chosen_ids}
+def _chosen(row: Reconciler, current: Iterable[Finding], chosen_ids: Sequence[str]) -> list[Finding]:
+    """Return the findings with the given ids. Raises FindingNotFound or FindingNotRepairable for an unusable id."""
+    chosen = {finding.id: finding for finding in current if finding.id in chosen_ids}
     if unknown := sorted(set(chosen_ids) - chosen.keys()):
         raise NoSuchFinding(name=row.name, ids=", ".join(unknown))
-    for one in chosen.values():
-        if one.repair is None:
-            raise FindingNotRepairable(id=one.id, finding=one.text)
+    for finding in chosen.values():
+        if finding.repair is None:
+            raise FindingNotRepairable(id=finding.id, finding=finding.text)
     return list(chosen.values())
 
 
 class ReconcilerLoop:
-    """The thread that runs the reconcilers, their memories between runs, and the number of repairs."""
+    """The thread that runs the reconcilers, with their state between runs and their repair counts."""
 
     def __init__(
         self, api: ApiContext, reconcilers: Sequence[Reconciler] = RECONCILERS, *, meters: Meters = OFF
@@ -201,7 +215,7 @@ class ReconcilerLoop:
             self._thread.join(10.0)
 
     def handlers(self) -> dict[str, Handler]:
-        """Handlers of the calls in the topic `conductor` with which operators run reconcilers by hand."""
+        """Return the conductor's RPC handlers with which operators list and run reconcilers."""
         return {calls.list_reconcilers.name: self._list, calls.reconcile.name: self._by_hand}
 
     def run(self, name: str) -> int:
@@ -220,46 +234,48 @@ class ReconcilerLoop:
                 return row
         raise NoSuchReconciler(name=name, known=", ".join(row.name for row in self._rows))
 
-    def _list(self, _ctx: Context, _asked: ListReconcilers) -> ReconcilerRows:
+    def _list(self, _ctx: Context, _request: ListReconcilers) -> ReconcilerRows:
         return ReconcilerRows(tuple(ReconcilerRow(row.name, row.interval, row.purpose) for row in self._rows))
 
-    def _by_hand(self, ctx: Context, asked: Reconcile) -> Reconciled:
-        """Look at everything again. Repair what the operator has chosen, or else what earlier runs have found too."""
-        if (asked.apply and asked.apply_all) or (asked.no_limit and not asked.apply_all):
+    def _by_hand(self, ctx: Context, request: Reconcile) -> Reconciled:
+        """Run a reconciler for an operator. Repair the selected findings, or else those past their grace period."""
+        if (request.apply and request.apply_all) or (request.no_limit and not request.apply_all):
             raise RepairChoiceInvalid
-        row = self._row(asked.name)
-        memory = replace(self._memories[asked.name], facts={})
-        found = list(row.find(self._api, memory))
-        held = held_back(found, self._api.settings)
-        waiting = {one.key: seconds_left(memory, one) for one in found}
-        ripe = [one for one in found if not waiting[one.key]]
-        if asked.apply:
-            found = chosen = _chosen(row, found, asked.apply)
-        elif asked.apply_all:
-            chosen = [one for one in ripe if one.key in held and one.repair]
-            if not asked.no_limit and exceeds_limit(chosen, self._api.settings):
+        row = self._row(request.name)
+        memory = replace(self._memories[request.name], facts={})
+        current = list(row.find(self._api, memory))
+        held = held_back(current, self._api.settings)
+        waiting = {finding.key: seconds_left(memory, finding) for finding in current}
+        overdue = [finding for finding in current if not waiting[finding.key]]
+        if request.apply:
+            current = chosen = _chosen(row, current, request.apply)
+        elif request.apply_all:
+            chosen = [finding for finding in overdue if finding.key in held and finding.repair]
+            if not request.no_limit and exceeds_limit(chosen, self._api.settings):
                 raise TooManyServersAffected(limit=self._api.settings.max_affected_servers)
         else:
-            chosen = [one for one in ripe if one.key not in held]
-        done = {} if asked.dry_run else {one.key: one.text for one in _repair(chosen)}
+            chosen = [finding for finding in overdue if finding.key not in held]
+        done = {} if request.dry_run else {finding.key: finding.text for finding in _repair(chosen)}
         if applied := len(done.keys() & held.keys()):
             LOG.warning("User %s has applied %s repairs of reconciler %s", ctx.user_id, applied, row.name)
-        for one in chosen:  # these wait neither for an operator nor for their time
-            held[one.key], waiting[one.key] = "", 0.0
-        left = [
-            calls.Left(one.text, waiting[one.key], one.repair is not None, one.id, held.get(one.key, ""))
-            for one in found
-            if one.key not in done
+        for finding in chosen:  # these need neither approval nor a grace period
+            held[finding.key], waiting[finding.key] = "", 0.0
+        unrepaired = [
+            calls.Left(
+                finding.text, waiting[finding.key], finding.repair is not None, finding.id, held.get(finding.key, "")
+            )
+            for finding in current
+            if finding.key not in done
         ]
-        return Reconciled(tuple(done.values())[:_MOST_SHOWN], tuple(left[:_MOST_SHOWN]))
+        return Reconciled(tuple(done.values())[:_MOST_SHOWN], tuple(unrepaired[:_MOST_SHOWN]))
 
     def _loop(self) -> None:
         started = clock.monotonic()
         due_at = {row.name: started + FIRST_AFTER_S + number for number, row in enumerate(self._rows)}
         while not self._stop.wait(max(0.0, min(due_at.values()) - clock.monotonic())):
             for row in self._rows:
-                begun, cpu = clock.monotonic(), time.thread_time()
-                if due_at[row.name] <= begun and not self._stop.is_set():
+                run_started, cpu = clock.monotonic(), time.thread_time()
+                if due_at[row.name] <= run_started and not self._stop.is_set():
                     try:
                         self.run(row.name)
                     except KilonovaError as error:
@@ -267,5 +283,7 @@ class ReconcilerLoop:
                     except Exception as error:
                         log_failure(LOG, error, "Reconciler %s failed", row.name)
                     ended, cpu = clock.monotonic(), time.thread_time() - cpu
-                    wait = rest(row, self._memories[row.name], took=ended - begun, cpu=cpu, uptime=ended - started)
+                    wait = rest(
+                        row, self._memories[row.name], took=ended - run_started, cpu=cpu, uptime=ended - started
+                    )
                     due_at[row.name] = ended + wait

@@ -37,7 +37,7 @@ _SETTLE = "Waits for a workflow that an administrator has cancelled by resetting
 
 @declare
 def rescue() -> Workflow[Rescue, NoState]:
-    """Start a guest from another image, with its own root disk attached."""
+    """Boot a guest from a rescue image, with its own root disk attached as a secondary disk."""
     return Workflow(
         "rescue",
         Rescue,
@@ -118,8 +118,8 @@ def unrescued(api: ApiContext, run: AnyRun) -> Write:
 
 def failed(api: ApiContext, run: AnyRun, failure: Failure) -> Write:
     """Set the server to ERROR, unless its guest is known to be unchanged."""
-    unharmed = failure.code == GUEST_UNHARMED or not guest_spec.connections_refreshed(run)
-    return _write(api, run) if unharmed else _write(api, run, vm_state=states.ERROR)
+    unchanged = failure.code == GUEST_UNHARMED or not guest_spec.connections_refreshed(run)
+    return _write(api, run) if unchanged else _write(api, run, vm_state=states.ERROR)
 
 
 def _write(api: ApiContext, run: AnyRun, *, running: bool = False, **values: object) -> Write:

@@ -1,6 +1,6 @@
-"""Reads the story of a server: its actions, each with its scheduling decisions and the timelines of its workflows.
+"""The timeline of a server: its actions, each with its scheduling decisions and the timings of its workflow steps.
 
-The id of the request connects the three. The journal keeps ended workflows for an hour; older actions have no steps.
+The request id links the three. The journal retains ended workflows for an hour; older actions have no steps.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ RUNNING: Final = "running"
 
 @dataclass(slots=True)
 class ActionStory:
-    """One action on a server. Times are milliseconds since 1970.
+    """The timeline of one action on a server. Times are milliseconds since 1970.
 
-    result: "running", "done", "failed" or "cancelled". error: why it failed. decisions: by their numbers.
+    result: "running", "done", "failed" or "cancelled". error: why it failed. decisions: by decision number.
     """
 
     name: str
@@ -42,39 +42,39 @@ class ActionStory:
 
 
 def milliseconds(moment: datetime) -> int:
-    """Return a time of the databases as milliseconds since 1970."""
+    """Convert a naive UTC datetime from the database to milliseconds since 1970."""
     return int(moment.replace(tzinfo=UTC).timestamp() * 1000)
 
 
 def read(api: ApiContext, found: FoundServer) -> list[ActionStory]:
     """Return the latest actions on a server, oldest first."""
-    stories = _recorded_actions(api, found)
+    timelines = _recorded_actions(api, found)
     first_of_request = found.uuid  # the workflow `boot` is journaled for the first server of a request
     for number in reversed(decisions.numbers_of_server(api.cells.api, found.uuid, MAX_ACTIONS)):
         decision = decisions.get(api.cells.api, number)
-        if decision is not None and (story := stories.get(decision.request_id or "")):
-            story.decisions[number] = decision
+        if decision is not None and (action := timelines.get(decision.request_id or "")):
+            action.decisions[number] = decision
             if decision.server_count > 1:
                 first_of_request = decision.servers[0]
     for row in _workflows(api, found, first_of_request):
         request = json.loads(row.context).get("request_id") or ""
         if found.cell is None:  # instance actions are stored in cells
-            stories.setdefault(request, ActionStory("create", request, milliseconds(row.created_at), 0))
-        if request in stories:
-            _add_workflow(stories[request], row)
-    return list(stories.values())
+            timelines.setdefault(request, ActionStory("create", request, milliseconds(row.created_at), 0))
+        if request in timelines:
+            _add_workflow(timelines[request], row)
+    return list(timelines.values())
 
 
 def _recorded_actions(api: ApiContext, found: FoundServer) -> dict[str, ActionStory]:
     """Return the instance actions by the id of their request, oldest first."""
-    stories: dict[str, ActionStory] = {}
+    timelines: dict[str, ActionStory] = {}
     for row in reversed(history.every(api, found, limit=MAX_ACTIONS)):
         start, end = milliseconds(row.start_time), milliseconds(row.finish_time or row.start_time)
-        story = stories.setdefault(row.request_id, ActionStory(row.action, row.request_id, start, end))
+        action = timelines.setdefault(row.request_id, ActionStory(row.action, row.request_id, start, end))
         if row.message:
             _, events = history.one(api, found, row.request_id)
-            story.result, story.error = "failed", next((event.details for event in events if event.details), "")
-    return stories
+            action.result, action.error = "failed", next((event.details for event in events if event.details), "")
+    return timelines
 
 
 def _workflows(api: ApiContext, found: FoundServer, first_of_request: str) -> list[journal_history.Stored]:
@@ -85,25 +85,25 @@ def _workflows(api: ApiContext, found: FoundServer, first_of_request: str) -> li
     return sorted(rows, key=lambda row: row.created_at)
 
 
-def _add_workflow(story: ActionStory, row: journal_history.Stored) -> None:
+def _add_workflow(action: ActionStory, row: journal_history.Stored) -> None:
     try:
         log = state_machine.decode(row.log)
     except state_machine.JournalNewer:  # the action is shown without its steps
         log = state_machine.Log()
-    story.start = min(story.start, milliseconds(row.created_at))
-    story.end = max(story.end, milliseconds(row.updated_at))
-    story.periods += log.timeline
+    action.start = min(action.start, milliseconds(row.created_at))
+    action.end = max(action.end, milliseconds(row.updated_at))
+    action.periods += log.timeline
     if row.state not in journal.ENDED:
-        story.result, story.end = RUNNING, now_ms()
+        action.result, action.end = RUNNING, now_ms()
         if log.since and not log.end:
-            story.periods.append(state_machine.period(log, _step_name(row), RUNNING, story.end))
+            action.periods.append(state_machine.period(log, _step_name(row), RUNNING, action.end))
     elif log.failure is not None:
-        story.result = "cancelled" if log.failure.code == state_machine.CANCELLED else "failed"
-        story.error = log.failure.text
+        action.result = "cancelled" if log.failure.code == state_machine.CANCELLED else "failed"
+        action.error = log.failure.text
 
 
 def _step_name(row: journal_history.Stored) -> str:
-    """Return the name of the current step; that of the workflow if it is from another release."""
+    """Return the name of the current step, or the workflow's name if the workflow is from another release."""
     from kilonova.workflows.catalogue import WORKFLOWS  # it imports this module, like all of the package
 
     steps = next((state_machine.flatten(workflow).steps for workflow in WORKFLOWS if workflow.name == row.name), ())

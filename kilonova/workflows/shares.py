@@ -1,6 +1,7 @@
 """Workflows `attach_share` and `detach_share`, in the server's cell.
 
-They change who may mount the share. The server is off; `workflows.power` has its host mount the share when it starts.
+They grant or revoke access to a share while the server is stopped.
+ `workflows.power` has its host mount the share when it starts.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ def attach_share() -> Workflow[OfShare, NoState]:
 
 @declare
 def detach_share() -> Workflow[OfShare, NoState]:
-    """Take a share from a server that is off. After a failure the share is in "error", and can be detached again."""
+    """Detach a share from a stopped server. After a failure the share is in "error", and can be detached again."""
     return Workflow(
         "detach_share",
         OfShare,
@@ -93,22 +94,23 @@ unmount = guests.host_command(guest_unmount, _unmount, lambda run: run.order.hos
 
 
 def _row(api: ApiContext, run: ShareRun) -> ServerShare | None:
-    """Return the share as it is now; None if the server does not have it any more."""
-    found = rows.of(api.cells.database(run.database), run.subject)
-    return next((share for share in found if share.uuid == run.params.share.uuid), None)
+    """Return the share's current row, or None if it is no longer attached to the server."""
+    server_shares = rows.of(api.cells.database(run.database), run.subject)
+    return next((share for share in server_shares if share.uuid == run.params.share.uuid), None)
 
 
 def grant(api: ApiContext, run: ShareRun) -> Outcome[NoState]:
-    """Give the host access, and wait until it has it. Raises AccessRefused and HostSilent.
+    """Grant the host access to the share, and wait until the access rule is active.
 
-    The row names the receiver first: from then on, other servers leave the access rule alone.
+    The grantee is stored in the share's row first, so that other servers do not revoke the rule from then on. Raises
+    AccessRefused if the rule fails, and HostUnreachable if the host's agent does not respond.
     """
     share = _row(api, run)
     if share is None:
         return Done()
     if share.access_to is None:
-        uuid, receiver = share.uuid, _receiver(api, run)
-        return Parked((), 0.0, lambda connection: rows.set_access(connection, uuid, receiver))
+        uuid, grantee = share.uuid, _receiver(api, run)
+        return Parked((), 0.0, lambda connection: rows.set_access(connection, uuid, grantee))
     return Done() if share_access.grant(api, share) else share_access.wait(api, run, share, "not active yet")
 
 
@@ -121,7 +123,7 @@ def _receiver(api: ApiContext, run: ShareRun) -> str:
 
 
 def revoke(api: ApiContext, run: ShareRun) -> Outcome[NoState]:
-    """Take the access back, and wait until that is done. Raises AccessRefused."""
+    """Revoke the access to the share, and wait until the rule is deleted. Raises AccessRefused if that fails."""
     share = _row(api, run)
     if share is None:
         return Done()
@@ -136,12 +138,12 @@ def _set_status(connection: Connection, run: ShareRun, before: str, status: str)
 
 
 def attached(_api: ApiContext, run: ShareRun) -> Write:
-    """Return the share will be mounted when the server starts."""
+    """Set the share to "inactive": it is mounted when the server next starts."""
     return lambda connection: _set_status(connection, run, ATTACHING, INACTIVE)
 
 
 def not_attached(_api: ApiContext, run: ShareRun, _failure: Failure) -> Write:
-    """Return the share is not mounted when the server starts, unless its access could not be taken back."""
+    """Set the share to "error". It is not mounted at the next start, unless its access could not be revoked."""
     return lambda connection: _set_status(connection, run, ATTACHING, ERROR)
 
 
@@ -151,5 +153,5 @@ def detached(_api: ApiContext, run: ShareRun) -> Write:
 
 
 def not_detached(_api: ApiContext, run: ShareRun, _failure: Failure) -> Write:
-    """Return the share may still be mounted, or its access rule be there."""
+    """Set the share to "error", because it may still be mounted or have its access rule."""
     return lambda connection: _set_status(connection, run, DETACHING, ERROR)

@@ -1,4 +1,4 @@
-"""Workflows `snapshot` and `volume_image`, in the server's cell. The server keeps its state in any case."""
+"""Workflows `snapshot` and `volume_image`, in the server's cell. Neither changes the server's vm_state."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ SnapshotRun = Run[Snapshot, NoState]
 
 @declare
 def snapshot() -> Workflow[Snapshot, NoState]:
-    """Uploads a server's root disk into the image that the request has created, as a snapshot or a backup."""
+    """Upload a server's root disk, as a snapshot or a backup, into the image that the API request has created."""
     return Workflow(
         "snapshot",
         Snapshot,
@@ -73,7 +73,7 @@ def snapshot() -> Workflow[Snapshot, NoState]:
 
 @declare
 def volume_image() -> Workflow[VolumeImage, NoState]:
-    """Records how the request for an image of a server's volumes has ended, and cleans up after a failure."""
+    """Record the result of a request to snapshot a volume-backed server, and clean up after a failure."""
     return Workflow(
         "volume_image",
         VolumeImage,
@@ -95,7 +95,7 @@ _UPLOAD = root_image.upload(lambda run: run.params.image, lambda _api, run: run.
 
 
 def settle(api: ApiContext, run: SnapshotRun) -> Outcome[NoState]:
-    """Wait for cancelled workflows, then show that the upload begins."""
+    """Wait for cancelled workflows to end, then set the task_state to image_uploading."""
     outcome = _OTHERS_END(api, run)
     if isinstance(outcome, Done):
         return Done(write=change_unless_overridden(api, run, {"task_state": "image_uploading"}))
@@ -103,7 +103,7 @@ def settle(api: ApiContext, run: SnapshotRun) -> Outcome[NoState]:
 
 
 def delete_unfinished(api: ApiContext, run: SnapshotRun) -> None:
-    """Delete the image, unless it has its data or its user has protected it."""
+    """Delete the image, unless it is already active or the user has protected it."""
     with suppress(ImageNotFound, Forbidden):
         if api.images.show(run.params.image)["status"] != "active":
             root_image.delete(api, run.params.image)
@@ -117,18 +117,21 @@ def upload(api: ApiContext, run: SnapshotRun) -> Outcome[NoState]:
         # If the image can still be deleted, its user has not done that: the agent was denied access to it.
         if error.error_code != ImageNotFound.code or api.images.delete(run.params.image):
             raise
-    LOG.warning("Image %s was deleted while it was taken of server %s", run.params.image, run.subject)
+    LOG.warning("Image %s was deleted during the snapshot of server %s", run.params.image, run.subject)
     return Done()
 
 
 def rotate(api: ApiContext, run: SnapshotRun) -> None:
-    """Delete all but the newest backups. Only the owner's count: anybody can give an image these properties."""
+    """Delete all but the newest `rotation` backups of the server.
+
+    Only images of the owner's project count, because any project can give an image the same properties.
+    """
     params = run.params
     if params.rotation is None:
         return
-    wanted = {"owner": params.owner, "status": "active", "image_type": "backup", "instance_uuid": run.subject}
-    found = api.images.list_images(**wanted, sort_key="created_at", sort_dir="desc")
-    backups = [one["id"] for one in found if one.get("backup_type") == params.backup_type]
+    filters = {"owner": params.owner, "status": "active", "image_type": "backup", "instance_uuid": run.subject}
+    images = api.images.list_images(**filters, sort_key="created_at", sort_dir="desc")
+    backups = [candidate["id"] for candidate in images if candidate.get("backup_type") == params.backup_type]
     for image in backups[params.rotation :]:
         try:
             root_image.delete(api, image)
@@ -137,13 +140,13 @@ def rotate(api: ApiContext, run: SnapshotRun) -> None:
 
 
 def record(_api: ApiContext, run: Run[VolumeImage, NoState]) -> None:
-    """Fail if the request has."""
+    """Fail the workflow if the API request has failed."""
     if run.params.error:
         raise StepFailed(run.params.error)
 
 
 def clean_up(api: ApiContext, run: Run[VolumeImage, NoState]) -> None:
-    """Undo the work of a request that has failed or died."""
+    """Thaw the guest, and delete the image and the volume snapshots, if the API request has failed or died."""
     if run.order.answered and not run.params.error:
         return
     server = servers.get(api.cells.database(run.database), run.subject)

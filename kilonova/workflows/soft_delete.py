@@ -34,7 +34,7 @@ from kilonova.workflows.steps.request_guard import if_answered
 
 @declare
 def soft_delete() -> Workflow[NoParams, NoState]:
-    """Switches a guest off. The server can be restored until it is reclaimed."""
+    """Power a guest off and mark its server as soft-deleted. The server can be restored until it is reclaimed."""
     return Workflow(
         "soft_delete",
         NoParams,
@@ -107,7 +107,7 @@ _SWITCH_ON = command(guest_power, build=_on, host=_host, seconds=600)
 
 
 def stop(api: ApiContext, run: AnyRun) -> Outcome[NoState]:
-    """Have the agent switch the guest off. A guest that the hypervisor has lost is off."""
+    """Have the agent power the guest off. A guest that is missing on the hypervisor counts as off."""
     try:
         return _SWITCH_OFF(api, run)
     except CommandFailed as error:
@@ -123,14 +123,14 @@ def start(api: ApiContext, run: AnyRun) -> Outcome[NoState]:
 
 
 def stopped(api: ApiContext, run: AnyRun) -> Write:
-    """Set the server to SOFT_DELETED. `deleted_at` says since when."""
+    """Set the server to SOFT_DELETED, and store the time in `deleted_at`."""
     _count(api, run, False)
     values = {"vm_state": states.SOFT_DELETED, "power_state": states.SHUTDOWN, "deleted_at": clock.utcnow()}
     return _write(api, run, shares.INACTIVE, **values)
 
 
 def not_stopped(api: ApiContext, run: AnyRun, failure: Failure) -> Write:
-    """Return the server keeps its state."""
+    """Clear the task_state after a failed soft delete. The server keeps its vm_state."""
     _count_as_it_is(api, run)
     return _write(api, run)
 
@@ -141,7 +141,7 @@ def started(api: ApiContext, run: AnyRun) -> Write:
 
 
 def not_started(api: ApiContext, run: AnyRun, failure: Failure) -> Write:
-    """Return the server stays soft-deleted."""
+    """Clear the task_state after a failed restore. The server stays soft-deleted."""
     _count_as_it_is(api, run)
     return _write(api, run)
 
@@ -154,7 +154,7 @@ def _count_as_it_is(api: ApiContext, run: AnyRun) -> None:
 
 
 def _count(api: ApiContext, run: AnyRun, counted: bool) -> None:
-    """Count the server against quotas, or not. Can be repeated."""
+    """Set whether the server counts against quotas. Idempotent."""
     with api.cells.api.write() as connection:
         requests.queue_delete(connection, run.subject, queued=not counted)
 

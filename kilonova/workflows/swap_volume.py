@@ -1,6 +1,6 @@
-"""Workflow `swap_volume`, in the server's cell: the data of a guest's volume move to another volume.
+"""Workflow `swap_volume`, in the server's cell: copies the data of an attached volume to another volume.
 
-The volume service has asked for it, and gives the old volume's id to the new one when it hears that the data are there.
+The volume service requests the swap, and gives the old volume's id to the new volume when notified of completion.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ from kilonova.workflows.steps.request_guard import if_answered
 
 
 class SwapState(msgspec.Struct, frozen=True, omit_defaults=True):
-    """disk: the volume in its new place, as the hypervisor gets it. connection: the connection_info as JSON."""
+    """State of workflow `swap_volume`.
+
+    disk: the new volume, in the form that the hypervisor driver receives. connection: its connection_info as JSON.
+    """
 
     disk: Disk | None = None
     connection: str = ""
@@ -40,7 +43,7 @@ _TOLD = (None, "completing", "success", "error")  # migration statuses after a r
 
 @declare
 def swap_volume() -> Workflow[SwapVolume, SwapState]:
-    """Replaces a volume by another one. After a failure the guest keeps the old volume, and the new one is free."""
+    """Replace an attached volume with another. After a failure the guest keeps the old volume; the new is detached."""
     return Workflow(
         "swap_volume",
         SwapVolume,
@@ -103,7 +106,7 @@ def _swap(_api: ApiContext, run: SwapRun, ticket: Ticket) -> SwapDisk:
 
 
 def swapped(_api: ApiContext, run: SwapRun, _result: dict[str, Any]) -> Done[SwapState]:
-    """Store the attachment with the block device, so that the next start connects the new place. The id stays."""
+    """Store the new attachment in the block device, so that the next start uses it. The volume id is unchanged."""
     size = run.state.disk.size if run.state.disk is not None else None
 
     def write(connection: Connection) -> None:
@@ -119,7 +122,7 @@ def swapped(_api: ApiContext, run: SwapRun, _result: dict[str, Any]) -> Done[Swa
 
 
 def complete(api: ApiContext, run: SwapRun) -> None:
-    """Complete the new attachment, delete the old one, and tell the volume service that the data have moved."""
+    """Complete the new attachment, delete the old attachment, and notify the volume service that the swap is done."""
     old = run.params.device
     api.volumes.complete_attachment(run.ctx, run.params.attachment)
     # First, or Cinder drops the attachment without ending the host's access to the old data.
@@ -130,14 +133,14 @@ def complete(api: ApiContext, run: SwapRun) -> None:
 
 
 def completed_late(api: ApiContext, run: SwapRun, _failure: Failure) -> Write | None:
-    """Return the guest uses the new place: try once more to tell the volume service."""
+    """Try once more to complete the swap in the volume service, because the guest already uses the new volume."""
     with suppress(KilonovaError):
         complete(api, run)
     return None
 
 
 def not_swapped(api: ApiContext, run: SwapRun, _failure: Failure) -> Write | None:
-    """Tell the volume service that the guest has kept the old volume."""
+    """Notify the volume service that the swap has failed and the guest still uses the old volume."""
     with suppress(VolumeNotFound, VolumeUnusable):
         api.volumes.finish_migration(None, run.params.device.volume_id or "", run.params.new, failed=True)
     return None

@@ -26,7 +26,10 @@ from kilonova.workflows.steps.request_guard import if_answered
 
 
 class VolumeState(msgspec.Struct, frozen=True, omit_defaults=True):
-    """attachment: the attachment's id. disk: the volume as the hypervisor gets it."""
+    """State of workflow `attach_volume`.
+
+    attachment: the volume attachment's id. disk: the volume in the form that the hypervisor driver receives.
+    """
 
     attachment: str = ""
     disk: Disk | None = None
@@ -37,7 +40,7 @@ VolumeRun = Run[OfVolume, VolumeState]
 
 @declare
 def attach_volume() -> Workflow[OfVolume, VolumeState]:
-    """Attaches a volume. After a failure the volume is detached and available again."""
+    """Attach a volume to a server. After a failure the volume is detached and available again."""
     return Workflow(
         "attach_volume",
         OfVolume,
@@ -73,7 +76,7 @@ def attach_volume() -> Workflow[OfVolume, VolumeState]:
 
 @declare
 def detach_volume() -> Workflow[OfVolume, VolumeState]:
-    """Detaches a volume. After a failure the server keeps it, and the volume is in use again."""
+    """Detach a volume from a server. After a failure it stays attached, and returns to "in-use"."""
     return Workflow(
         "detach_volume",
         OfVolume,
@@ -105,7 +108,7 @@ def _host(run: VolumeRun) -> str | None:
 
 
 def connect(api: ApiContext, run: VolumeRun) -> Done[VolumeState]:
-    """Connect the attachment that the request has created."""
+    """Connect the volume attachment that the API request has created to the server's host."""
     device = run.params.device
     server = servers.get(api.cells.database(run.database), run.subject)
     if server is None:
@@ -138,12 +141,12 @@ def _unplug(_api: ApiContext, run: VolumeRun, ticket: Ticket) -> DeviceChange:
 
 def _update_attachments(connection: Connection, uuid: str) -> None:
     """Update the server's list of attached volumes from its block devices."""
-    shown = [
+    summaries = [
         {"id": device.volume_id, "delete_on_termination": device.delete_on_termination}
         for device in block_devices.read(connection, uuid)
         if device.volume_id and device.attachment_id
     ]
-    servers.change(connection, uuid, {"attachments": shown})
+    servers.change(connection, uuid, {"attachments": summaries})
 
 
 def complete(api: ApiContext, run: VolumeRun) -> None:
@@ -157,7 +160,10 @@ def attached(api: ApiContext, run: VolumeRun) -> Write:
 
 
 def attached_late(api: ApiContext, run: VolumeRun, _failure: Failure) -> Write:
-    """Return the guest has the disk: try once more to complete the attachment, else leave that to a reconciler."""
+    """Finish an attach whose disk is already in the guest, after completing the attachment has failed.
+
+    Completion is tried once more, and otherwise left to a reconciler.
+    """
     with suppress(KilonovaError):
         complete(api, run)
     return attached(api, run)
@@ -185,7 +191,10 @@ def _delete_device(connection: Connection, run: VolumeRun) -> None:
 
 
 def detached_late(api: ApiContext, run: VolumeRun, _failure: Failure) -> Write:
-    """Return the guest has lost the disk: try once more to delete the attachment, else leave that to a reconciler."""
+    """Finish a detach whose disk has already left the guest, after deleting the attachment has failed.
+
+    The deletion is tried once more, and otherwise left to a reconciler.
+    """
     with suppress(KilonovaError):
         disconnect(api, run)
         return detached(api, run)

@@ -24,7 +24,7 @@ EVENT: Final = "accelerator-request-bound"
 POLL_S: Final = 30.0
 """Interval for asking the accelerator service, in case an event was lost."""
 SHORT_POLL_S: Final = 1.0
-"""The same interval when an event has arrived for an ARQ that the service does not show as bound yet."""
+"""The polling interval once an event has arrived for an ARQ that the service does not show as bound yet."""
 ABANDONED_AFTER_S: Final = 30.0
 """An ARQ that stays unbound for so long is orphaned, because a build binds its ARQs at once."""
 
@@ -32,7 +32,7 @@ _CREATED, _UNBOUND_BEFORE, _SUSPECTS = "arqs", "arqs_before", "arqs_stray"  # no
 
 
 class AcceleratorsMissing(Conflict):
-    """A guest does not start without the accelerators of its flavor."""
+    """The server's flavor needs accelerators, but none is bound to it, so its guest cannot start."""
 
     code, message = "accelerators_missing", "The accelerator service lists no accelerators for server {server}."
 
@@ -43,18 +43,18 @@ class AcceleratorsNotBound(KilonovaError):
     status, code, message = 500, "accelerators_not_bound", "Build failed: accelerator requests {arqs} {why}."
 
 
-def bind(api: ApiContext, run: AnyRun, profile: str, project: str, chosen: Selection) -> Outcome[Any]:
+def bind(api: ApiContext, run: AnyRun, profile: str, project: str, selection: Selection) -> Outcome[Any]:
     """Bind the devices of a device profile to the server on the chosen host, and wait until all are bound."""
-    found = api.accelerators.list_requests(run.subject)
-    if not found:
-        made = run.notes.get(_CREATED)
-        if made is None:
+    requests = api.accelerators.list_requests(run.subject)
+    if not requests:
+        created = run.notes.get(_CREATED)
+        if created is None:
             pause = _remove_orphans(api, run, profile)
             if pause is not None:
                 return pause
-            made = _create(api, run, profile)
-        found = _start_binding(api, run, made, project, chosen)
-    return _binding_outcome(api, run, found)
+            created = _create(api, run, profile)
+        requests = _start_binding(api, run, created, project, selection)
+    return _binding_outcome(api, run, requests)
 
 
 def release(api: ApiContext, run: AnyRun, profile: str) -> Outcome[Any]:
@@ -70,14 +70,14 @@ def release(api: ApiContext, run: AnyRun, profile: str) -> Outcome[Any]:
 
 
 def describe_bound(api: ApiContext, server: str) -> list[dict[str, Any]]:
-    """Return the ARQs that are bound to a server, as hypervisors get them.
+    """Return the ARQs that are bound to a server, in the form that hypervisor drivers receive.
 
     Raises AcceleratorsMissing if there are none.
     """
-    found = api.accelerators.list_requests(server)
-    if not found:
+    requests = api.accelerators.list_requests(server)
+    if not requests:
         raise AcceleratorsMissing(server=server)
-    return [_description(arq) for arq in sorted(found, key=lambda arq: str(arq["uuid"]))]
+    return [_description(arq) for arq in sorted(requests, key=lambda arq: str(arq["uuid"]))]
 
 
 def delete_bound(api: ApiContext, server: str) -> None:
@@ -92,12 +92,12 @@ def _create(api: ApiContext, run: AnyRun, profile: str) -> list[Doc]:
     run.note(_UNBOUND_BEFORE, sorted(_list_unbound(api, profile)))
     unrecorded: list[str] = []
     run.on_fenced(partial(_delete_each, api, unrecorded))
-    made = api.accelerators.create_requests(profile)
-    unrecorded += [arq["uuid"] for arq in made]
-    kept = [{"uuid": arq["uuid"], "group": arq["device_profile_group_id"]} for arq in made]
-    run.note(_CREATED, kept)
+    created = api.accelerators.create_requests(profile)
+    unrecorded += [arq["uuid"] for arq in created]
+    recorded = [{"uuid": arq["uuid"], "group": arq["device_profile_group_id"]} for arq in created]
+    run.note(_CREATED, recorded)
     unrecorded.clear()  # from here on the conductor that adopts the build finds them in the note
-    return kept
+    return recorded
 
 
 def _delete_each(api: ApiContext, arqs: list[str]) -> None:
@@ -106,7 +106,7 @@ def _delete_each(api: ApiContext, arqs: list[str]) -> None:
 
 
 def _list_unbound(api: ApiContext, profile: str) -> set[str]:
-    """Ids of a profile's ARQs that are bound to no server."""
+    """Return the ids of a device profile's ARQs that are not bound to any server."""
     return {
         arq["uuid"]
         for arq in api.accelerators.list_requests()
@@ -115,9 +115,9 @@ def _list_unbound(api: ApiContext, profile: str) -> set[str]:
 
 
 def _remove_orphans(api: ApiContext, run: AnyRun, profile: str) -> Parked | None:
-    """Delete ARQs that an earlier call created and could not note.
+    """Delete ARQs that an earlier call of the step created but did not record.
 
-    Returns a pause while other builds may still bind the suspected ARQs, and None when there is nothing left to do.
+    Returns `Parked` while other builds may still bind the suspected ARQs, and None when finished.
     """
     if _UNBOUND_BEFORE not in run.notes:
         return None
@@ -137,40 +137,43 @@ def _remove_orphans(api: ApiContext, run: AnyRun, profile: str) -> Parked | None
     return None
 
 
-def _start_binding(api: ApiContext, run: AnyRun, made: Iterable[Doc], project: str, chosen: Selection) -> list[Doc]:
+def _start_binding(
+    api: ApiContext, run: AnyRun, created: Iterable[Doc], project: str, selection: Selection
+) -> list[Doc]:
     """Ask the accelerator service to bind the ARQs. Returns the server's ARQs."""
-    mappings = json.loads(chosen.allocation_request)["mappings"]
-    unplaced = [arq["uuid"] for arq in made if not mappings.get(requester(arq["group"]))]
+    mappings = json.loads(selection.allocation_request)["mappings"]
+    unplaced = [arq["uuid"] for arq in created if not mappings.get(requester(arq["group"]))]
     if unplaced:
         raise AcceleratorsNotBound(arqs=", ".join(unplaced), why="have no provider: the device profile was changed")
     bindings = [
-        Binding(arq["uuid"], chosen.node, mappings[requester(arq["group"])][0], run.subject, project) for arq in made
+        Binding(arq["uuid"], selection.node, mappings[requester(arq["group"])][0], run.subject, project)
+        for arq in created
     ]
     try:
         api.accelerators.bind(bindings)
     except RemoteInvalid:
-        found = api.accelerators.list_requests(run.subject)
-        if not found:
+        requests = api.accelerators.list_requests(run.subject)
+        if not requests:
             raise
-        return found  # a conductor that has lost the workflow without knowing it has bound them
+        return requests  # a conductor that has lost the workflow without knowing it has bound them
     return api.accelerators.list_requests(run.subject)
 
 
-def _binding_outcome(api: ApiContext, run: AnyRun, found: Sequence[Doc]) -> Outcome[Any]:
-    """Done when all ARQs are bound, else Parked. Raises AcceleratorsNotBound after a failure or the time-out."""
-    failed = [arq["uuid"] for arq in found if arq["state"] in FAILED or _event_status(run, arq["uuid"]) == "failed"]
+def _binding_outcome(api: ApiContext, run: AnyRun, requests: Sequence[Doc]) -> Outcome[Any]:
+    """Return `Done` if all ARQs are bound, else `Parked`. Raises AcceleratorsNotBound on failure or timeout."""
+    failed = [arq["uuid"] for arq in requests if arq["state"] in FAILED or _event_status(run, arq["uuid"]) == "failed"]
     if failed:
         raise AcceleratorsNotBound(arqs=", ".join(failed), why="could not be bound")
-    pending = [arq["uuid"] for arq in found if arq["state"] != BOUND]
-    if found and not pending:
-        return Done({"arqs": [_description(arq) for arq in sorted(found, key=lambda arq: str(arq["uuid"]))]})
-    left = api.settings.arq_binding_timeout - run.elapsed
-    if left <= 0:
+    pending = [arq["uuid"] for arq in requests if arq["state"] != BOUND]
+    if requests and not pending:
+        return Done({"arqs": [_description(arq) for arq in sorted(requests, key=lambda arq: str(arq["uuid"]))]})
+    remaining = api.settings.arq_binding_timeout - run.elapsed
+    if remaining <= 0:
         why = f"were not bound within {api.settings.arq_binding_timeout} seconds"
         raise AcceleratorsNotBound(arqs=", ".join(pending), why=why)
     awaited = [arq for arq in pending if _event_status(run, arq) is None]
     poll = POLL_S if awaited == pending and pending else SHORT_POLL_S
-    return Parked([(EVENT, arq) for arq in awaited], min(left, poll))
+    return Parked([(EVENT, arq) for arq in awaited], min(remaining, poll))
 
 
 def _event_status(run: AnyRun, arq: str) -> str | None:

@@ -1,4 +1,4 @@
-"""Connects the volumes of a server to its host, and releases them. All functions can be repeated after a crash."""
+"""Helpers that connect a server's volumes to its host and release them. All are idempotent."""
 
 from __future__ import annotations
 
@@ -24,31 +24,34 @@ LOG = logging.getLogger(__name__)
 
 
 class HostSilent(Unavailable):
-    """The host's agent cannot be asked for the volume connector. The build may be tried on another host."""
+    """The host's agent did not respond to a request for its volume connector. Another host may be tried."""
 
     code, message = "host_silent", "The agent of the server's host does not answer."
     retriable = True
 
 
 def keep_choice(devices: Iterable[BlockDevice], volumes: Mapping[str, dict[str, Any]]) -> Write:
-    """SQL that stores the volumes of devices, by their uuid, so that later calls use these and no others."""
-    chosen = {device.uuid: volumes[device.uuid]["id"] for device in devices if device.volume_id is None}
+    """Return the SQL callback that stores the ids of new volumes in their block devices, so that retries reuse them.
+
+    volumes: the volumes by block device uuid.
+    """
+    volume_ids = {device.uuid: volumes[device.uuid]["id"] for device in devices if device.volume_id is None}
 
     def write(connection: Connection) -> None:
-        for uuid, volume in chosen.items():
+        for uuid, volume in volume_ids.items():
             block_devices.change(connection, uuid, volume_id=volume)
 
     return write
 
 
 def delete_replaced(api: ApiContext, database: Database, server: str, created: dict[str, str]) -> None:
-    """Delete those volumes that were created for devices of a server which have other volumes now.
+    """Delete the created volumes whose block devices now refer to other volumes.
 
-    created: the volumes by their device's uuid. Those that were deleted are removed from it.
+    created: volume ids by block device uuid. Deleted volumes are removed from this dict.
     """
-    chosen = {device.uuid: device.volume_id for device in block_devices.of(database, server)}
+    volume_ids = {device.uuid: device.volume_id for device in block_devices.of(database, server)}
     for uuid, volume in list(created.items()):
-        if chosen.get(uuid) not in (None, volume):
+        if volume_ids.get(uuid) not in (None, volume):
             _delete_unused_volume(api, volume)
             del created[uuid]
 
@@ -78,21 +81,24 @@ def attach(
     device: the name in the guest, like /dev/vdb. may_exist: the request or an earlier call may have created the
     attachment. For a server without a host the volume is only reserved.
     """
-    found = attachments_of(api, volume, server.uuid) if may_exist else []
-    if not found:
+    existing = attachments_of(api, volume, server.uuid) if may_exist else []
+    if not existing:
         try:
             return api.volumes.create_attachment(
                 ctx, volume, server.uuid, connector=_connector(api, ctx, server, device)
             )
-        except VolumeUnusable:  # a conductor that has lost the workflow may just have made one
-            found = attachments_of(api, volume, server.uuid) if may_exist else []
-            if not found:
+        except VolumeUnusable:  # a conductor that has lost the workflow may just have created it
+            existing = attachments_of(api, volume, server.uuid) if may_exist else []
+            if not existing:
                 raise
-    return connect(api, ctx, server, found[0]["id"], device)
+    return connect(api, ctx, server, existing[0]["id"], device)
 
 
 def connect(api: ApiContext, ctx: Context, server: Server, attachment: str, device: str | None) -> dict[str, Any]:
-    """Connect an existing attachment to the server's host, if it has one. Raises AttachmentNotFound."""
+    """Connect an existing attachment to the server's host, if it has a host.
+
+    Raises AttachmentNotFound if the attachment is gone.
+    """
     connector = _connector(api, ctx, server, device)
     if connector is None:
         return api.volumes.show_attachment(ctx, attachment)
@@ -100,7 +106,7 @@ def connect(api: ApiContext, ctx: Context, server: Server, attachment: str, devi
 
 
 def _connector(api: ApiContext, ctx: Context, server: Server, device: str | None) -> dict[str, Any] | None:
-    """Return the volume connector of the server's host. Raises HostSilent."""
+    """Return the volume connector of the server's host, or None without a host. Raises HostUnreachable."""
     if server.host is None:
         return None
     connector = connector_of(api, ctx, server.host).properties
@@ -108,7 +114,7 @@ def _connector(api: ApiContext, ctx: Context, server: Server, device: str | None
 
 
 def connector_of(api: ApiContext, ctx: Context, host: str) -> Connector:
-    """How a host reaches volumes and shares, from its agent. Raises HostSilent."""
+    """Ask a host's agent for its connector to volumes and shares. Raises HostUnreachable if it does not respond."""
     agent = api.agent_of(host)
     if agent is None or not agent.up:
         raise HostSilent(host=host)
@@ -133,11 +139,11 @@ def release(api: ApiContext, ctx: Context, server: str, devices: list[BlockDevic
 
 
 def disk_of(device: BlockDevice, attachment: dict[str, Any] | None = None) -> Disk:
-    """Return the disk that a hypervisor gets for a device.
+    """Convert a block device to the `Disk` that hypervisor drivers receive.
 
-    Without an attachment it has the connection stored in the row.
+    Without `attachment`, the disk has the connection_info that is stored in the block device.
     """
-    known = json.loads(device.connection_info) if device.connection_info else None
+    stored = json.loads(device.connection_info) if device.connection_info else None
     return Disk(
         source=device.source_type if device.destination_type == "local" else "volume",
         device=device.device_name,
@@ -146,12 +152,12 @@ def disk_of(device: BlockDevice, attachment: dict[str, Any] | None = None) -> Di
         size=device.volume_size,
         boot_index=device.boot_index,
         bus=device.disk_bus,
-        connection=known if attachment is None else attachment.get("connection_info"),
+        connection=stored if attachment is None else attachment.get("connection_info"),
         tag=device.tag,
         format=device.guest_format,
     )
 
 
 def connection_text(attachment: dict[str, Any]) -> str:
-    """Return the connection_info of an attachment, as JSON for the table."""
+    """Return the connection_info of a volume attachment as JSON, as it is stored in the block device."""
     return json.dump_str(attachment.get("connection_info") or {})

@@ -19,31 +19,31 @@ _USABLE: Final = (INACTIVE, ACTIVE, ERROR)
 
 
 def find(api: ApiContext, run: AnyRun) -> None:
-    """Look up the shares of the server that the host may mount, once per workflow."""
+    """Load the server's mountable shares into a note of the workflow, unless they are loaded already."""
     if _NOTE not in run.notes:
-        found = [share for share in rows.of(api.cells.database(run.database), run.subject) if share.access_to]
-        usable = [with_key(api, share) for share in found if share.status in _USABLE]
+        granted = [share for share in rows.of(api.cells.database(run.database), run.subject) if share.access_to]
+        usable = [with_key(api, share) for share in granted if share.status in _USABLE]
         if usable:
             run.note(_NOTE, msgspec.to_builtins(usable))
 
 
 def found(run: AnyRun) -> tuple[Share, ...]:
-    """Return the shares that `find` has found."""
+    """Return the shares that `load` has stored in the workflow's notes."""
     return msgspec.convert(run.notes.get(_NOTE, ()), tuple[Share, ...])
 
 
 def set_status(run: AnyRun, connection: Connection, status: str) -> None:
-    """Set the status of the shares that `find` has found: ACTIVE when they are mounted, INACTIVE when they are not."""
+    """Set the status of the loaded shares: ACTIVE when they are mounted, INACTIVE when they are not."""
     rows.set_status(connection, run.subject, [share.id for share in found(run)], status, before=_USABLE)
 
 
 def describe(share: ServerShare) -> Share:
-    """Return a share as hypervisors know it, without its key."""
+    """Convert a server's share to the form that hypervisor drivers receive, without its access key."""
     return Share(share.share_id, share.tag, share.share_proto, share.export_location)
 
 
 def with_key(api: ApiContext, share: ServerShare) -> Share:
-    """Return a share with all that its host needs to mount it."""
+    """Convert a server's share to the form that its host needs for mounting, with the access key for CEPHFS."""
     described = describe(share)
     if share.share_proto != "CEPHFS" or share.access_to is None:
         return described

@@ -22,7 +22,7 @@ _NOTE = "connections"
 
 
 def server_of(api: ApiContext, run: AnyRun) -> Server:
-    """Return the server. Raises ServerNotFound."""
+    """Return the workflow's server. Raises ServerNotFound if it was deleted."""
     server = servers.get(api.cells.database(run.database), run.subject)
     if server is None:
         raise ServerNotFound(server=run.subject)
@@ -36,7 +36,10 @@ def guest_of(
     disks: Sequence[Disk],
     password: str | None = None,
 ) -> GuestSpec:
-    """Return the guest of a server with these interfaces and disks. vifs: as `workflows.steps.ports` describes them."""
+    """Build the `GuestSpec` of a server with the given interfaces and disks.
+
+    vifs: in the form that `workflows.steps.ports` returns.
+    """
     return GuestSpec(
         uuid=server.uuid,
         name=server.display_name,
@@ -87,15 +90,15 @@ def refresh_connections(api: ApiContext, run: AnyRun) -> None:
         for device in mapped
         if device.attachment_id
     }
-    found: dict[str, Any] = {
+    connections: dict[str, Any] = {
         "vifs": ports.vifs_of(api, server),
         "disks": msgspec.to_builtins([disks.disk_of(device, attachments.get(device.uuid)) for device in mapped]),
         "volumes": {uuid: disks.connection_text(attachment) for uuid, attachment in attachments.items()},
     }
     if profile_of(server.flavor.get("extra_specs") or {}) is not None:
-        found["accelerators"] = accelerators.describe_bound(api, server.uuid)
+        connections["accelerators"] = accelerators.describe_bound(api, server.uuid)
     guest_shares.find(api, run)
-    run.note(_NOTE, found)
+    run.note(_NOTE, connections)
 
 
 def connections_refreshed(run: AnyRun) -> bool:
@@ -105,8 +108,8 @@ def connections_refreshed(run: AnyRun) -> bool:
 
 def current_vifs(run: AnyRun) -> list[dict[str, Any]]:
     """Return the interfaces that `refresh_connections` has read."""
-    found: list[dict[str, Any]] = run.notes[_NOTE]["vifs"]
-    return found
+    vifs: list[dict[str, Any]] = run.notes[_NOTE]["vifs"]
+    return vifs
 
 
 def current_guest(api: ApiContext, run: AnyRun, password: str | None = None) -> GuestSpec:
@@ -114,17 +117,19 @@ def current_guest(api: ApiContext, run: AnyRun, password: str | None = None) -> 
     database = api.cells.database(run.database)
     server = server_of(api, run)
     extra = servers.extras(database, [run.subject]).get(run.subject, ServerExtra())
-    found = run.notes[_NOTE]
-    guest = guest_of(server, extra, found["vifs"], msgspec.convert(found["disks"], tuple[Disk, ...]), password)
+    connections = run.notes[_NOTE]
+    guest = guest_of(
+        server, extra, connections["vifs"], msgspec.convert(connections["disks"], tuple[Disk, ...]), password
+    )
     return msgspec.structs.replace(
-        guest, accelerators=tuple(found.get("accelerators", ())), shares=guest_shares.found(run)
+        guest, accelerators=tuple(connections.get("accelerators", ())), shares=guest_shares.found(run)
     )
 
 
 def guest_on_record(api: ApiContext, run: AnyRun) -> GuestSpec:
-    """Return the guest with the connections of its last start.
+    """Return the guest with the stored connections of its last start.
 
-    It can start again while other services do not answer.
+    With these it can be restarted while other services are unreachable.
     """
     server = server_of(api, run)
     extra = servers.extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
@@ -134,7 +139,7 @@ def guest_on_record(api: ApiContext, run: AnyRun) -> GuestSpec:
 
 
 def disks_on_record(api: ApiContext, run: AnyRun) -> tuple[Disk, ...]:
-    """Return the disks of the guest with the connections of its last start, which its removal needs."""
+    """Return the guest's disks with the stored connections of its last start, which are needed to destroy it."""
     mapped = block_devices.of(api.cells.database(run.database), run.subject)
     return tuple(disks.disk_of(device) for device in mapped)
 

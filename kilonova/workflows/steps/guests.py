@@ -1,6 +1,7 @@
-"""Commands to agents that may be down: a step gives up after a minute without the agent, not at the command's time-out.
+"""Step functions for commands to agents that may be down.
 
-The guest may remain on the host. `conductor.reconcilers.guests` removes it when the agent returns.
+A step gives up after the agent has been down for a minute, without waiting for the command's timeout. The guest may
+then remain on the host; `conductor.reconcilers.guests` removes it when the agent returns.
 """
 
 from __future__ import annotations
@@ -34,22 +35,22 @@ Host = Callable[[AnyRun], str | None]
 def while_agent_up(
     act: StepFunction[Any, Any], host: Host, on_agent_down: Callable[[AnyRun, str], Outcome[Any]]
 ) -> StepFunction[Any, Any]:
-    """Return a step function that calls `act`, a command to the agent of `host(run)`.
+    """Wrap `act`, a command to the agent of `host(run)`, so that the step ends if that agent stays down.
 
-    When that agent stays down, the outcome of `on_agent_down(run, host)` ends the step.
+    The step's outcome is then that of `on_agent_down(run, host)`.
     """
 
     def do(api: Any, run: AnyRun) -> Outcome[Any]:
-        where = host(run)
-        if where is None or run.event(COMMAND, run.ticket(where).id) is not None:
+        target_host = host(run)
+        if target_host is None or run.event(COMMAND, run.ticket(target_host).id) is not None:
             return act(api, run)
-        agent = api.agent_of(where)
+        agent = api.agent_of(target_host)
         if agent is not None and agent.up:
-            if f"down:{where}" in run.notes:  # so that it has the whole time again, the next time
-                run.note(f"down:{where}", None)
+            if f"down:{target_host}" in run.notes:  # so that the next outage gets the full timeout
+                run.note(f"down:{target_host}", None)
             return _check_often(act(api, run))
-        if agent is None or _seconds_down(run, where) >= AGENT_DOWN_S:
-            return on_agent_down(run, where)
+        if agent is None or _seconds_down(run, target_host) >= AGENT_DOWN_S:
+            return on_agent_down(run, target_host)
         return _check_often(act(api, run))
 
     return do
@@ -58,22 +59,25 @@ def while_agent_up(
 def host_command(
     row: Call[Any, Any], build: Build, host: Host, on_agent_down: Callable[[AnyRun, str], Outcome[Any]], **more: Any
 ) -> StepFunction[Any, Any]:
-    """`while_agent_up` for one command. more: further arguments of `commands.command`."""
+    """Return a step function that sends one command to an agent, and calls `on_agent_down` if the agent stays down.
+
+    more: further arguments for `commands.command`.
+    """
     return while_agent_up(command(row, build=build, host=host, **more), host, on_agent_down)
 
 
 def until_agent_answers(act: StepFunction[Any, Any], host: Host) -> StepFunction[Any, Any]:
-    """A step function that repeats `act`, which needs an answer of the agent of `host(run)`, until the agent gives it.
+    """Wrap a step function so that it is retried while the agent of `host(run)` is unreachable.
 
-    Raises HostSilent after AGENT_DOWN_S seconds. Another host may be tried then.
+    The step raises HostUnreachable after AGENT_DOWN_S seconds. Another host may be tried then.
     """
 
     def do(api: Any, run: AnyRun) -> Outcome[Any]:
         try:
             return act(api, run)
         except HostSilent:
-            where = host(run)
-            if where is None or _seconds_down(run, where) >= AGENT_DOWN_S:
+            target_host = host(run)
+            if target_host is None or _seconds_down(run, target_host) >= AGENT_DOWN_S:
                 raise
             return Parked((), ASK_AGAIN_S)
 
@@ -92,24 +96,24 @@ def send_once(api: ApiContext, run: AnyRun, row: Call[Any, Any], build: Build, h
 
 
 def try_another_host(run: AnyRun, host: str) -> Outcome[Any]:
-    """Return an `on_agent_down` that fails the step, so that the build is tried on the next host."""
+    """Fail the step with a retriable error, so that the next host is tried. For use as `on_agent_down`."""
     LOG.warning("The agent of host %s is down: server %s is tried on another host", host, run.subject)
     raise CommandFailed("agent_down", "The agent of the chosen host is down.", retriable=True)
 
 
 def fail(_run: AnyRun, _host: str) -> Outcome[Any]:
-    """Return an `on_agent_down` that fails the step, for work that no other host can do."""
+    """Fail the step for good, because no other host can do its work. For use as `on_agent_down`."""
     raise CommandFailed("agent_down", "The compute service on the server's host is down.", retriable=False)
 
 
 def leave_guest(run: AnyRun, host: str) -> Outcome[Any]:
-    """Return an `on_agent_down` that ends the step and leaves the guest on its host until the agent returns."""
+    """Finish the step, leaving the guest on its host until the agent returns. For use as `on_agent_down`."""
     LOG.warning("The guest of server %s stays on host %s until the agent there returns", run.subject, host)
     return Done()
 
 
 def _seconds_down(run: AnyRun, host: str) -> float:
-    """Seconds since this workflow first found the agent down."""
+    """Return the seconds since this workflow first found the host's agent down."""
     key, now = f"down:{host}", clock.utcnow().replace(tzinfo=UTC).timestamp()
     since = run.notes.get(key)
     if since is None:

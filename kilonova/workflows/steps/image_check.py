@@ -1,4 +1,4 @@
-"""Asks whether the host of a server accepts another image for it. Nothing is claimed, because the size stays."""
+"""The check that a server's host can run the new image of a rebuild. Nothing is claimed, as the size is unchanged."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def check_host(api: ApiContext, run: AnyRun, server: Server, image: ImageSpec) -
     _check_traits(api, server, image)
     stored = requests.specs(api.cells.api, [server.uuid]).get(server.uuid)
     spec = stored or RequestSpec(server.project_id, server.user_id, msgspec.convert(server.flavor, FlavorSpec))
-    asked = msgspec.structs.replace(
+    pinned_spec = msgspec.structs.replace(
         spec,
         image=image,
         num_instances=1,
@@ -36,7 +36,7 @@ def check_host(api: ApiContext, run: AnyRun, server: Server, image: ImageSpec) -
         force_hosts=(server.host or "",),
         force_nodes=(server.node or "",),
     )
-    request = SelectDestinations(asked, (server.uuid,), alternates=False, operation="rebuild")
+    request = SelectDestinations(pinned_spec, (server.uuid,), alternates=False, operation="rebuild")
     try:
         api.bus.call(select_destinations, request, ctx=run.ctx)
     except NoValidHost as error:
@@ -44,21 +44,21 @@ def check_host(api: ApiContext, run: AnyRun, server: Server, image: ImageSpec) -
 
 
 def _check_traits(api: ApiContext, server: Server, image: ImageSpec) -> None:
-    """The image's required traits: the providers that the server uses must have them, and the flavor allow them."""
-    wanted = {
+    """Raise ImageRefused unless the server's providers have the image's required traits and the flavor allows them."""
+    required = {
         name.removeprefix(_TRAIT)
         for name, value in image.properties.items()
         if name.startswith(_TRAIT) and value == "required"
     }
-    if not wanted:
+    if not required:
         return
     specs = server.flavor.get("extra_specs") or {}
-    forbidden = sorted(trait for trait in wanted if specs.get(_TRAIT + trait) == "forbidden")
+    forbidden = sorted(trait for trait in required if specs.get(_TRAIT + trait) == "forbidden")
     if forbidden:
         raise ImageRefused(reason=f"The image requires traits that the flavor forbids: {', '.join(forbidden)}")
-    there: set[str] = set()
+    available: set[str] = set()
     for provider in api.placement.allocations(server.uuid).get("allocations", {}):
-        there |= set(api.placement.traits(provider)[0])
-    if not wanted <= there:
-        missing = ", ".join(sorted(wanted - there))
+        available |= set(api.placement.traits(provider)[0])
+    if not required <= available:
+        missing = ", ".join(sorted(required - available))
         raise ImageRefused(reason=f"The image requires traits that the server's host does not have: {missing}")

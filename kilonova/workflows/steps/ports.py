@@ -1,7 +1,8 @@
-"""Creates, binds, unbinds and deletes the ports of a server. All functions can be repeated after a crash.
+"""Creates, binds, unbinds and deletes the ports of a server. All functions are idempotent.
 
 A port that was created for a server has the server's uuid in its binding profile, which only services can write
-(`compute.servers.ports.MADE_FOR`). A repeated step finds it by that and by its network. Other ports that only name the
+(`compute.servers.ports.MADE_FOR`). A retried step finds it by this mark and its network.
+ Other ports that only name the
 server as their device are ignored.
 
 The server's row describes each port as a vif (`compute.servers.port_binding`).
@@ -32,7 +33,7 @@ class BindingFailed(StepFailed):
 
 
 def check_bound(vifs: Iterable[Vif]) -> None:
-    """Raises BindingFailed, after which another host may be tried."""
+    """Raise BindingFailed, which allows trying another host, if the binding of any port has failed."""
     for vif in vifs:
         if vif["vif_type"] == port_binding.BINDING_FAILED:
             raise BindingFailed(port=vif["id"], retriable=True)
@@ -51,7 +52,7 @@ def ensure(
     """Create the missing ports of a server and bind all to its host. Returns their vifs, one for each interface.
 
     may_exist: an earlier call may have created some ports. made: gets the ids of the ports that this call creates.
-    ctx: of the user, who publishes the ports' names. Raises BindingFailed.
+    ctx: the user's context, for publishing the ports' DNS names. Raises BindingFailed if a port cannot be bound.
     """
     if not interfaces:
         return []
@@ -107,9 +108,9 @@ def _pop_port(ports: list[dict[str, Any]], network: str) -> dict[str, Any] | Non
 
 
 def vifs_of(api: ApiContext, server: Server) -> list[Vif]:
-    """Return the vifs with which a guest starts, with the current bindings of their ports and MTUs of their networks.
+    """Return the vifs for a starting guest, with the current port bindings and network MTUs.
 
-    Those that are being detached are left out. A binding that has failed is tried again. Raises BindingFailed.
+    Interfaces that are being detached are omitted. A failed binding is retried; raises BindingFailed if it fails again.
     """
     if not server.network_info:
         return []
@@ -153,9 +154,9 @@ def release(
     server's build has not finished.
     """
     ports = {port["id"]: port for port in api.network.list_ports(device_id=server)}
-    elsewhere = [port for port in made if port not in ports]
-    if elsewhere:
-        ports |= {port["id"]: port for port in api.network.list_ports(id=elsewhere)}
+    unlisted = [port for port in made if port not in ports]
+    if unlisted:
+        ports |= {port["id"]: port for port in api.network.list_ports(id=unlisted)}
     for port in ports.values():
         if port["id"] in given:
             port_binding.unbind(api, port)
@@ -166,18 +167,20 @@ def release(
 
 
 def bind_again(api: ApiContext, run: AnyRun, given: Collection[str]) -> None:
-    """Bind the user's ports of a build again, after an undo that came too late.
+    """Rebind the user-supplied ports of a build after a stale undo has unbound them.
 
-    A conductor that was paused may unbind them when another one has built the server on its next host already.
+    A stalled conductor may unbind them after another conductor has already built the server on its next host.
     """
     server = servers.get(api.cells.database(run.database), run.subject)
-    chosen = next((one for one in run.params.selections if server is not None and one.host == server.host), None)
-    if server is None or chosen is None:
+    selection = next(
+        (candidate for candidate in run.params.selections if server is not None and candidate.host == server.host), None
+    )
+    if server is None or selection is None:
         return
-    shown = {vif["id"] for vif in server.network_info}.intersection(given)
-    mappings = json.loads(chosen.allocation_request).get("mappings") or {}
+    in_use = {vif["id"] for vif in server.network_info}.intersection(given)
+    mappings = json.loads(selection.allocation_request).get("mappings") or {}
     for entry in run.params.interfaces:
-        if entry["port"] in shown:
+        if entry["port"] in in_use:
             port_binding.bind(api, server, entry["port"], with_allocation(entry, mappings))
 
 

@@ -1,4 +1,4 @@
-"""Guards the first step of a workflow whose API request has called another service (`compute.journaled_call`)."""
+"""A guard for the first step of a workflow whose API request calls another service (`compute.journaled_call`)."""
 
 from __future__ import annotations
 
@@ -8,13 +8,16 @@ from kilonova.workflows.engine.step import AnyRun, Outcome, StepFailed, StepFunc
 
 
 class RequestLost(StepFailed):
-    """The API request ended before the other service had answered, so it is unknown whether the call took effect."""
+    """The API request ended before the other service responded, so it is unknown whether the call took effect."""
 
     code, message = "request_lost", "The request ended before another service had answered; what was begun is undone."
 
 
 def if_answered(act: StepFunction[Any, Any]) -> StepFunction[Any, Any]:
-    """Return the step function `act`. It raises RequestLost, to undo the workflow, when the request got no answer."""
+    """Wrap a step function so that it raises RequestLost if the API request's call to a service got no response.
+
+    The failure makes the engine undo the workflow.
+    """
 
     def do(api: Any, run: AnyRun) -> Outcome[Any]:
         if not run.order.answered:

@@ -1,7 +1,7 @@
-"""Parts of the steps that copy a server's root disk into an image. Each can be repeated.
+"""Idempotent helpers for steps that upload a server's root disk as an image.
 
-The image's id is chosen before, as a parameter of the workflow. The image service never gives an id out twice, so a
-conductor that wakes up late cannot make a second image, nor one that was deleted.
+The image's id is chosen in advance, as a parameter of the workflow. The image service never reuses an id, so a stalled
+conductor can neither create a second image nor recreate a deleted image.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _UPLOAD_SECONDS: Final = 6 * 3600  # a terabyte at 50 MB/s
 
 
 def create(api: ApiContext, run: AnyRun, image: str, name: str) -> None:
-    """Create the record, without data, in the server's project. Raises QuotaExceeded and Unavailable."""
+    """Create the image record, without data, in the server's project. Raises QuotaExceeded or Unavailable."""
     server = servers.get(api.cells.database(run.database), run.subject)
     if server is None:
         raise ServerNotFound(server=run.subject)
@@ -34,12 +34,13 @@ def create(api: ApiContext, run: AnyRun, image: str, name: str) -> None:
 
 
 def upload(image: Callable[[AnyRun], str | None], owner: Callable[[ApiContext, AnyRun], str]) -> StepFunction[Any, Any]:
-    """A step function: the agent of the order's host uploads the root disk into `image(run)`, unless that is None.
+    """Return a step function that has the server's agent upload the root disk into `image(run)`, unless that is None.
 
-    owner: the image's project. The agent gets the user's token if it is of that project, whose limits then apply.
+    owner: returns the image's project. The agent gets the user's token if it is scoped to that project, whose limits
+    then apply.
 
-    It fails with the code of ImageNotFound if somebody has deleted the record, and is Unavailable, for the step's
-    `tries`, while the image service is away or has not noticed yet that an earlier upload broke off.
+    The step fails with the code of ImageNotFound if the image was deleted. It raises Unavailable, and so is retried,
+    while the image service is unreachable or has not yet noticed that an earlier upload was interrupted.
     """
 
     def build(api: ApiContext, run: AnyRun, ticket: Ticket) -> Snapshot:
@@ -68,6 +69,9 @@ def upload(image: Callable[[AnyRun], str | None], owner: Callable[[ApiContext, A
 
 
 def delete(api: ApiContext, image: str | None) -> None:
-    """Delete the image, if there is one. Raises Unavailable, RemoteForbidden if it is protected, and ImageConflict."""
+    """Delete the image, unless `image` is None.
+
+    Raises Unavailable, ImageConflict, or RemoteForbidden if the image is protected.
+    """
     if image:
         api.images.delete(image)

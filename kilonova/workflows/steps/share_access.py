@@ -1,8 +1,8 @@
-"""Access rules, by which the shared file system service lets hosts mount shares.
+"""Management of the access rules by which the shared file system service (Manila) lets hosts mount shares.
 
-NFS knows hosts by their address, so all servers of a host use one rule; with CEPHFS each server has its own. Before a
-server uses a rule, its row says so (`access_to`). Who takes a rule back looks at these rows last, so that a server
-whose share was attached meanwhile gets its access again.
+NFS identifies hosts by address, so all servers of a host use one rule; with CEPHFS each server has its own. A server
+records the rule in its share's row (`access_to`) before using it. Revocation checks these rows last, so that access is
+granted again for a server whose share was attached concurrently.
 """
 
 from __future__ import annotations
@@ -28,22 +28,19 @@ _LEAVING: Final = ("queued_to_deny", "denying")
 
 
 class AccessRefused(Conflict):
-    """The service could not change who may mount the share."""
+    """The shared file system service could not grant or revoke access to a share."""
 
     code, message = "share_access_refused", "The access rule of share {share} for {to} is in state {state}."
 
 
 def address_of(api: ApiContext, ctx: Context, host: str) -> str:
-    """Return the address from which a host mounts shares. Raises HostSilent."""
+    """Return the address from which a host mounts shares. Raises HostUnreachable if its agent does not respond."""
     connector = disks.connector_of(api, ctx, host)
     return connector.share_address or str(connector.properties["ip"])
 
 
 def wait(api: ApiContext, run: AnyRun, share: ServerShare, state: str) -> Parked:
-    """Return the pause until a step asks again whether an access rule has changed.
-
-    Raises AccessRefused after the time-out.
-    """
+    """Return the `Parked` outcome for polling an access rule again. Raises AccessRefused after the timeout."""
     if run.elapsed > api.settings.share_apply_policy_timeout:
         raise AccessRefused(share=share.share_id, to="its host", state=state)
     first, later = _ASK_AGAIN_S
@@ -51,7 +48,7 @@ def wait(api: ApiContext, run: AnyRun, share: ServerShare, state: str) -> Parked
 
 
 def grant(api: ApiContext, share: ServerShare) -> bool:
-    """Give the host access to a share. Returns whether it has it; the service takes a while. Raises AccessRefused."""
+    """Request access to a share, and return whether the rule is active yet. Raises AccessRefused if it has failed."""
     assert share.access_to is not None
     kind = ACCESS_TYPES[share.share_proto]
     rule = api.shares.access_rule(share.share_id, kind, share.access_to)
@@ -68,9 +65,9 @@ def grant(api: ApiContext, share: ServerShare) -> bool:
 
 
 def revoke(api: ApiContext, database: Database, share: ServerShare) -> bool:
-    """Take the access to a share back, unless other servers use it. Returns whether that is done.
+    """Revoke the access to a share unless other servers use the rule, and return whether that is complete.
 
-    Raises AccessRefused. database: that of the cell.
+    database: the cell's database. Raises AccessRefused if a rule that other servers use has failed.
     """
     if share.access_to is None:
         return True
@@ -87,10 +84,10 @@ def revoke(api: ApiContext, database: Database, share: ServerShare) -> bool:
 
 
 def release(api: ApiContext, database: Database, server: str) -> None:
-    """Begin to take back the access to all shares of a server that is being deleted.
+    """Start revoking the access to all shares of a server that is being deleted.
 
-    Their rows stay until a conductor finds that it is taken back (`conductor.reconcilers.shares`), so that a server can
-    be deleted without the service.
+    The shares' rows remain until `conductor.reconcilers.shares` finds the access revoked, so that a server can be
+    deleted while the service is unreachable.
     """
     for share in rows.of(database, server):
         try:

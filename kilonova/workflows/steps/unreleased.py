@@ -1,6 +1,6 @@
-"""Records the ports and attachments that a server has given up, and that their service could not be told to release.
+"""Records of ports and volume attachments that were detached from a server but could not be released.
 
-The record is in the server's system metadata. It is the evidence by which a reconciler releases them later.
+The records are in the server's system metadata. A reconciler uses them as evidence to release the resources later.
 """
 
 from __future__ import annotations
@@ -15,20 +15,20 @@ _PREFIX: Final = "kilonova_unreleased_"
 
 
 def record(connection: Connection, server: str, resource: str) -> None:
-    """Record the id of a port or an attachment. Does nothing if the server is deleted."""
+    """Record a port or volume attachment as detached but not released. Does nothing if the server is deleted."""
     servers.lock(connection, server)
-    if (found := servers.read(connection, server)) is not None:
-        servers.change(connection, server, {"system_metadata": found.system_metadata | {_PREFIX + resource: ""}})
+    if (row := servers.read(connection, server)) is not None:
+        servers.change(connection, server, {"system_metadata": row.system_metadata | {_PREFIX + resource: ""}})
 
 
 def forget(connection: Connection, server: str, resource: str) -> None:
     """Delete the record of a port or an attachment that was released."""
     servers.lock(connection, server)
-    if (found := servers.read(connection, server)) is not None and is_recorded(found, resource):
-        kept = {key: value for key, value in found.system_metadata.items() if key != _PREFIX + resource}
-        servers.change(connection, server, {"system_metadata": kept})
+    if (row := servers.read(connection, server)) is not None and is_recorded(row, resource):
+        metadata = {key: value for key, value in row.system_metadata.items() if key != _PREFIX + resource}
+        servers.change(connection, server, {"system_metadata": metadata})
 
 
 def is_recorded(server: Server, resource: str) -> bool:
-    """Return whether the server has given up the port or the attachment."""
+    """Return whether a port or volume attachment is recorded as detached from the server but not released."""
     return _PREFIX + resource in server.system_metadata

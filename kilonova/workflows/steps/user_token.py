@@ -1,8 +1,8 @@
-"""Lets a step act as the user who has ordered its workflow.
+"""Access to the requesting user's token, so that a step can call other services as that user.
 
-The request seals the user's token in the workflow's order, which the journal erases at the end. A service token keeps
-it valid after its expiry, but not after its revocation. So only calls that other services must attribute to the user
-send it; undo and clean-up never do.
+The API request stores the token encrypted in the workflow's `Order`, and the journal erases it when the workflow ends.
+A service token keeps it usable after it expires, but not after it is revoked. So it is sent only with calls that other
+services must attribute to the user, never by undo or cleanup.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ LOG = logging.getLogger(__name__)
 
 
 class UserTokenRefused(Forbidden):
-    """Repeating the call would not help."""
+    """Another service rejected the user's token. Retrying would not help."""
 
     code = "user_token_refused"
     message = (
@@ -32,7 +32,7 @@ class UserTokenRefused(Forbidden):
 
 
 def of(api: ApiContext, run: AnyRun) -> str | None:
-    """Return the user's token; None if the workflow has none that this conductor can read."""
+    """Return the user's decrypted token, or None if the workflow has no token that this conductor can decrypt."""
     if run.order.sealed_token is None:
         return None
     try:
@@ -44,7 +44,7 @@ def of(api: ApiContext, run: AnyRun) -> str | None:
 
 @contextmanager
 def as_user(api: ApiContext, run: AnyRun) -> Iterator[Context]:
-    """The context of the request with the user's token, if there is one. A 401 in the block raises UserTokenRefused."""
+    """Yield the request's context with the user's token, if available. A 401 in the block raises UserTokenRefused."""
     user = run.ctx.with_token(of(api, run))
     try:
         yield user

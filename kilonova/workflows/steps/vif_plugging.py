@@ -1,4 +1,4 @@
-"""Guests that start paused, because they must not boot before the network service says that their interfaces work."""
+"""Waiting for network-vif-plugged events. A guest starts paused so that it does not boot before its ports work."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class VifsNotPlugged(KilonovaError):
 
 
 def unplugged(vifs: Iterable[Vif]) -> list[str]:
-    """Return the ports that were not active when they were looked at. The list does not change while events arrive."""
+    """Return the ids of the ports that were not active when the vifs were read. Later events do not change the list."""
     return [vif["id"] for vif in vifs if not vif["active"]]
 
 
@@ -47,23 +47,25 @@ def until_plugged(
             return Done()
         awaited = unplugged(vifs(run))
         failed = [port for port in awaited if _event_failed(run, port)]
-        known = run.notes.get("plugged", ())
-        missing = [port for port in awaited if port not in known and run.event("network-vif-plugged", port) is None]
-        left = api.settings.vif_plugging_timeout - run.elapsed
+        plugged = run.notes.get("plugged", ())
+        missing = [port for port in awaited if port not in plugged and run.event("network-vif-plugged", port) is None]
+        remaining = api.settings.vif_plugging_timeout - run.elapsed
         if missing and (run.expired or run.epoch > 1):
             active = [port["id"] for port in api.network.list_ports(device_id=run.subject) if is_ready(port)]
-            if run.epoch == 1 and (silent := [port for port in missing if port in active]):
-                LOG.warning("Port %s is active without network-vif-plugged. Check [nova] in neutron.conf.", silent[0])
+            if run.epoch == 1 and (unreported := [port for port in missing if port in active]):
+                LOG.warning(
+                    "Port %s is active without network-vif-plugged. Check [nova] in neutron.conf.", unreported[0]
+                )
             missing = [port for port in missing if port not in active]
-            if active != known:
+            if active != plugged:
                 run.note("plugged", active)
-        if missing and left > 0 and not failed:
-            return Parked([("network-vif-plugged", port) for port in missing], min(left, POLL_S))
+        if missing and remaining > 0 and not failed:
+            return Parked([("network-vif-plugged", port) for port in missing], min(remaining, POLL_S))
         if missing or failed:
             error = VifsNotPlugged(ports=", ".join(failed or missing), seconds=api.settings.vif_plugging_timeout)
             if api.settings.vif_plugging_is_fatal:
                 raise error
-            LOG.warning("%s Server %s starts all the same.", error, run.subject)
+            LOG.warning("%s Server %s starts anyway.", error, run.subject)
         return resume(api, run)
 
     return do
