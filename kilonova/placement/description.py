@@ -17,22 +17,22 @@ from kilonova.placement.versions import VERSIONS
 _UUID = {"type": "string", "format": "uuid", "pattern": UUID_PATTERN}
 _CLASS = {"type": "string", "pattern": "^[A-Z0-9_]{1,255}$"}
 _IN_PATH = {"uuid": _UUID, "consumer": _UUID, "resource_class": _CLASS, "name": _CLASS}
-"""The schemas of path variables. Other values are answered with 404."""
+"""The schemas of path variables. Other values get a 404 response."""
 
 
 def description(ops: Iterable[PlacementOp]) -> PlacementOp:
-    """Return the operation that serves the document of `ops`, without authentication."""
+    """Build the unauthenticated operation that serves the OpenAPI document for `ops`."""
     rows = tuple(ops)
 
     @cache
-    def encoded(version: Version) -> bytes:
-        found = openapi.document(
+    def encode_document(version: Version) -> bytes:
+        document = openapi.document(
             "Kilonova Placement", ".", rows, VERSIONS, version, fault=FAULT.schema(version), in_path=_IN_PATH
         )
-        return json.dumps(found)
+        return json.dumps(document)
 
     def describe(req: PlacementRequest) -> Answer:
-        asked = req.header("OpenStack-API-Version") is not None and req.version is not None
-        return Answer(encoded(req.version if asked and req.version else VERSIONS.maximum))
+        has_version = req.header("OpenStack-API-Version") is not None and req.version is not None
+        return Answer(encode_document(req.version if has_version and req.version else VERSIONS.maximum))
 
     return Op("GET", "/openapi.json", describe, auth=False, summary="Description")

@@ -71,7 +71,10 @@ class PlacementErrorFormat:
         return status, (("Content-Type", "text/plain; charset=UTF-8"),), body
 
     def unmatched(self, environ: dict[str, Any], allow: tuple[str, ...]) -> ErrorResponse:
-        """Answer a request that no operation matches: 404, or 405 with Allow. An invalid microversion comes first."""
+        """Build the response to a request that matches no operation: 404, or 405 with an Allow header.
+
+        An invalid microversion takes precedence over both.
+        """
         negotiated = _NEGOTIATOR.negotiate(environ)
         allow_header: tuple[tuple[str, str], ...] = ()
         if negotiated.error is not None:
@@ -109,7 +112,7 @@ _PREFIXES: tuple[tuple[type[KilonovaError], str], ...] = (
 
 
 def _placement_text(text: str, environ: Mapping[str, Any], error: KilonovaError | None) -> str:
-    """Return the text that clients of OpenStack's Placement know for errors that `kilonova.http` raises."""
+    """Translate an error raised by `kilonova.http` into the message that OpenStack's Placement sends for it."""
     if isinstance(error, BodyInvalid) and environ.get("CONTENT_LENGTH") in (None, "", "0"):
         return "Malformed JSON: there is no body"
     if isinstance(error, WrongMediaType):
@@ -150,13 +153,13 @@ def accepts_json(accept: str) -> bool:
 
 def _quality(accept: str, kind: str) -> float:
     """Return the quality of a media type in an Accept header; its most specific entry counts."""
-    found: tuple[int, float] = (-1, 0.0)
+    best: tuple[int, float] = (-1, 0.0)
     for part in accept.split(","):
         name, *parameters = (piece.strip() for piece in part.split(";"))
         rank = {kind: 2, kind.partition("/")[0] + "/*": 1, "*/*": 0}.get(name.lower(), -1)
-        if rank > found[0]:
-            found = rank, _q_value(parameters)
-    return found[1] if found[0] >= 0 else 0.0
+        if rank > best[0]:
+            best = rank, _q_value(parameters)
+    return best[1] if best[0] >= 0 else 0.0
 
 
 def _q_value(parameters: list[str]) -> float:

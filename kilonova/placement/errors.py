@@ -38,7 +38,7 @@ class DuplicateQueryKey(errors.Invalid):
 
 
 class NoSuch(errors.NotFound):
-    """An object does not exist. The caller passes the complete message."""
+    """The requested object does not exist. The caller supplies the complete message."""
 
     code = UNDEFINED
 
@@ -48,7 +48,7 @@ class ProviderNotFound(errors.NotFound):
 
 
 class Refused(errors.Conflict):
-    """The current state does not allow the change, and a retry will not help."""
+    """A conflict (409): the current state does not allow the change, and a retry will not help."""
 
     code = UNDEFINED
 
@@ -58,6 +58,8 @@ class NoRoom(Refused):
 
 
 class UnknownReshaped(errors.Invalid):
+    """A reshaper request names a resource provider that does not exist."""
+
     code = "placement.resource_provider.not_found"
     message = "Resource provider {uuid} that is to be reshaped not found."
 

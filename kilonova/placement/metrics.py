@@ -1,4 +1,4 @@
-"""Placement's metrics."""
+"""The Prometheus metrics of the Placement service."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from kilonova.placement.errors import ConcurrentUpdate, ConsumerGenerationConfli
 SEARCH: Final = Metric(
     "kilonova_placement_candidate_search_seconds",
     "histogram",
-    "Seconds of a search for allocation candidates, without reading the request and writing the answer.",
+    "Duration of allocation candidate searches in seconds, excluding request parsing and response encoding.",
     buckets=(0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5),
 )
 FOUND: Final = Metric(
@@ -23,7 +23,7 @@ FOUND: Final = Metric(
 TRUNCATED: Final = Metric(
     "kilonova_placement_candidate_searches_cut_total",
     "counter",
-    "Searches that ended at the bound of work.",
+    "Candidate searches that were truncated by the search limit.",
 )
 CLAIMS: Final = Metric(
     "kilonova_placement_claims_total",
@@ -33,45 +33,45 @@ CLAIMS: Final = Metric(
 CONFLICTS: Final = Metric(
     "kilonova_placement_write_conflicts_total",
     "counter",
-    "Writes that met others: `race` was tried again; refused (409) were `lost` after the last try, `provider` and"
-    " `consumer` for a generation that is not the current one, `no_room`, and `other`.",
+    "Write conflicts. `race` was retried. Rejected with 409: `lost` after the last retry, `provider` and"
+    " `consumer` for a stale generation, `no_room` for exceeded capacity, and `other`.",
     ("kind",),
 )
 REFRESH: Final = Metric(
     "kilonova_placement_snapshot_refresh_seconds",
     "histogram",
-    "Seconds to bring the snapshot up to date when there was something new: `applied` changes, or `rebuilt` from all.",
+    "Duration of snapshot refreshes in seconds: `applied` for incremental updates, `rebuilt` for full reloads.",
     ("how",),
     (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0),
 )
 DRIFTS: Final = Metric(
     "kilonova_placement_snapshot_drifts_total",
     "counter",
-    "Times that the snapshot was not what the database has, and was rebuilt.",
+    "Snapshot rebuilds because its checksum differed from the database's.",
 )
 FAILURES: Final = Metric(
     "kilonova_placement_snapshot_failures_total",
     "counter",
-    "Times that an error in the snapshot made it be rebuilt: it took no changes (`update`), or a request failed with it"
-    " (`answer`) and was answered from the new one.",
+    "Snapshot rebuilds caused by an error: applying changes failed (`update`), or a request failed"
+    " (`answer`) and was retried on the new snapshot.",
     ("at",),
 )
 PROVIDERS: Final = Metric("kilonova_placement_snapshot_providers", "gauge", "Resource providers in the snapshot.")
 ROWS: Final = Metric(
     "kilonova_placement_snapshot_rows",
     "gauge",
-    "Rows of the snapshot, with those of providers that changed or went.",
+    "Rows in the snapshot, including dead rows of changed or deleted providers.",
 )
 BYTES: Final = Metric("kilonova_placement_snapshot_bytes", "gauge", "Bytes of the snapshot's columns.")
 BEHIND: Final = Metric(
     "kilonova_placement_snapshot_revisions_behind",
     "gauge",
-    "Committed writes that the snapshot did not have yet when a request last looked; they were applied then.",
+    "Committed writes that the snapshot lacked, and then applied, when a request last checked it.",
 )
 SYNCED: Final = Metric(
     "kilonova_placement_snapshot_looked_timestamp_seconds",
     "gauge",
-    "Time (Unix, in seconds) at which the snapshot last was as the database; it is looked at when a request needs it.",
+    "Unix time at which the snapshot was last in sync with the database; only requests trigger a sync.",
 )
 
 METRICS: Final = (
@@ -87,5 +87,5 @@ _KINDS: tuple[tuple[type[Conflict], str], ...] = (
 
 
 def conflict_kind(error: Conflict) -> str:
-    """Return the value of the label `kind` of CONFLICTS for an error."""
+    """Return the value of the `kind` label of the CONFLICTS metric for an error."""
     return next((kind for known, kind in _KINDS if isinstance(error, known)), "other")

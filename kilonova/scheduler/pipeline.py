@@ -1,4 +1,6 @@
-"""A scheduling decision as a pipeline of stages, always in this order:
+"""The scheduling pipeline, which selects and claims hosts for the servers of a request.
+
+Its stages always run in this order:
 
     request filters → candidates → host states → filters → weighers → claim → alternates
 

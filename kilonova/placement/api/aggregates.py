@@ -1,4 +1,4 @@
-"""The aggregates of a resource provider. Since 1.19, requests and responses include the provider's generation."""
+"""API handlers for the aggregates of a resource provider. Since 1.19 they use the provider's generation."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ REPLACE: Since[Type | None] = Since(
 FLAGS = {"generations": "1.19"}
 
 
-def _view(req: PlacementRequest, found: list[str], generation: int) -> dict[str, Any]:
-    body: dict[str, Any] = {"aggregates": found}
+def _view(req: PlacementRequest, uuids: list[str], generation: int) -> dict[str, Any]:
+    body: dict[str, Any] = {"aggregates": uuids}
     return body | {"resource_provider_generation": generation} if req.flag("generations") else body
 
 
@@ -33,20 +33,20 @@ def list_aggregates(req: PlacementRequest) -> DatedAnswer:
     """List the aggregates of a resource provider."""
     with req.api.database.read() as connection:
         provider = providers.show(connection, provider_uuid(req))
-        found = aggregates.of(connection, provider.id)
-    return DatedAnswer(_view(req, found, provider.generation))
+        uuids = aggregates.of(connection, provider.id)
+    return DatedAnswer(_view(req, uuids, provider.generation))
 
 
 def replace_aggregates(req: PlacementRequest) -> DatedAnswer:
     """Set the aggregates of a resource provider."""
     compare = req.flag("generations")
     given = req.body["aggregates"] if compare else req.body
-    wanted = list(dict.fromkeys(aggregates.identity(uuid) for uuid in given))
+    requested = list(dict.fromkeys(aggregates.identity(uuid) for uuid in given))
     expected = req.body["resource_provider_generation"] if compare else None
     generation = req.api.writer.run(
-        lambda tx: aggregates.replace(tx, provider_uuid(req), wanted, compare=compare, generation=expected)
+        lambda tx: aggregates.replace(tx, provider_uuid(req), requested, compare=compare, generation=expected)
     )
-    return DatedAnswer(_view(req, wanted, generation))
+    return DatedAnswer(_view(req, requested, generation))
 
 
 _PATH = "/resource_providers/{uuid}/aggregates"

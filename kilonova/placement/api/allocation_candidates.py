@@ -1,7 +1,7 @@
-"""Allocation candidates, searched in the snapshot. They reserve nothing: a claim can still fail.
+"""The handler of GET /allocation_candidates, which searches the in-memory provider snapshot.
 
-A client that repeats a query can ask for the differences only, with the request header `Kilonova-Changes-Since`, since
-microversion 1.34. `docs/internals/placement.md` describes it.
+Candidates reserve nothing, so a claim can still fail. Since microversion 1.34, a client that repeats a query can
+request only the differences, with the header `Kilonova-Changes-Since`; see `docs/internals/placement.md`.
 """
 
 from __future__ import annotations
@@ -51,12 +51,12 @@ QUERY = Query(
         Param("resources", words="Amounts by resource class: VCPU:2,MEMORY_MB:512. Each class comes whole from one "
               "provider."),
         Param("limit", Str(pattern="^[1-9][0-9]{0,17}$"), many=True, since="1.16",
-              words="The most candidates to answer. The first value counts."),
+              words="Maximum number of candidates to return. If repeated, the first value is used."),
         Param("required", many=True, since="1.17", words=filters.REQUIRED),
         Param("member_of", many=True, since="1.21", words=filters.MEMBER_OF),
         Param("group_policy", Enum("none", "isolate"), many=True, since="1.25",
               words="Whether groups with a suffix may share a provider (none) or not (isolate)."),
-        Param("in_tree", many=True, since="1.31", words="The UUID of a provider in the tree that must serve."),
+        Param("in_tree", many=True, since="1.31", words="A provider UUID; only its tree is searched."),
         Param("root_required", many=True, since="1.35",
               words="Traits that the root of the tree must have; !A is one it must not have. May be given once."),
         Param("same_subtree", many=True, since="1.36",
@@ -84,12 +84,12 @@ def list_candidates(req: PlacementRequest) -> DatedAnswer:
 def _listed(req: PlacementRequest, view: PlacementView) -> DatedAnswer:
     query = replace(candidate_query.read(req, view.names), breadth=req.api.settings.breadth)
     if req.flag("mappings"):
-        found, view, members = _with_position(req, view, query)
-        body = candidate_view.encode(found, view.snapshot, view.names, members)
+        candidates, view, members = _with_position(req, view, query)
+        body = candidate_view.encode(candidates, view.snapshot, view.names, members)
     else:
-        found = _find(req, view, query)
+        candidates = _find(req, view, query)
         body = candidate_view.encode_before_1_34(
-            found,
+            candidates,
             view.snapshot,
             view.names,
             nested=req.flag("nested"),
@@ -97,16 +97,17 @@ def _listed(req: PlacementRequest, view: PlacementView) -> DatedAnswer:
             traits=req.flag("traits"),
             all_classes=req.flag("all_classes"),
         )
-    req.say(candidates=len(found.rows), cut=found.truncated, revision=view.total)
+    req.say(candidates=len(candidates.rows), cut=candidates.truncated, revision=view.total)
     return DatedAnswer(body)
 
 
 def _with_position(
     req: PlacementRequest, view: PlacementView, query: CandidatesQuery
 ) -> tuple[Candidates, PlacementView, dict[str, Any]]:
-    """(candidates, the view that has their providers, the members `position` and `changed` of the body).
+    """Search for candidates, limited to changed provider trees if the client sent `Kilonova-Changes-Since`.
 
-    These are the differences only if the client asked for them, they are known, and no limit cut them.
+    Returns the candidates, the view that contains their providers, and the body fields `position` and `changed`. The
+    full result is returned instead if the changes are unknown or a limit would truncate them.
     """
     since = req.header(CHANGES_SINCE)
     if since is None or req.api.settings.randomize or _has_sharing(view):  # a sharing provider affects other trees
@@ -115,39 +116,41 @@ def _with_position(
     changed = view.recent.after(int(since)) if _POSITION.match(since) else None
     if changed is not None:
         part = replace(view, snapshot=excerpt.of_trees(view.snapshot, changed))
-        found = _find(req, part, query)
-        if not found.truncated and len(found.rows) != _limit(req.api.settings, query.limit):
-            return found, part, position | {"changed": sorted(changed)}
-    found = _find(req, view, query)
-    return found, view, {} if found.truncated else position
+        candidates = _find(req, part, query)
+        if not candidates.truncated and len(candidates.rows) != _limit(req.api.settings, query.limit):
+            return candidates, part, position | {"changed": sorted(changed)}
+    candidates = _find(req, view, query)
+    return candidates, view, {} if candidates.truncated else position
 
 
 def _has_sharing(view: PlacementView) -> bool:
     return len(search.sharing_rows(view.snapshot, view.names.trait_ids.get(SHARING))) > 0
 
 
-def _limit(settings: PlacementSettings, wanted: int | None) -> int | None:
-    """Return the maximum number of candidates, by the request (`wanted`) and the configuration; None without one."""
-    return min((most for most in (wanted, settings.max_candidates) if most is not None and most >= 0), default=None)
+def _limit(settings: PlacementSettings, requested: int | None) -> int | None:
+    """Return the lower of the requested and the configured limit on candidates; None if neither is set."""
+    return min(
+        (limit for limit in (requested, settings.max_candidates) if limit is not None and limit >= 0), default=None
+    )
 
 
 def _find(req: PlacementRequest, view: PlacementView, query: CandidatesQuery) -> Candidates:
-    settings, wanted = req.api.settings, query.limit
-    query = replace(query, limit=_limit(settings, None if settings.randomize else wanted))
+    settings, requested = req.api.settings, query.limit
+    query = replace(query, limit=_limit(settings, None if settings.randomize else requested))
     meters, started = req.api.meters, clock.monotonic()
-    found = search.find(view.snapshot, query, sharing=view.names.trait_ids.get(SHARING))
+    candidates = search.find(view.snapshot, query, sharing=view.names.trait_ids.get(SHARING))
     meters.record(SEARCH, clock.monotonic() - started)
-    meters.record(FOUND, len(found.rows))
-    if found.truncated:
+    meters.record(FOUND, len(candidates.rows))
+    if candidates.truncated:
         meters.record(TRUNCATED)
         LOG.warning(
-            "The search for allocation candidates met its bound of %s steps; %s candidates were found.",
+            "The search for allocation candidates reached its limit of %s steps; %s candidates were found.",
             query.steps,
-            len(found.rows),
+            len(candidates.rows),
         )
     if not settings.randomize:
-        return found
-    return replace(found, rows=ids.shuffled(found.rows)[:wanted])
+        return candidates
+    return replace(candidates, rows=ids.shuffled(candidates.rows)[:requested])
 
 
 OPS = (

@@ -1,4 +1,4 @@
-"""Allocations: of a consumer, of several consumers in one request, and from a resource provider."""
+"""API handlers for allocations: of one consumer, of several consumers at once, and of a resource provider."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _MAPPINGS = Map("^([a-zA-Z0-9_-]{1,64})?" + END, Arr(_UUID, 1), min=1)
 
 
 def _by_provider(min_size: int | None) -> Type:
-    """Allocations by provider, the form since 1.12. `generation` is accepted and ignored."""
+    """Return the schema of allocations keyed by provider (since 1.12). `generation` is accepted and ignored."""
     return Map(
         UUID_PATTERN, Obj(Field("resources", _RESOURCES, required=True), Field("generation", GENERATION)), min_size
     )
@@ -73,7 +73,7 @@ FLAGS = {"by_provider": "1.12", "owners": "1.12", "generations": "1.28", "types"
 
 
 def claim(req: PlacementRequest, consumer: str, body: dict[str, Any]) -> Claim:
-    """The claim of one consumer, from a body of the type CONSUMER or REPLACE."""
+    """Parse one consumer's allocations from a request body that matches the schema CONSUMER or REPLACE."""
     given = body["allocations"]
     if isinstance(given, list):
         amounts = {entry["resource_provider"]["uuid"].lower(): entry["resources"] for entry in given}
@@ -90,20 +90,20 @@ def claim(req: PlacementRequest, consumer: str, body: dict[str, Any]) -> Claim:
     )
 
 
-def _write(req: PlacementRequest, wanted: list[Claim]) -> None:
+def _write(req: PlacementRequest, requested: list[Claim]) -> None:
     snapshots: SnapshotCache = req.api.snapshots
-    names, known = snapshots.run(partial(_known, wanted), latest=True)
-    claims.write(req.api.writer, names, wanted, known=known, incomplete=req.api.settings.incomplete)
+    names, known = snapshots.run(partial(_known, requested), latest=True)
+    claims.write(req.api.writer, names, requested, known=known, incomplete=req.api.settings.incomplete)
 
 
-def _known(wanted: list[Claim], view: PlacementView) -> tuple[Names, dict[str, int]]:
-    """Return the names, and the ids of those requested providers that the snapshot contains."""
+def _known(requested: list[Claim], view: PlacementView) -> tuple[Names, dict[str, int]]:
+    """Return the name tables, and the database ids of the claims' providers that are in the snapshot."""
     snapshot = view.snapshot
     return view.names, {
-        uuid: shown.id
-        for claim in wanted
+        uuid: info.id
+        for claim in requested
         for uuid in claim.amounts
-        if (row := snapshot.row_of_uuid.get(uuid)) is not None and (shown := snapshot.info[row]) is not None
+        if (row := snapshot.row_of_uuid.get(uuid)) is not None and (info := snapshot.info[row]) is not None
     }
 
 
@@ -116,12 +116,12 @@ def replace_allocations(req: PlacementRequest) -> None:
 
 
 def replace_many(req: PlacementRequest) -> None:
-    """Replace the allocations of several consumers, all or none."""
+    """Replace the allocations of several consumers atomically."""
     _write(req, [claim(req, consumer, body) for consumer, body in by_uuid(req.body).items()])
 
 
 def _consumer(req: PlacementRequest) -> str:
-    """Return the consumer in the path, as a canonical UUID if it is one; any other text matches no consumer."""
+    """Return the consumer id from the URL path, canonicalised if it is a UUID; other text matches no consumer."""
     consumer = req.path["consumer"]
     return ids.canonical_uuid(consumer) if ids.is_uuid_like(consumer) else consumer
 
@@ -130,17 +130,17 @@ def show_allocations(req: PlacementRequest) -> DatedAnswer:
     """Show the allocations of a consumer; they are empty for an unknown one."""
     uuid = _consumer(req)
     with req.api.database.read() as connection:
-        found = allocation_queries.of_consumer(connection, uuid)
-    if found is None:
+        consumer = allocation_queries.of_consumer(connection, uuid)
+    if consumer is None:
         return DatedAnswer({"allocations": {}})
-    return DatedAnswer(_view(found, req), found.updated_at)
+    return DatedAnswer(_view(consumer, req), consumer.updated_at)
 
 
 def _view(consumer: Consumer, req: PlacementRequest) -> dict[str, Any]:
     body: dict[str, Any] = {
         "allocations": {
-            holding.uuid: {"resources": holding.resources, "generation": holding.generation}
-            for holding in consumer.allocations
+            allocation.uuid: {"resources": allocation.resources, "generation": allocation.generation}
+            for allocation in consumer.allocations
         }
     }
     if req.flag("owners"):
@@ -161,15 +161,15 @@ def provider_allocations(req: PlacementRequest) -> DatedAnswer:
     """List the allocations from a resource provider, by consumer."""
     with req.api.database.read() as connection:
         provider = providers.show(connection, provider_uuid(req))
-        found = allocation_queries.of_provider(connection, provider.id)
+        by_consumer = allocation_queries.of_provider(connection, provider.id)
     with_generation = req.flag("generations")
     allocations = {
-        hold.consumer: {"resources": hold.resources}
-        | ({"consumer_generation": hold.generation} if with_generation else {})
-        for hold in found
+        allocation.consumer: {"resources": allocation.resources}
+        | ({"consumer_generation": allocation.generation} if with_generation else {})
+        for allocation in by_consumer
     }
     body = {"allocations": allocations, "resource_provider_generation": provider.generation}
-    return DatedAnswer(body, latest(hold.updated_at for hold in found))
+    return DatedAnswer(body, latest(allocation.updated_at for allocation in by_consumer))
 
 
 _ONE = "/allocations/{consumer}"

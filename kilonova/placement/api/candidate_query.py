@@ -116,7 +116,7 @@ def _group(req: PlacementRequest, names: Names, suffix: str, values: Mapping[str
 
 
 def _subtrees(req: PlacementRequest, by_suffix: Parameters) -> tuple[frozenset[str], ...]:
-    found = []
+    subtrees = []
     for value in req.query.get("same_subtree", ()):
         suffixes = [piece.strip() for piece in value.split(",")]
         if "" in suffixes:
@@ -126,8 +126,8 @@ def _subtrees(req: PlacementRequest, by_suffix: Parameters) -> tuple[frozenset[s
             raise BadQueryValue(
                 f"Real suffixes should be specified in `same_subtree`: {', '.join(unknown)} not found in the query."
             )
-        found.append(frozenset(suffixes))
-    return tuple(found)
+        subtrees.append(frozenset(suffixes))
+    return tuple(subtrees)
 
 
 def _check_resources(req: PlacementRequest, by_suffix: Parameters, subtrees: tuple[frozenset[str], ...]) -> None:

@@ -1,4 +1,4 @@
-"""Encodes candidates as JSON.
+"""Encodes allocation candidates as the JSON body of a response.
 
 Schedulers request a thousand candidates at a time in the newest format, so that one is optimized: the summaries of
 providers are cached in encoded form in the snapshot, and candidates that differ only in their UUIDs are written with a
@@ -20,14 +20,17 @@ from kilonova.placement.candidates.snapshot import Ints, ProviderInfo, Rows, Sna
 from kilonova.placement.store.names import Names
 
 Pattern = tuple[int, ...]
-"""For each slot the number of its provider, when a candidate's different providers are numbered as they first occur."""
+"""The number of each slot's provider, with a candidate's distinct providers numbered in order of first occurrence."""
 
 _PLACEHOLDER = re.compile("<([0-9]+)>")
 _MAX_SLOTS_BY_NUMBER = 18  # a pattern of n slots has a number below n!, and 20! is below 2**63
 
 
 def encode(candidates: Candidates, snapshot: Snapshot, names: Names, members: Mapping[str, Any] | None = None) -> bytes:
-    """Return the response body since microversion 1.34. members: further members of the body."""
+    """Encode the response body in the format of microversion 1.34 and later.
+
+    members: extra top-level fields of the body.
+    """
     table = _table(candidates)
     requests = _requests(candidates, table, snapshot, names)
     rows = _summary_rows(table, snapshot, True)
@@ -52,14 +55,14 @@ def _body(requests: Iterable[str], summaries: Iterable[bytes], members: Mapping[
 
 
 def _table(candidates: Candidates) -> Rows:
-    """Return the candidates as an array with one row each."""
+    """Return the candidates as an array with a row per candidate and a column per slot."""
     count, width = len(candidates.rows), len(candidates.slots)
     return np.fromiter(chain.from_iterable(candidates.rows), np.int32, count * width).reshape(count, width)
 
 
 def _requests(candidates: Candidates, table_of_all: Rows, snapshot: Snapshot, names: Names) -> list[str]:
     """Encode the candidates. Those with the same pattern share a template, because they differ only in the UUIDs."""
-    found = [""] * len(table_of_all)
+    encoded = [""] * len(table_of_all)
     for positions in _group_positions(_pattern_ids(table_of_all)):
         table = table_of_all[positions]
         pattern, _ = _pattern(table[0].tolist())
@@ -71,15 +74,15 @@ def _requests(candidates: Candidates, table_of_all: Rows, snapshot: Snapshot, na
                 rows = table[:, pattern.index(int(text))].tolist()
                 columns.append([_info(snapshot, row).uuid for row in rows])
         texts = map("".join, zip(*columns, strict=False))
-        if len(positions) == len(found):
+        if len(positions) == len(encoded):
             return list(texts)
         for position, text in zip(positions, texts, strict=True):
-            found[position] = text
-    return found
+            encoded[position] = text
+    return encoded
 
 
 def _group_positions(numbers: Ints) -> list[list[int]]:
-    """Group the positions of equal numbers."""
+    """Return the array's indices, grouped by equal value."""
     order = np.argsort(numbers, kind="stable")
     starts = np.nonzero(np.diff(numbers[order]))[0] + 1
     return [positions.tolist() for positions in np.split(order, starts) if len(positions)]

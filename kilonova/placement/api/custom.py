@@ -1,4 +1,4 @@
-"""Validates names of custom traits and resource classes in paths."""
+"""Validates the names of custom traits and custom resource classes in URL paths."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def _validator() -> Validator:
 
 
 def custom_trait(req: PlacementRequest) -> str:
-    """The name of a custom trait in the path. Raises BadRequest if it is not valid."""
+    """Return the custom trait name from the URL path. Raises BadRequest if it is invalid."""
     name = req.path["name"]
     if not _validator().fits(name):
         raise BadRequest(TRAIT_RULE)
@@ -29,7 +29,7 @@ def custom_trait(req: PlacementRequest) -> str:
 
 
 def custom_class(req: PlacementRequest) -> str:
-    """The name of a custom resource class in the path. Raises BadRequest if it is not valid."""
+    """Return the custom resource class name from the URL path. Raises BadRequest if it is invalid."""
     name = req.path["name"]
     if not _validator().fits(name):
         raise BadRequest(f"JSON does not validate: {_validator().why_not(name)[3]}")

@@ -1,4 +1,4 @@
-"""Filters of the list of resource providers. Those on resources, traits and aggregates use the snapshot."""
+"""The query filters of GET /resource_providers. Resource, trait and aggregate filters use the snapshot."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ FLAGS = {
 }
 
 REQUIRED = (
-    "Traits to be had: A,B. From 1.22 on !A is a trait not to be had; from 1.39 on in:A,B is any of some, and every "
-    "repetition counts, before only the last."
+    "Required traits: A,B. Since 1.22, !A forbids a trait. Since 1.39, in:A,B requires any one of the traits, and "
+    "every repetition of the parameter applies; before 1.39 only the last applies."
 )
 MEMBER_OF = (
-    "The UUID of an aggregate to be a member of, or in:A,B for any of some. From 1.24 on it may be repeated, and every "
-    "repetition counts; from 1.32 on !A and !in:A,B are aggregates not to be in."
+    "The UUID of a required aggregate, or in:A,B for any one of several. Since 1.24 it may be repeated, and every "
+    "repetition applies. Since 1.32, !A and !in:A,B forbid aggregates."
 )
 """Descriptions of the parameters that this list and allocation candidates have in common."""
 
@@ -39,17 +39,17 @@ _SUFFIX = "list"
 
 
 def providers(req: PlacementRequest) -> list[Provider]:
-    """The providers that match a list request, in the order of creation."""
+    """Return the resource providers that match the request's query filters, in order of creation."""
     query = req.query
     by_identity = _by_identity(req) if {"name", "uuid", "in_tree"} & query.keys() else None
     if by_identity is not None and not {"resources", "required", "member_of"} & query.keys():
         return by_identity
     snapshots: SnapshotCache = req.api.snapshots
-    found = snapshots.run(partial(_selected, req))
+    matches = snapshots.run(partial(_selected, req))
     if by_identity is not None:
-        wanted = {one.uuid for one in by_identity}
-        found = [one for one in found if one.uuid in wanted]
-    return sorted(found, key=lambda one: one.id)
+        uuids = {provider.uuid for provider in by_identity}
+        matches = [provider for provider in matches if provider.uuid in uuids]
+    return sorted(matches, key=lambda provider: provider.id)
 
 
 def _selected(req: PlacementRequest, view: PlacementView) -> list[Provider]:
@@ -61,15 +61,15 @@ def _by_identity(req: PlacementRequest) -> list[Provider]:
     query: dict[str, Any] = req.query
     with req.api.database.read() as connection:
         if "uuid" in query:
-            found = store.with_uuid(connection, ids.canonical_uuid(query["uuid"]))
+            matches = store.with_uuid(connection, ids.canonical_uuid(query["uuid"]))
         elif "name" in query:
-            found = store.named(connection, query["name"])
+            matches = store.named(connection, query["name"])
         else:
             return store.tree_of(connection, ids.canonical_uuid(query["in_tree"]))
         if "in_tree" in query:
-            tree = {one.uuid for one in store.tree_of(connection, ids.canonical_uuid(query["in_tree"]))}
-            found = [one for one in found if one.uuid in tree]
-    return [one for one in found if query.get("name", one.name) == one.name]
+            tree = {provider.uuid for provider in store.tree_of(connection, ids.canonical_uuid(query["in_tree"]))}
+            matches = [provider for provider in matches if provider.uuid in tree]
+    return [provider for provider in matches if query.get("name", provider.name) == provider.name]
 
 
 def _needs(req: PlacementRequest, view: PlacementView) -> tuple[tuple[int, int], ...]:
@@ -95,14 +95,14 @@ def _mask(req: PlacementRequest, view: PlacementView) -> np.ndarray[Any, Any] | 
 
 
 def _provider(snapshot: Snapshot, row: int) -> Provider:
-    shown = snapshot.info[row]
-    assert shown is not None
+    info = snapshot.info[row]
+    assert info is not None
     return Provider(
-        shown.id,
-        shown.uuid,
-        shown.name,
+        info.id,
+        info.uuid,
+        info.name,
         int(snapshot.generation[row]),
-        shown.parent_uuid,
-        shown.root_uuid,
-        shown.updated_at,
+        info.parent_uuid,
+        info.root_uuid,
+        info.updated_at,
     )

@@ -1,4 +1,4 @@
-"""Inventories of a resource provider."""
+"""API handlers for the inventories of a resource provider."""
 
 from __future__ import annotations
 
@@ -55,7 +55,10 @@ def _view(inventory: Inventory) -> dict[str, Any]:
 
 
 def read(req: PlacementRequest, uuid: str, name: str, body: dict[str, Any]) -> Inventory:
-    """Parse an inventory. Raises BadRequest if `reserved` leaves no capacity (since 1.26: less than none)."""
+    """Parse an inventory record from a request body.
+
+    Raises BadRequest if `reserved` leaves no capacity; since 1.26, only if the capacity would be negative.
+    """
     given = {key: body[key] for key in RECORD_KEYS if key in body}
     given["allocation_ratio"] = float(given.get("allocation_ratio", 1.0))
     inventory = Inventory(**given)
@@ -75,12 +78,12 @@ RECORD_KEYS = [field.name for field in RECORD.fields]
 def _all(req: PlacementRequest) -> DatedAnswer:
     with req.api.database.read() as connection:
         provider = providers.show(connection, provider_uuid(req))
-        found = inventories.of(connection, provider.id)
+        records = inventories.of(connection, provider.id)
     body = {
-        "inventories": {one.class_name: _view(one.inventory) for one in found},
+        "inventories": {stored.class_name: _view(stored.inventory) for stored in records},
         "resource_provider_generation": provider.generation,
     }
-    return DatedAnswer(body, latest(one.updated_at for one in found))
+    return DatedAnswer(body, latest(stored.updated_at for stored in records))
 
 
 def list_inventories(req: PlacementRequest) -> DatedAnswer:
@@ -90,12 +93,12 @@ def list_inventories(req: PlacementRequest) -> DatedAnswer:
 
 def replace_inventories(req: PlacementRequest) -> DatedAnswer:
     """Replace the inventories of a resource provider."""
-    wanted = {name: read(req, provider_uuid(req), name, body) for name, body in req.body["inventories"].items()}
+    requested = {name: read(req, provider_uuid(req), name, body) for name, body in req.body["inventories"].items()}
     generation = req.api.writer.run(
-        lambda tx: inventories.replace(tx, provider_uuid(req), req.body["resource_provider_generation"], wanted)
+        lambda tx: inventories.replace(tx, provider_uuid(req), req.body["resource_provider_generation"], requested)
     )
     body = {
-        "inventories": {name: _view(inventory) for name, inventory in wanted.items()},
+        "inventories": {name: _view(inventory) for name, inventory in requested.items()},
         "resource_provider_generation": generation,
     }
     return DatedAnswer(body)
@@ -116,9 +119,9 @@ def add_inventory(req: PlacementRequest) -> DatedAnswer:
     name = req.body["resource_class"]
     inventory = read(req, provider_uuid(req), name, req.body)
     generation = req.api.writer.run(lambda tx: inventories.add(tx, provider_uuid(req), name, inventory))
-    where = f"{req.base_url}/resource_providers/{provider_uuid(req)}/inventories/{name}"
+    location = f"{req.base_url}/resource_providers/{provider_uuid(req)}/inventories/{name}"
     body = _view(inventory) | {"resource_provider_generation": generation}
-    return DatedAnswer(body, headers=(("Location", where),))
+    return DatedAnswer(body, headers=(("Location", location),))
 
 
 def show_inventory(req: PlacementRequest) -> DatedAnswer:
@@ -126,11 +129,13 @@ def show_inventory(req: PlacementRequest) -> DatedAnswer:
     name = req.path["resource_class"]
     with req.api.database.read() as connection:
         provider = providers.show(connection, provider_uuid(req))
-        found = inventories.of(connection, provider.id)
-    one: Stored | None = next((one for one in found if one.class_name == name), None)
-    if one is None:
+        records = inventories.of(connection, provider.id)
+    stored: Stored | None = next((stored for stored in records if stored.class_name == name), None)
+    if stored is None:
         raise NoSuch(f"No inventory of class {name} for {provider.uuid}")
-    return DatedAnswer(_view(one.inventory) | {"resource_provider_generation": provider.generation}, one.updated_at)
+    return DatedAnswer(
+        _view(stored.inventory) | {"resource_provider_generation": provider.generation}, stored.updated_at
+    )
 
 
 def replace_inventory(req: PlacementRequest) -> DatedAnswer:

@@ -24,23 +24,23 @@ Aggregates = tuple[tuple[frozenset[str], ...], frozenset[str]]
 
 def resources(text: str, names: Names, key: str = "resources") -> tuple[tuple[int, int], ...]:
     """Parse `VCPU:2,MEMORY_MB:512` to (class id, amount) pairs."""
-    where = _parameter_hint(key, "resources")
-    found: dict[int, int] = {}
+    hint = _parameter_hint(key, "resources")
+    amounts: dict[int, int] = {}
     for part in text.split(","):
         name, colon, amount = (piece.strip() for piece in part.partition(":"))
         if not colon or not name:
             raise BadRequest(
                 "Badly formed resources parameter. Expected resources query string parameter in form: "
-                f"?resources=VCPU:2,MEMORY_MB:1024. Got: {part.strip() if text.strip() else 'empty string'}.{where}"
+                f"?resources=VCPU:2,MEMORY_MB:1024. Got: {part.strip() if text.strip() else 'empty string'}.{hint}"
             )
         if not _INTEGER.match(amount):
-            raise BadRequest(f"Requested resource {name} expected positive integer amount. Got: {amount}.{where}")
+            raise BadRequest(f"Requested resource {name} expected positive integer amount. Got: {amount}.{hint}")
         if int(amount) < 1:
-            raise BadRequest(f"Requested resource {name} requires amount >= 1. Got: {amount}.{where}")
+            raise BadRequest(f"Requested resource {name} requires amount >= 1. Got: {amount}.{hint}")
         if name not in names.class_ids:
-            raise BadRequest(f"Invalid resource class in resources parameter: No such resource class {name}.{where}")
-        found[names.class_ids[name]] = int(amount)
-    return tuple(found.items())
+            raise BadRequest(f"Invalid resource class in resources parameter: No such resource class {name}.{hint}")
+        amounts[names.class_ids[name]] = int(amount)
+    return tuple(amounts.items())
 
 
 def required(
@@ -60,38 +60,38 @@ def required(
         if value.startswith("in:") and key != ROOT:
             sets.append(frozenset(_trait_ids(value.removeprefix("in:"), value, names, key, allow_forbidden)))
             continue
-        wanted, unwanted = _split(value, key, allow_forbidden)
-        sets.extend(frozenset((id_,)) for id_ in _ids_of(wanted, names, key))
-        forbidden.update(_ids_of(unwanted, names, key))
-    contradictions = [one for one in sets if one <= forbidden]
+        trait_names, forbidden_names = _split(value, key, allow_forbidden)
+        sets.extend(frozenset((id_,)) for id_ in _ids_of(trait_names, names, key))
+        forbidden.update(_ids_of(forbidden_names, names, key))
+    contradictions = [trait_set for trait_set in sets if trait_set <= forbidden]
     if contradictions:
-        shown = sorted(names.trait_names[id_] for one in contradictions for id_ in one)
+        shown = sorted(names.trait_names[id_] for trait_set in contradictions for id_ in trait_set)
         raise ContradictingTraits(f"Conflicting required and forbidden traits found in {key}: {', '.join(shown)}")
     return tuple(dict.fromkeys(sets)), frozenset(forbidden)
 
 
 def _parameter_hint(key: str, unsuffixed: str) -> str:
-    """Return the name of a suffixed parameter, for messages that do not contain it."""
+    """Return a sentence that names a suffixed parameter, for error messages; empty if it has no suffix."""
     return "" if key == unsuffixed else f" The parameter is {key}."
 
 
 def _trait_ids(listed: str, value: str, names: Names, key: str, allow_forbidden: bool) -> list[int]:
     if "!" in listed:
         raise _bad_traits(key, value, allow_forbidden)
-    wanted, _ = _split(listed, key, allow_forbidden)
-    return _ids_of(wanted, names, key)
+    trait_names, _ = _split(listed, key, allow_forbidden)
+    return _ids_of(trait_names, names, key)
 
 
 def _split(value: str, key: str, allow_forbidden: bool) -> tuple[list[str], list[str]]:
     """Split `A,!B` into required and forbidden names."""
-    wanted: list[str] = []
-    unwanted: list[str] = []
+    trait_names: list[str] = []
+    forbidden_names: list[str] = []
     for part in (piece.strip() for piece in value.split(",")):
         name = part.removeprefix("!") if allow_forbidden else part
         if not name or "!" in name or ":" in name:
             raise _bad_traits(key, value, allow_forbidden)
-        (unwanted if name != part else wanted).append(name)
-    return wanted, unwanted
+        (forbidden_names if name != part else trait_names).append(name)
+    return trait_names, forbidden_names
 
 
 def _bad_traits(key: str, value: str, allow_forbidden: bool) -> BadRequest:
@@ -101,11 +101,11 @@ def _bad_traits(key: str, value: str, allow_forbidden: bool) -> BadRequest:
     )
 
 
-def _ids_of(wanted: Sequence[str], names: Names, key: str) -> list[int]:
-    unknown = sorted(name for name in wanted if name not in names.trait_ids)
+def _ids_of(trait_names: Sequence[str], names: Names, key: str) -> list[int]:
+    unknown = sorted(name for name in trait_names if name not in names.trait_ids)
     if unknown:
         raise BadRequest(f"No such trait(s): {', '.join(unknown)}.{_parameter_hint(key, 'required')}")
-    return [names.trait_ids[name] for name in wanted]
+    return [names.trait_ids[name] for name in trait_names]
 
 
 def member_of(

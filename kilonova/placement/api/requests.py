@@ -1,4 +1,4 @@
-"""The types of Placement's operations and of the requests that their handlers take."""
+"""Type aliases for the Placement API's operations and requests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Replaces inventories and allocations in one request."""
+"""The handler of POST /reshaper, which replaces inventories and allocations atomically."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ FLAGS = inventories.FLAGS | allocations.FLAGS
 
 
 def reshape_providers(req: PlacementRequest) -> None:
-    """Replace inventories of resource providers and allocations of consumers, all or none."""
+    """Replace the inventories of resource providers and the allocations of consumers atomically."""
     new_inventories = {
         uuid: NewInventories(
             body["resource_provider_generation"],
@@ -38,9 +38,9 @@ def reshape_providers(req: PlacementRequest) -> None:
         )
         for uuid, body in by_uuid(req.body["inventories"]).items()
     }
-    wanted = [allocations.claim(req, consumer, body) for consumer, body in by_uuid(req.body["allocations"]).items()]
+    new_claims = [allocations.claim(req, consumer, body) for consumer, body in by_uuid(req.body["allocations"]).items()]
     names = req.api.snapshots.current().names
-    reshape.reshape(req.api.writer, names, new_inventories, wanted, req.api.settings.incomplete)
+    reshape.reshape(req.api.writer, names, new_inventories, new_claims, req.api.settings.incomplete)
 
 
 OPS = (

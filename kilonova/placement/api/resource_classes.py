@@ -1,4 +1,4 @@
-"""Resource classes."""
+"""API handlers for resource classes."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ BODY = Obj(Field("name", CUSTOM_NAME, required=True))
 
 
 def _view(name: str, req: PlacementRequest) -> dict[str, Any]:
-    here = f"{req.environ.get('SCRIPT_NAME', '')}/resource_classes/{name}"
-    return {"name": name, "links": [{"rel": "self", "href": here}]}
+    href = f"{req.environ.get('SCRIPT_NAME', '')}/resource_classes/{name}"
+    return {"name": name, "links": [{"rel": "self", "href": href}]}
 
 
 def _location(name: str, req: PlacementRequest) -> tuple[tuple[str, str], ...]:
@@ -54,7 +54,7 @@ def rename_class(req: PlacementRequest) -> DatedAnswer:
 
 
 def ensure_class(req: PlacementRequest) -> DatedAnswer:
-    """Create a custom resource class: 201, or 204 if it exists."""
+    """Create a custom resource class. Responds with 201, or with 204 if it already exists."""
     name = custom_class(req)
     created = req.api.writer.run(lambda tx: classes.ensure(tx, name))
     return DatedAnswer(None, None, 201 if created else 204, _location(name, req))

@@ -1,4 +1,4 @@
-"""Resource providers."""
+"""API handlers for resource providers."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ CREATE = Obj(
 UPDATE = Obj(Field("name", NAME, required=True), Field("parent_provider_uuid", nullable(UUID), since="1.14"))
 LIST = Query(
     (
-        Param("name", words="The provider of this name."),
-        Param("uuid", UUID, words="The provider of this UUID."),
+        Param("name", words="Only the provider with this name."),
+        Param("uuid", UUID, words="Only the provider with this UUID."),
         Param("member_of", many=True, since="1.3", words=filters.MEMBER_OF),
-        Param("resources", since="1.4", words="Amounts to have room for: VCPU:2,MEMORY_MB:512."),
-        Param("in_tree", UUID, since="1.14", words="The UUID of a provider of the tree to list."),
+        Param("resources", since="1.4", words="Amounts that must be available: VCPU:2,MEMORY_MB:512."),
+        Param("in_tree", UUID, since="1.14", words="A provider UUID; only its tree is listed."),
         Param("required", many=True, since="1.18", words=filters.REQUIRED),
     ),
     strict=True,
@@ -42,9 +42,9 @@ _PARTS = NamesSince({
 
 
 def _links(provider: Provider, req: PlacementRequest) -> list[dict[str, str]]:
-    here = f"{req.environ.get('SCRIPT_NAME', '')}/resource_providers/{provider.uuid}"
-    parts = [{"rel": name, "href": f"{here}/{name}"} for name in _PARTS.at(req.version)]
-    return [{"rel": "self", "href": here}, *parts]
+    href = f"{req.environ.get('SCRIPT_NAME', '')}/resource_providers/{provider.uuid}"
+    parts = [{"rel": name, "href": f"{href}/{name}"} for name in _PARTS.at(req.version)]
+    return [{"rel": "self", "href": href}, *parts]
 
 
 VIEW = View(
@@ -60,25 +60,27 @@ VIEW = View(
 
 def list_providers(req: PlacementRequest) -> DatedAnswer:
     """List the resource providers that match all filters."""
-    found = filters.providers(req)
-    return DatedAnswer({"resource_providers": VIEW.many(found, req)}, latest(one.updated_at for one in found))
+    matches = filters.providers(req)
+    return DatedAnswer(
+        {"resource_providers": VIEW.many(matches, req)}, latest(provider.updated_at for provider in matches)
+    )
 
 
 def create_provider(req: PlacementRequest) -> DatedAnswer:
-    """Create a resource provider: 201 without a body before 1.20, 200 with the provider since."""
+    """Create a resource provider. Responds with 201 and no body before 1.20, and 200 with the provider since."""
     uuid = ids.canonical_uuid(req.body["uuid"]) if "uuid" in req.body else ids.new_uuid()
     parent = _canonical(req.body.get("parent_provider_uuid"))
-    made = req.api.writer.run(lambda tx: providers.create(tx, uuid, req.body["name"], parent))
+    provider = req.api.writer.run(lambda tx: providers.create(tx, uuid, req.body["name"], parent))
     headers = (("Location", f"{req.base_url}/resource_providers/{uuid}"),)
-    body = VIEW.one(made, req) if req.flag("answers_provider") else None
-    return DatedAnswer(body, made.updated_at, headers=headers)
+    body = VIEW.one(provider, req) if req.flag("answers_provider") else None
+    return DatedAnswer(body, provider.updated_at, headers=headers)
 
 
 def show_provider(req: PlacementRequest) -> DatedAnswer:
     """Show a resource provider."""
     with req.api.database.read() as connection:
-        found = providers.show(connection, provider_uuid(req))
-    return DatedAnswer(VIEW.one(found, req), found.updated_at)
+        provider = providers.show(connection, provider_uuid(req))
+    return DatedAnswer(VIEW.one(provider, req), provider.updated_at)
 
 
 def update_provider(req: PlacementRequest) -> DatedAnswer:

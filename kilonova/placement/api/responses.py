@@ -1,4 +1,4 @@
-"""Common parts of Placement's operations: the Accept check, Last-Modified and Cache-Control, names and UUIDs."""
+"""Helpers shared by the Placement API's handlers: standard headers, name schemas and UUID parsing."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ GENERATION = Int(strict=True)
 
 
 def name(pattern: str) -> Raw:
-    """Return the schema of a name.
+    """Return the JSON schema of a name that matches the pattern.
 
     `not` is needed because `$` in the pattern also matches before a final line break.
     """
@@ -54,7 +54,10 @@ class NotAcceptable(KilonovaError):
 
 @dataclass(frozen=True, slots=True)
 class DatedAnswer:
-    """A response with a Last-Modified header. last_modified: None if no time is stored, which means now."""
+    """A response with a Last-Modified header.
+
+    last_modified: None if no time is stored; the current time is then used.
+    """
 
     body: Any = None
     last_modified: datetime | None = None
@@ -106,20 +109,23 @@ def latest(times: Iterable[datetime]) -> datetime | None:
 
 
 def provider_uuid(req: PlacementRequest) -> str:
-    """The provider's UUID in the path, in lower case."""
+    """Return the provider UUID from the URL path, in lower case."""
     return req.path["uuid"].lower()
 
 
 def by_uuid(given: Mapping[str, T]) -> dict[str, T]:
-    """Return the members of an object by UUID in lower case. Raises BadRequest if two keys differ in case only."""
-    found = {uuid.lower(): value for uuid, value in given.items()}
-    if len(found) < len(given):
+    """Return the mapping with its UUID keys in lower case. Raises BadRequest if two keys differ only in case."""
+    lowered = {uuid.lower(): value for uuid, value in given.items()}
+    if len(lowered) < len(given):
         duplicate = Counter(uuid.lower() for uuid in given).most_common(1)[0][0]
         raise BadRequest(f"JSON does not validate: {duplicate} is there more than once, in different cases.")
-    return found
+    return lowered
 
 
 def find_provider(req: PlacementRequest) -> Provider:
-    """The provider in the path, as `target` of operations that must answer 404 before they validate the body."""
+    """Load the provider named in the URL path. Raises ProviderNotFound if it does not exist.
+
+    This is the `target` of operations that must respond with 404 before they validate the body.
+    """
     with req.api.database.read() as connection:
         return providers.show(connection, provider_uuid(req))

@@ -1,4 +1,4 @@
-"""Traits, and the traits of resource providers."""
+"""API handlers for traits and for the traits of a resource provider."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from kilonova.placement.store.names import Names
 
 LIST = Query(
     (
-        Param("name", words="in:A,B for some names, startswith:CUSTOM_ for those that start so."),
+        Param("name", words="in:A,B selects traits by name, startswith:CUSTOM_ by prefix."),
         Param("associated", words="true for traits that some provider has, false for those that none has."),
     ),
     strict=True,
@@ -28,26 +28,26 @@ REPLACE = Obj(
 def list_traits(req: PlacementRequest) -> DatedAnswer:
     """List the traits."""
     names: Names = req.api.snapshots.current().names
-    found = [name for name in names.trait_ids if _matches(name, req.query.get("name"))]
+    trait_names = [name for name in names.trait_ids if _matches(name, req.query.get("name"))]
     if "associated" in req.query:
         if req.query["associated"].lower() not in ("true", "false"):
             raise BadRequest('The query parameter "associated" only accepts "true" or "false"')
         with req.api.database.read() as connection:
             used = traits.associated(connection)
-        found = [name for name in found if (name in used) == (req.query["associated"].lower() == "true")]
-    return DatedAnswer({"traits": found}, latest(names.trait_updated_at[name] for name in found))
+        trait_names = [name for name in trait_names if (name in used) == (req.query["associated"].lower() == "true")]
+    return DatedAnswer({"traits": trait_names}, latest(names.trait_updated_at[name] for name in trait_names))
 
 
-def _matches(name: str, wanted: str | None) -> bool:
-    if wanted is None:
+def _matches(name: str, name_filter: str | None) -> bool:
+    if name_filter is None:
         return True
-    if wanted.startswith("startswith:"):
-        return name.startswith(wanted.removeprefix("startswith:"))
-    if wanted.startswith("in:"):
-        return name in wanted.removeprefix("in:").split(",")
+    if name_filter.startswith("startswith:"):
+        return name.startswith(name_filter.removeprefix("startswith:"))
+    if name_filter.startswith("in:"):
+        return name in name_filter.removeprefix("in:").split(",")
     raise BadRequest(
         "Badly formatted name parameter. Expected name query string parameter in form: "
-        f'?name=[in|startswith]:[name1,name2|prefix]. Got: "{wanted}"'
+        f'?name=[in|startswith]:[name1,name2|prefix]. Got: "{name_filter}"'
     )
 
 
@@ -57,7 +57,7 @@ def show_trait(req: PlacementRequest) -> DatedAnswer:
 
 
 def create_trait(req: PlacementRequest) -> DatedAnswer:
-    """Create a custom trait: 201, or 204 if it exists."""
+    """Create a custom trait. Responds with 201, or with 204 if it already exists."""
     name = custom_trait(req)
     created = req.api.writer.run(lambda tx: traits.create(tx, name))
     location = (("Location", f"{req.base_url}/traits/{name}"),)
@@ -73,17 +73,19 @@ def provider_traits(req: PlacementRequest) -> DatedAnswer:
     """List the traits of a resource provider."""
     with req.api.database.read() as connection:
         provider = providers.show(connection, provider_uuid(req))
-        found = traits.of(connection, provider.id)
-    return DatedAnswer({"traits": found, "resource_provider_generation": provider.generation}, provider.updated_at)
+        trait_names = traits.of(connection, provider.id)
+    return DatedAnswer(
+        {"traits": trait_names, "resource_provider_generation": provider.generation}, provider.updated_at
+    )
 
 
 def replace_provider_traits(req: PlacementRequest) -> DatedAnswer:
     """Set the traits of a resource provider."""
-    wanted: list[str] = req.body["traits"]
-    generation, found = req.api.writer.run(
-        lambda tx: traits.replace(tx, provider_uuid(req), req.body["resource_provider_generation"], wanted)
+    requested: list[str] = req.body["traits"]
+    generation, trait_names = req.api.writer.run(
+        lambda tx: traits.replace(tx, provider_uuid(req), req.body["resource_provider_generation"], requested)
     )
-    return DatedAnswer({"traits": found, "resource_provider_generation": generation})
+    return DatedAnswer({"traits": trait_names, "resource_provider_generation": generation})
 
 
 def delete_provider_traits(req: PlacementRequest) -> None:

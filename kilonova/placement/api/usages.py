@@ -1,4 +1,4 @@
-"""Usages: of a resource provider, and by a project."""
+"""API handlers for the resource usage of a resource provider or a project."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ ALL = "all"
 
 QUERY = Query(
     (
-        Param("project_id", Str(1, 255), words="The project asked about; compulsory."),
-        Param("user_id", Str(1, 255), words="One user of it."),
+        Param("project_id", Str(1, 255), words="The project whose usage is shown; required."),
+        Param("user_id", Str(1, 255), words="Only the usage of this user of the project."),
         Param(
             "consumer_type",
             Str(1, 255, pattern="^([A-Z0-9_]+|all|unknown)$"),
@@ -39,7 +39,7 @@ def provider_usages(req: PlacementRequest) -> DatedAnswer:
 
 
 def project_target(req: PlacementRequest) -> dict[str, Any]:
-    """The requested project, for the policy check. Raises BadRequest without one."""
+    """Return the requested project as the policy target. Raises BadRequest if `project_id` is missing."""
     if "project_id" not in req.query:
         raise BadRequest("Invalid query string parameters: 'project_id' is a required property")
     return {"project_id": req.query["project_id"]}
@@ -48,17 +48,19 @@ def project_target(req: PlacementRequest) -> dict[str, Any]:
 def project_usages(req: PlacementRequest) -> DatedAnswer:
     """Show the usage of a project or of one of its users, by resource class and, since 1.38, by consumer type."""
     with req.api.database.read() as connection:
-        found = allocation_queries.project_usages(connection, req.query["project_id"], req.query.get("user_id"))
+        by_type = allocation_queries.project_usages(connection, req.query["project_id"], req.query.get("user_id"))
     if not req.flag("types"):
-        return DatedAnswer({"usages": allocation_queries.merged(list(found.values())).resources})
-    return DatedAnswer({"usages": {name: _view(usage) for name, usage in _by_consumer_type(found, req).items()}})
+        return DatedAnswer({"usages": allocation_queries.merged(list(by_type.values())).resources})
+    return DatedAnswer({"usages": {name: _view(usage) for name, usage in _by_consumer_type(by_type, req).items()}})
 
 
-def _by_consumer_type(found: dict[str, Usage], req: PlacementRequest) -> dict[str, Usage]:
-    wanted = req.query.get("consumer_type")
-    if wanted == ALL:
-        return {ALL: allocation_queries.merged(list(found.values()))} if found else {}
-    return found if wanted is None else {name: usage for name, usage in found.items() if name == wanted}
+def _by_consumer_type(by_type: dict[str, Usage], req: PlacementRequest) -> dict[str, Usage]:
+    consumer_type = req.query.get("consumer_type")
+    if consumer_type == ALL:
+        return {ALL: allocation_queries.merged(list(by_type.values()))} if by_type else {}
+    return (
+        by_type if consumer_type is None else {name: usage for name, usage in by_type.items() if name == consumer_type}
+    )
 
 
 def _view(usage: Usage) -> dict[str, int]:

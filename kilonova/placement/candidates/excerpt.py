@@ -1,4 +1,4 @@
-"""A small snapshot of a few provider trees, for a search among these trees that costs nothing for all the others."""
+"""Extracts a few provider trees into a small snapshot, so that a search of them skips all other trees."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from kilonova.placement.candidates.snapshot import ProviderRecord, Snapshot
 
 
 def of_trees(snapshot: Snapshot, roots: Iterable[str]) -> Snapshot:
-    """Return a snapshot of the trees with these roots (UUIDs). Roots that do not exist are left out."""
+    """Return a snapshot of only the trees with these root UUIDs. Unknown roots are ignored."""
     rows = [row for uuid in roots if (row := snapshot.row_of_uuid.get(uuid)) is not None]
     return snapshot_update.build(
         _record(snapshot, member) for row in rows for member in range(row, row + int(snapshot.subtree_size[row]))
@@ -19,7 +19,7 @@ def of_trees(snapshot: Snapshot, roots: Iterable[str]) -> Snapshot:
 
 
 def roots_of(snapshot: Snapshot, providers: Iterable[int]) -> set[str]:
-    """Return the UUIDs of the roots of these providers (ids). Providers that do not exist are left out."""
+    """Return the root UUIDs of the providers with these ids. Unknown providers are ignored."""
     rows = [row for id_ in providers if (row := snapshot.row_of.get(id_)) is not None]
     return {info.root_uuid for row in rows if (info := snapshot.info[row]) is not None}
 

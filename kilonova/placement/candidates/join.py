@@ -1,7 +1,8 @@
-"""Finds the candidates of many small scopes at once, by joining the options of their slots in one table.
+"""Finds allocation candidates in many small provider trees at once, with a vectorised join.
 
-A separate search for each scope would cost more than the join. After each slot, rows that violate a condition are
-removed before the next slot is joined. (`problem` defines scopes and slots.)
+The join combines the eligible providers of each slot in one table, which is cheaper than a separate search of each
+scope. After each slot, rows that violate a condition are removed before the next slot is joined. `search_space` defines
+scopes, and `request` defines slots.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from kilonova.placement.candidates.problem import Problem
 from kilonova.placement.candidates.snapshot import Ints, Mask, Rows
 
 MAX_COMBINATIONS = 64
-"""Scopes with more combinations of options are searched (`packing`) instead of joined."""
+"""Scopes with more combinations of options are searched (`backtracking`) instead of joined."""
 
 MAX_SLOTS = 16
 """Requests with more slots, same_subtree lists or trait sets are searched: a join compares each with every row."""
@@ -23,7 +24,7 @@ _CHUNK_ROWS = 1 << 17
 
 
 def is_small(problem: Problem) -> Mask:
-    """Return whether each scope is small enough to be joined."""
+    """Return a mask of the scopes (provider trees) that have few enough combinations to be joined."""
     query = problem.query
     if max(len(problem.slots), len(query.same_subtree), len(problem.joint_traits)) > MAX_SLOTS:
         return np.zeros(len(problem.anchors), np.bool_)
@@ -31,7 +32,7 @@ def is_small(problem: Problem) -> Mask:
 
 
 def combinations(problem: Problem) -> Ints:
-    """Return the number of ways to choose a row for each slot, by scope; limited to 2**40 to avoid an overflow."""
+    """Return, per scope, the number of ways to choose a provider for each slot; capped at 2**40 against overflow."""
     product = np.ones(len(problem.anchors), np.int64)
     for count in problem.count:
         product = np.minimum(product * count, 1 << 40)
@@ -39,7 +40,7 @@ def combinations(problem: Problem) -> Ints:
 
 
 def chunks(problem: Problem, trees: Ints) -> Iterator[tuple[Ints, Rows]]:
-    """Join the scopes `trees` (indexes of anchors), several at a time.
+    """Join the scopes `trees` (indexes of anchors) in batches of limited size, and yield each batch's candidates.
 
     Yields (scope of each candidate in ascending order, table with a row per candidate and a column per slot).
     """
@@ -75,7 +76,7 @@ def _join(problem: Problem, trees: Ints) -> tuple[Ints, Rows]:
 
 
 def _fits(problem: Problem, n: int, chosen: list[Rows], rows: Rows) -> Mask | None:
-    """Whether `rows` can serve slot `n` in addition to the slots already chosen; None if no condition applies."""
+    """Return a mask of the `rows` that can serve slot `n` given the earlier slots; None if no condition applies."""
     slot, fits = problem.slots[n], None
     for before in range(n):
         other = problem.slots[before]
@@ -96,7 +97,10 @@ def _fits(problem: Problem, n: int, chosen: list[Rows], rows: Rows) -> Mask | No
 
 
 def _valid(problem: Problem, chosen: list[Rows]) -> Mask | None:
-    """Check same_subtree, and the required traits that the unsuffixed group's providers must have jointly."""
+    """Return a mask of the candidates that satisfy same_subtree and the unsuffixed group's required traits.
+
+    The group's providers may have those traits jointly. Returns None if no condition applies.
+    """
     valid: Mask | None = None
     snapshot = problem.snapshot
     for suffixes in problem.query.same_subtree:

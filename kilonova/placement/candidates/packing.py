@@ -1,9 +1,10 @@
-"""Assigns the slots of a request to providers of one scope, by a lazy depth-first search with limited effort.
+"""Finds allocation candidates in one large provider tree, by a lazy depth-first search with a step budget.
 
-Slots with the fewest eligible rows come first. The amounts assigned so far are tracked, so an assignment that exceeds
-an inventory is never extended. States that led to no candidate are remembered, which avoids repeating the search for
-each permutation of equal groups. The search does not recurse, because a request may have more slots than Python has
-stack frames. (`problem` defines slots, scopes and anchors.)
+The search assigns each slot of the request to a provider, starting with the slots that have the fewest eligible
+providers. The amounts assigned so far are tracked, so an assignment that exceeds an inventory is never extended. States
+that led to no candidate are memoised, which avoids repeating the search for each permutation of equal groups. The
+search does not recurse, because a request may have more slots than Python has stack frames. `search_space` defines
+scopes and anchors, and `request` defines slots.
 """
 
 from __future__ import annotations
@@ -26,16 +27,19 @@ _ITEMS_PER_STEP = 16
 
 @dataclass(slots=True)
 class Budget:
-    """The remaining effort of a request. left: steps, one for each row tried. memo: total size of remembered states."""
+    """The remaining search budget of a request.
+
+    left: steps; each provider tried costs one. memo: total size of the failed states that may still be memoised.
+    """
 
     left: int
     memo: int = 250_000
 
 
 def packings(problem: Problem, tree: int, budget: Budget) -> Iterator[Packing | None]:
-    """Search the scope of one anchor (by index) for all candidates, until the budget is spent.
+    """Yield the candidates in the scope of one anchor (by index), until the budget is spent.
 
-    Yields None between candidates when it is another search's turn.
+    Yields None after many steps without a candidate, so that the caller can run the searches of other scopes.
     """
     order = sorted(range(len(problem.slots)), key=lambda n: int(problem.count[n][tree]))
     search = _Search(problem, tree, order, budget)
@@ -69,7 +73,11 @@ class _Search:
         self._last_unsuffixed = max((n for n, slot in enumerate(self._slots) if not slot.suffix), default=-1)
 
     def is_impossible(self) -> bool:
-        """Whether the scope has too few rows for isolated groups, lacks a required trait, or has too little free."""
+        """Return whether the scope clearly has no candidate, without searching it.
+
+        That is so if it has too few providers for isolated groups, lacks a required trait, or has too little free
+        capacity.
+        """
         isolated = [rows for isolated, rows in zip(self._isolated, self._rows, strict=True) if isolated]
         if isolated and len(set().union(*isolated)) < len(isolated):
             return True
@@ -91,13 +99,13 @@ class _Search:
         return any(self._exceeds(class_id, amounts, options[class_id]) for class_id, amounts in requested.items())
 
     def _exceeds(self, class_id: int, amounts: list[int], rows: set[int]) -> bool:
-        """Whether the amounts cannot fit the rows: their sum, or their number when each counts as the smallest."""
+        """Return whether the amounts cannot fit the providers, by their sum or by their count at the smallest size."""
         limit, smallest = self._problem.limits[class_id], min(amounts)
         limits = [int(limit[row]) for row in rows]
         return sum(limits) < sum(amounts) or sum(most // smallest for most in limits) < len(amounts)
 
     def run(self) -> Iterator[Packing | None]:
-        """Yield all candidates; None when it is another search's turn."""
+        """Yield all candidates, and None whenever the searches of other scopes should get a turn."""
         budget, end = self._budget, len(self._slots)
         turn = _STEPS_PER_TURN + 4 * end
         position, found = [0] * end, [False] * end
@@ -160,7 +168,7 @@ class _Search:
     # -- one slot on one row --------------------------------------------------------------------------------------
 
     def _place(self, depth: int, row: int) -> bool:
-        """Assign a row to the slot of a depth. False, without a change, if it conflicts with the slots before."""
+        """Assign a provider row to the slot at `depth`; return False and change nothing if it conflicts."""
         if self._isolated[depth] and row in self._occupied:
             return False
         if not self._problem.query.nested and not self._tree_is_free(row):
@@ -208,14 +216,14 @@ class _Search:
         return (1 << len(self._problem.joint_traits)) - 1
 
     def _traits_met(self, row: int) -> int:
-        """Return the sets of the unsuffixed group's required traits that a row satisfies, as bits."""
-        known = self._problem.traits_met
-        if row not in known:
+        """Return a bit mask of the unsuffixed group's required trait sets that the provider satisfies."""
+        cache = self._problem.traits_met
+        if row not in cache:
             self._budget.left -= len(self._problem.joint_traits) // _ITEMS_PER_STEP
             words = self._problem.snapshot.trait_words
-            known[row] = sum(
+            cache[row] = sum(
                 1 << n
                 for n, masks in enumerate(self._problem.joint_traits)
                 if any(int(words[word][row]) & mask for word, mask in masks)
             )
-        return known[row]
+        return cache[row]

@@ -23,7 +23,7 @@ MAX_PAIRS = 1 << 23
 
 @dataclass(frozen=True, slots=True)
 class SharingLinks:
-    """Pairs of a sharing provider's row and an anchor of another tree that it serves."""
+    """Parallel arrays that pair each sharing provider's row with the root (anchor) of each other tree it serves."""
 
     rows: Rows
     anchors: Rows
@@ -31,14 +31,14 @@ class SharingLinks:
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """The slots of a request with their eligible rows in each scope.
+    """The search space of a candidates query: the providers (snapshot rows) eligible for each slot in each scope.
 
     The eligible rows of slot `s` for `anchors[t]` are `rows[s][start[s][t] : start[s][t] + count[s][t]]`.
 
     limits: for each class that several slots request, by row: the amount that one candidate can allocate, which is the
     lesser of the free amount and max_unit. joint_traits: the sets of required traits of the unsuffixed group; its
     providers together need a trait of each. A set is a list of (word, mask). truncated: some anchors were left out.
-    traits_met: a cache, by row, of the sets that it satisfies, as bits.
+    traits_met: a cache, by row, of the sets that the row satisfies, as bits.
     """
 
     snapshot: Snapshot
@@ -56,12 +56,12 @@ class Problem:
     def options(self, slot: int, tree: int) -> list[int]:
         """Return the rows that are eligible for a slot in one scope."""
         start = int(self.start[slot][tree])
-        found: list[int] = self.rows[slot][start : start + int(self.count[slot][tree])].tolist()
-        return found
+        eligible: list[int] = self.rows[slot][start : start + int(self.count[slot][tree])].tolist()
+        return eligible
 
 
 def find_sharing_links(snapshot: Snapshot, shared: Rows) -> SharingLinks:
-    """Find the anchors that each sharing provider serves."""
+    """Find the roots (anchors) of the provider trees that each sharing provider serves."""
     rows: list[Rows] = []
     anchors: list[Rows] = []
     for row in shared.tolist():
@@ -79,9 +79,9 @@ def find_sharing_links(snapshot: Snapshot, shared: Rows) -> SharingLinks:
 def make_problem(
     snapshot: Snapshot, query: Query, slots: tuple[Slot, ...], shared: Rows, links: SharingLinks, candidates: Mask
 ) -> Problem:
-    """Find the eligible rows among `candidates`, and the anchors in whose scope each slot has at least one.
+    """Build the search space: the eligible rows among `candidates`, and the trees that can serve every slot.
 
-    If the result would exceed MAX_PAIRS, only as many of these anchors are kept as the search effort allows to examine.
+    If the result would exceed MAX_PAIRS, only as many trees are kept as the search budget allows to examine.
     """
     complete = candidates & (snapshot.root == np.arange(len(snapshot)))
     allowed = select.allowed_roots(snapshot, query)
@@ -122,7 +122,7 @@ def make_problem(
 def _eligible_by_slot(
     snapshot: Snapshot, query: Query, slots: tuple[Slot, ...], shared: Rows, links: SharingLinks, candidates: Mask
 ) -> Iterator[tuple[Rows, SharingLinks]]:
-    """For each slot, the eligible rows and the links of the sharing providers among them."""
+    """Yield, for each slot, its eligible rows and the links of the sharing providers among them."""
     mask: Mask | None = None
     group = -1
     for slot in slots:
@@ -164,7 +164,7 @@ def _joint_traits(snapshot: Snapshot, query: Query) -> list[list[tuple[int, int]
 
 
 def _pairs(snapshot: Snapshot, rows: Rows, served: SharingLinks) -> tuple[Rows, Rows]:
-    """(anchor, row) pairs sorted by anchor; the rows of its tree come before those of sharing providers."""
+    """Return (anchor, row) pairs sorted by anchor, with a tree's own rows before its sharing providers' rows."""
     owners = snapshot.root[rows]
     if len(served.rows):
         owners = np.concatenate([owners, served.anchors])

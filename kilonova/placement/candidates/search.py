@@ -1,8 +1,8 @@
-"""Finds allocation candidates.
+"""The entry point of the allocation candidates search, which chooses a strategy for each provider tree.
 
 Single providers that can serve the whole request are found with vector operations, candidates of several providers by a
-join of all small scopes (`join`) and a search of each large one (`packing`). min_unit and step_size apply to each slot;
-the free amount and max_unit apply to the sum of a provider's slots.
+join of all small scopes (`vectorised_join`) and a search of each large one (`backtracking`). min_unit and step_size
+apply to each slot; the free amount and max_unit apply to the sum of a provider's slots.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from kilonova.placement.candidates.request import Candidates, Query, Slot, make_
 from kilonova.placement.candidates.snapshot import Ints, Mask, Rows, Snapshot
 
 CandidateStream = Iterator[Packing | None]
-"""The result of `packings`: candidates, and None when it is another search's turn."""
+"""The result of `search_scope`: candidates, and None when the search of another scope should get a turn."""
 
 _CELLS_PER_STEP = 16  # cells of a joined table that cost as much as a step of a search
 
@@ -42,22 +42,25 @@ def find(snapshot: Snapshot, query: Query, *, sharing: int | None = None) -> Can
     slots = make_slots(query)
     if not slots:
         return Candidates(slots)
-    most = max(1, MAX_CELLS // len(slots))
-    capped = query.limit is None or query.limit > most
-    found = _search(snapshot, query, slots, sharing, most if query.limit is None else min(query.limit, most))
-    return replace(found, truncated=True) if capped and len(found.rows) == most else found
+    limit = max(1, MAX_CELLS // len(slots))
+    capped = query.limit is None or query.limit > limit
+    results = _search(snapshot, query, slots, sharing, limit if query.limit is None else min(query.limit, limit))
+    return replace(results, truncated=True) if capped and len(results.rows) == limit else results
 
 
-def _search(snapshot: Snapshot, query: Query, slots: tuple[Slot, ...], sharing: int | None, most: int) -> Candidates:
+def _search(snapshot: Snapshot, query: Query, slots: tuple[Slot, ...], sharing: int | None, limit: int) -> Candidates:
     shared = sharing_rows(snapshot, sharing)
     if (snapshot.flat or not query.nested) and not len(shared):  # one provider must serve all slots
-        rows = _on_one_provider(snapshot, query, slots, None)[:most]
+        rows = _on_one_provider(snapshot, query, slots, None)[:limit]
         return Candidates(slots, [(row,) * len(slots) for row in rows.tolist()])
-    return _in_trees(snapshot, query, slots, shared, most)
+    return _in_trees(snapshot, query, slots, shared, limit)
 
 
 def sharing_rows(snapshot: Snapshot, sharing: int | None) -> Rows:
-    """Return the rows of all sharing providers. sharing: as for `find`."""
+    """Return the snapshot rows of all sharing providers.
+
+    sharing: the id of the trait MISC_SHARES_VIA_AGGREGATE; None if it does not exist.
+    """
     if sharing is None or sharing not in snapshot.trait_bits:
         return np.zeros(0, np.int32)
     return np.nonzero(select.with_any_trait(snapshot, (sharing,)))[0].astype(np.int32)
@@ -96,25 +99,25 @@ def _has_free(snapshot: Snapshot, rows: Rows, class_id: int, total: int) -> Mask
 # -- over several providers -----------------------------------------------------------------------------------------
 
 
-def _in_trees(snapshot: Snapshot, query: Query, slots: tuple[Slot, ...], shared: Rows, most: int) -> Candidates:
+def _in_trees(snapshot: Snapshot, query: Query, slots: tuple[Slot, ...], shared: Rows, limit: int) -> Candidates:
     links = find_sharing_links(snapshot, shared)
     single = _isolated_roots(snapshot, shared, links)
-    found = [(row,) * len(slots) for row in _on_one_provider(snapshot, query, slots, single)[:most].tolist()]
-    if len(found) >= most:
-        return Candidates(slots, found)
+    results = [(row,) * len(slots) for row in _on_one_provider(snapshot, query, slots, single)[:limit].tolist()]
+    if len(results) >= limit:
+        return Candidates(slots, results)
     problem = make_problem(snapshot, query, slots, shared, links, ~single)
     budget = Budget(query.steps)
     seen: set[Packing] = set()  # only candidates that consist of sharing providers are found through several anchors
     shared_set = set(shared.tolist())
-    for rows in _packings(problem, budget, most - len(found)):
+    for rows in _packings(problem, budget, limit - len(results)):
         if shared_set and shared_set.issuperset(rows):
             if rows in seen:
                 continue
             seen.add(rows)
-        found.append(rows)
-        if len(found) >= most:
-            return Candidates(slots, found)
-    return Candidates(slots, found, problem.truncated or budget.left < 0)
+        results.append(rows)
+        if len(results) >= limit:
+            return Candidates(slots, results)
+    return Candidates(slots, results, problem.truncated or budget.left < 0)
 
 
 def _isolated_roots(snapshot: Snapshot, shared: Rows, links: SharingLinks) -> Mask:
@@ -125,13 +128,13 @@ def _isolated_roots(snapshot: Snapshot, shared: Rows, links: SharingLinks) -> Ma
     return single
 
 
-def _packings(problem: Problem, budget: Budget, most: int) -> Iterator[Packing]:
+def _packings(problem: Problem, budget: Budget, limit: int) -> Iterator[Packing]:
     """Yield the candidates of all scopes; with a limit and `breadth`, one of each scope in turn."""
     is_small = join.is_small(problem)
     small = np.nonzero(is_small)[0]
     searches = _searches(problem, np.nonzero(~is_small)[0], budget)
     if problem.query.limit is not None and problem.query.breadth:
-        yield from _alternate(_rounds(problem, small, budget, most), searches)
+        yield from _alternate(_rounds(problem, small, budget, limit), searches)
         return
     for _, table in _joined(problem, small, budget):
         yield from map(tuple, table.tolist())
@@ -147,7 +150,7 @@ def _searches(problem: Problem, trees: Ints, budget: Budget) -> Iterator[Candida
 
 
 def _joined(problem: Problem, small: Ints, budget: Budget) -> Iterator[tuple[Ints, Rows]]:
-    """`join.chunks`, until the budget is spent."""
+    """Yield the joined batches of the small scopes, until the budget is spent."""
     for scope, table in join.chunks(problem, small):
         budget.left -= table.size // _CELLS_PER_STEP
         yield scope, table
@@ -155,7 +158,7 @@ def _joined(problem: Problem, small: Ints, budget: Budget) -> Iterator[tuple[Int
             return
 
 
-def _rounds(problem: Problem, small: Ints, budget: Budget, most: int) -> Iterator[Rows]:
+def _rounds(problem: Problem, small: Ints, budget: Budget, limit: int) -> Iterator[Rows]:
     """Yield the candidates of the small scopes in rounds: the first of each scope, then the second of each, and so on.
 
     Scopes are joined only until there are `most` different candidates in the first round.
@@ -167,7 +170,7 @@ def _rounds(problem: Problem, small: Ints, budget: Budget, most: int) -> Iterato
         scopes.append(scope)
         tables.append(table)
         firsts.update(map(tuple, table[np.unique(scope, return_index=True)[1]].tolist()))
-        if len(firsts) >= most:
+        if len(firsts) >= limit:
             break
     if not scopes:
         return

@@ -14,7 +14,7 @@ _NONE = np.zeros(0, np.int32)
 
 
 def fitting(snapshot: Snapshot, class_id: int, amount: int) -> Rows:
-    """The rows whose inventory of a class has this amount free and allows it by min_unit, max_unit and step_size."""
+    """Return the rows that can allocate this amount of a class, given free capacity, min/max unit and step size."""
     column = snapshot.columns.get(class_id)
     if column is None:
         return _NONE
@@ -29,7 +29,7 @@ def fitting(snapshot: Snapshot, class_id: int, amount: int) -> Rows:
 
 
 def eligible(snapshot: Snapshot, slot: Slot, allowed: Mask | None) -> Rows:
-    """The allowed rows that could serve a slot if it were the only one; every allowed row if it has no resources."""
+    """Return the allowed rows that could serve a slot on its own; all allowed rows if it needs no resources."""
     if not slot.needs:
         return np.nonzero(snapshot.alive if allowed is None else allowed & snapshot.alive)[0].astype(np.int32)
     rows = fitting(snapshot, *slot.needs[0])

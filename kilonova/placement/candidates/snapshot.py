@@ -78,7 +78,7 @@ class Column:
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """See the module's docstring.
+    """An immutable copy of all resource providers, as arrays with one element (row) per provider.
 
     root and parent: the row of each provider's root and parent, -1 for no parent. trait_bits: a trait's position in
     `trait_words`. flat: no provider has children. encoded_summaries: a cache of JSON provider summaries, by row.
@@ -105,7 +105,7 @@ class Snapshot:
 
 
 def make_column(rows: Rows, capacity: Ints, used: Ints, min_unit: Ints, max_unit: Ints, step_size: Ints) -> Column:
-    """Create a column. The arrays are in ascending order of rows."""
+    """Create the inventory table of one resource class, from arrays in ascending order of provider rows."""
     any_rows = len(rows) > 0
     return Column(
         rows,
@@ -129,7 +129,7 @@ def empty() -> Snapshot:
 
 
 def capacity_and_used(snapshot: Snapshot, row: int, class_id: int) -> tuple[int, int]:
-    """(capacity, used) of a provider's inventory of a class; the inventory must exist."""
+    """Return the capacity and the used amount of a provider's inventory of a class, which must exist."""
     column = snapshot.columns[class_id]
     at = int(np.searchsorted(column.rows, row))
     capacity = int(column.capacity[at])
@@ -137,7 +137,7 @@ def capacity_and_used(snapshot: Snapshot, row: int, class_id: int) -> tuple[int,
 
 
 def checksum(snapshot: Snapshot) -> tuple[int, int, int]:
-    """(number of providers, sum of generations, sum of `used`), for comparison with the same sums in the database."""
+    """Return (provider count, sum of generations, sum of `used`), to compare with the same sums in the database."""
     generations = int(snapshot.generation[snapshot.alive].sum())
     return snapshot.provider_count, generations, sum(int(column.used.sum()) for column in snapshot.columns.values())
 
@@ -153,6 +153,6 @@ def memory_size(snapshot: Snapshot) -> int:
         *snapshot.trait_words,
         *snapshot.aggregates.values(),
     ]
-    for one in snapshot.columns.values():
-        arrays += (one.rows, one.capacity, one.free, one.min_unit, one.max_unit, one.step_size)
+    for column in snapshot.columns.values():
+        arrays += (column.rows, column.capacity, column.free, column.min_unit, column.max_unit, column.step_size)
     return sum(array.nbytes for array in arrays)

@@ -67,7 +67,7 @@ def _with_used(column: Column, rows: list[int], amounts: list[int]) -> Column:
 
 
 def replace_trees(snapshot: Snapshot, trees: Sequence[ProviderRecord], deleted: Iterable[int]) -> Snapshot:
-    """A snapshot in which `trees` (complete trees, in any order) replace the previous records of their providers.
+    """Return a snapshot in which `trees` (complete trees, in any order) replace their providers' old records.
 
     deleted: ids of providers that no longer exist. If a provider has left a tree, that tree must be passed too.
     """
@@ -82,7 +82,7 @@ def replace_trees(snapshot: Snapshot, trees: Sequence[ProviderRecord], deleted: 
             edited.update((row, record) for row, (record, _, _) in zip(rows, tree, strict=True) if row is not None)
             continue
         for row in rows:
-            if row is not None:  # a root's whole old tree dies; members that are elsewhere now come with that tree
+            if row is not None:  # a root's old tree becomes dead rows; moved members come with their new tree
                 dead.update(range(row, row + int(snapshot.subtree_size[row])) if snapshot.parent[row] < 0 else (row,))
         bases.extend([length + len(added)] * len(tree))
         added.extend(tree)
@@ -197,7 +197,7 @@ def _info(record: ProviderRecord, by_id: Mapping[int, ProviderRecord]) -> Provid
 
 
 def _ordered_trees(providers: Sequence[ProviderRecord]) -> list[list[tuple[ProviderRecord, int, int]]]:
-    """Each tree in pre-order, as (record, the parent's index in this list or -1, subtree size). Siblings sort by id."""
+    """Return each tree in pre-order, as (record, parent's index or -1, subtree size). Siblings sort by id."""
     children: dict[int, list[ProviderRecord]] = {}
     roots: list[ProviderRecord] = []
     for record in providers:
@@ -304,11 +304,11 @@ def _with_new_values(old: Column, positions: Ints, block: Ints) -> Column:
     return make_column(old.rows, *parts)
 
 
-def _positions(rows: Rows, wanted: Rows) -> Ints:
-    """Return the positions of the wanted rows in an ascending array; rows that it does not contain are left out."""
-    positions: Ints = np.searchsorted(rows, wanted)
-    found: Ints = positions[rows[np.minimum(positions, len(rows) - 1)] == wanted]
-    return found
+def _positions(rows: Rows, targets: Rows) -> Ints:
+    """Return the positions of the `targets` in an ascending array of rows; missing targets are omitted."""
+    positions: Ints = np.searchsorted(rows, targets)
+    present: Ints = positions[rows[np.minimum(positions, len(rows) - 1)] == targets]
+    return present
 
 
 def _traits(
@@ -337,12 +337,12 @@ def _traits(
 
 
 def word_masks(bits: Mapping[int, int], traits: Iterable[int]) -> list[tuple[int, int]]:
-    """Return a set of traits as (index of the word, mask) pairs. `bits` must contain each trait."""
-    found: dict[int, int] = {}
+    """Convert a set of trait ids to (index of 64-bit word, bit mask) pairs. `bits` must contain each trait."""
+    masks: dict[int, int] = {}
     for trait in traits:
         word, bit = divmod(bits[trait], _WORD)
-        found[word] = found.get(word, 0) | (1 << bit)
-    return sorted(found.items())
+        masks[word] = masks.get(word, 0) | (1 << bit)
+    return sorted(masks.items())
 
 
 def _aggregates(old: Snapshot, dropped: Rows, written: Mapping[int, ProviderRecord]) -> dict[str, Rows]:
@@ -350,14 +350,14 @@ def _aggregates(old: Snapshot, dropped: Rows, written: Mapping[int, ProviderReco
     for row, record in written.items():
         for aggregate in record.aggregates:
             fresh.setdefault(aggregate, []).append(row)
-    found = dict(old.aggregates)
+    members = dict(old.aggregates)
     for aggregate in {name for info in _info_of(old, dropped) for name in info.aggregates} | fresh.keys():
-        rows = found.pop(aggregate, None)
+        rows = members.pop(aggregate, None)
         if rows is not None and len(dropped):
             rows = rows[~np.isin(rows, dropped)]
         if aggregate in fresh:
             more = np.array(sorted(fresh[aggregate]), np.int32)
             rows = more if rows is None else np.sort(np.concatenate([rows, more]))
         if rows is not None and len(rows):
-            found[aggregate] = rows
-    return found
+            members[aggregate] = rows
+    return members

@@ -38,11 +38,11 @@ class Subtrees:
             self._at_depth.setdefault(n, []).append(condition)
 
     def count(self, depth: int) -> int:
-        """Return the number of conditions that include the slot of a depth."""
+        """Return the number of same_subtree conditions that include the slot at this search depth."""
         return len(self._at_depth.get(depth, ()))
 
     def place(self, depth: int, row: int) -> bool:
-        """Record the row of a slot. False, without a change, if a condition could no longer be satisfied."""
+        """Record a slot's provider row; return False and change nothing if a condition becomes unsatisfiable."""
         conditions = self._at_depth.get(depth)
         if conditions is None:
             return True
@@ -58,7 +58,7 @@ class Subtrees:
         return True
 
     def unplace(self, depth: int) -> None:
-        """Undo `place`."""
+        """Remove the provider row that `place` recorded for the slot at this search depth."""
         for condition in self._at_depth.get(depth, ()):
             condition.ranges.pop()
 

@@ -1,0 +1,1 @@
+"""Placement's database layer: tables, queries, write transactions and the snapshot cache."""

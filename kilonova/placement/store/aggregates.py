@@ -1,4 +1,4 @@
-"""The aggregates of resource providers.
+"""Reads and writes the aggregate memberships of resource providers.
 
 Placement does not create aggregates: any UUID that a client sends names one. As in OpenStack's Placement the text is
 compared, so the same UUID with and without hyphens names two aggregates.
@@ -28,7 +28,7 @@ _REMOVE = sa.delete(provider_aggregates).where(
 
 
 def identity(text: str) -> str:
-    """Return the form in which an aggregate's UUID is stored and compared: as sent.
+    """Return an aggregate UUID in the form in which it is stored and compared, which is normally as sent.
 
     Only forms longer than a UUID with hyphens, such as `urn:uuid:…`, are normalized.
     """
@@ -41,7 +41,7 @@ def of(connection: Connection, provider_id: int) -> list[str]:
 
 
 def replace(
-    transaction: Transaction, uuid: str, wanted: Collection[str], *, compare: bool, generation: int | None = None
+    transaction: Transaction, uuid: str, requested: Collection[str], *, compare: bool, generation: int | None = None
 ) -> int:
     """Set the provider's aggregates. Returns its new generation.
 
@@ -54,8 +54,8 @@ def replace(
         row = providers.lock(transaction, uuid)
         transaction.touch(row.id)
         new_generation = int(row.generation)
-    have = set(of(transaction.connection, row.id))
-    removed, added = sorted(have - set(wanted)), sorted(set(wanted) - have)
+    current = set(of(transaction.connection, row.id))
+    removed, added = sorted(current - set(requested)), sorted(set(requested) - current)
     if removed:
         transaction.connection.execute(_REMOVE, [{"p": row.id, "a": aggregate} for aggregate in removed])
     if added:

@@ -116,7 +116,7 @@ _KEPT_OF_USER = _KEPT.where(sums.c.user_id == sa.bindparam("user"))
 
 def of_consumer(connection: Connection, uuid: str) -> Consumer | None:
     """Read a consumer with its allocations; None if it has none."""
-    found: Consumer | None = None
+    consumer: Consumer | None = None
     by_provider: dict[str, ProviderAllocation] = {}
     for (
         project,
@@ -129,22 +129,22 @@ def of_consumer(connection: Connection, uuid: str) -> Consumer | None:
         class_name,
         used,
     ) in connection.execute(_OF_CONSUMER, {"u": uuid}):
-        if found is None:
-            found = Consumer(uuid, project, user, generation, type_ or UNKNOWN_TYPE, updated_at)
+        if consumer is None:
+            consumer = Consumer(uuid, project, user, generation, type_ or UNKNOWN_TYPE, updated_at)
         allocation = by_provider.setdefault(provider, ProviderAllocation(provider, provider_generation, {}))
         allocation.resources[class_name] = used
-    if found is not None:
-        found.allocations.extend(by_provider.values())
-    return found
+    if consumer is not None:
+        consumer.allocations.extend(by_provider.values())
+    return consumer
 
 
 def of_provider(connection: Connection, provider_id: int) -> list[ConsumerAllocation]:
     """Read all allocations from a provider, by consumer."""
-    found: dict[str, ConsumerAllocation] = {}
+    by_consumer: dict[str, ConsumerAllocation] = {}
     for uuid, generation, updated_at, class_name, used in connection.execute(_OF_PROVIDER, {"p": provider_id}):
-        allocation = found.setdefault(uuid, ConsumerAllocation(uuid, generation, updated_at, {}))
+        allocation = by_consumer.setdefault(uuid, ConsumerAllocation(uuid, generation, updated_at, {}))
         allocation.resources[class_name] = used
-    return list(found.values())
+    return list(by_consumer.values())
 
 
 def provider_usage(connection: Connection, provider_id: int) -> dict[str, int]:
@@ -154,15 +154,15 @@ def provider_usage(connection: Connection, provider_id: int) -> dict[str, int]:
 
 def project_usages(connection: Connection, project: str, user: str | None) -> dict[str, Usage]:
     """Return the usage of a project, or of one of its users, by consumer type."""
-    found: dict[str, Usage] = {}
+    by_type: dict[str, Usage] = {}
     statement = _KEPT if user is None else _KEPT_OF_USER
     for type_, class_id, class_name, used in connection.execute(statement, {"project": project, "user": user}):
         name = type_ or UNKNOWN_TYPE
         if class_id == CONSUMERS:
-            found[name] = Usage(int(used), {})
+            by_type[name] = Usage(int(used), {})
         else:
-            found[name].resources[class_name] = int(used)
-    return found
+            by_type[name].resources[class_name] = int(used)
+    return by_type
 
 
 def merged(usages: Sequence[Usage]) -> Usage:

@@ -31,7 +31,10 @@ _PRUNE_EVERY = 500  # transactions of a connection
 
 
 class ChangeKind(enum.IntEnum):
-    """What readers have to reload: a provider's `used` values and generation, all of a provider, or the names."""
+    """The data that readers must reload after a change: a provider's usage, the whole provider, or the names.
+
+    USAGE covers the provider's `used` values and its generation.
+    """
 
     USAGE = 1
     PROVIDER = 2
@@ -78,12 +81,12 @@ _SINCE = sa.select(changes.c.revision, changes.c.provider_id, changes.c.what).wh
 
 
 def create_counters(connection: Connection) -> None:
-    """Insert the counters of a new database."""
+    """Insert the change log's revision counters, one per slot, into a new database."""
     connection.execute(sa.insert(change_heads), [{"slot": slot, "revision": 0} for slot in range(SLOTS)])
 
 
 def append(connection: Connection, touched: Mapping[int, ChangeKind], *, keep: int = KEPT_REVISIONS) -> int:
-    """Log the changes of this transaction, at its end. Returns the slot, which is locked until the commit."""
+    """Append a transaction's changes to the log as its last step, and return the slot, locked until the commit."""
     info = connection.info
     slot = info.get("slot")
     if slot is None:
@@ -102,7 +105,7 @@ def append(connection: Connection, touched: Mapping[int, ChangeKind], *, keep: i
 
 
 def total(connection: Connection) -> int:
-    """Return the sum of all counters, which is the number of logged transactions so far."""
+    """Return the sum of all revision counters, which is the number of transactions logged so far."""
     return int(connection.execute(_TOTAL).scalar_one() or 0)
 
 
@@ -112,7 +115,7 @@ def revisions(connection: Connection) -> dict[int, int]:
 
 
 def since(connection: Connection, position: Mapping[int, int]) -> Delta:
-    """Read the changes since `position`, an earlier result of `revisions`."""
+    """Read the changes since `position`, an earlier result of `read_revisions`."""
     current = revisions(connection)
     touched: dict[int, ChangeKind] = {}
     complete = True

@@ -1,4 +1,4 @@
-"""Writes allocations.
+"""Writes the allocations of consumers, checking them against inventories in the database.
 
 `inventories.used` is changed by conditional updates that check capacity and units, so concurrent requests cannot
 over-commit an inventory, and no allocations have to be summed.
@@ -31,7 +31,7 @@ from kilonova.placement.store.transactions import Race, Transaction, Writer, ins
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """The allocations that a consumer shall have, as amounts by provider uuid and class name. They replace all others.
+    """The requested allocations of a consumer, by provider uuid and class name, which replace its current ones.
 
     compare: require that the consumer has this `generation`, or that it does not exist if `generation` is None. A
     project, user or type of None keeps the value of an existing consumer.
@@ -47,13 +47,13 @@ class Claim:
 
     @property
     def has_amounts(self) -> bool:
-        """Whether any allocations are requested; without, the consumer is deleted."""
+        """Whether any allocations are requested; if not, the consumer is deleted."""
         return any(self.amounts.values())
 
 
 @dataclass(frozen=True, slots=True)
 class IncompleteConsumer:
-    """The owner of consumers that are created by a request without one (microversions below 1.8)."""
+    """The placeholder project and user for consumers created without them (microversions below 1.8)."""
 
     project_id: str = "00000000-0000-0000-0000-000000000000"
     user_id: str = "00000000-0000-0000-0000-000000000000"
@@ -61,10 +61,10 @@ class IncompleteConsumer:
 
 @dataclass(slots=True)
 class _UsageChange:
-    """The change of one inventory's use by a request.
+    """The change that a request makes to one inventory's usage.
 
-    smallest, largest, divisor (greatest common divisor) of the new amounts: enough to check min_unit, max_unit,
-    step_size.
+    smallest, largest, divisor: minimum, maximum and greatest common divisor of the new amounts, which suffice to check
+    min_unit, max_unit and step_size.
     """
 
     delta: int = 0
@@ -92,14 +92,15 @@ _NO_IDS = _Ids({}, {}, {})
 
 
 class _ConsumerExists(Exception):
-    """A consumer that was assumed to be new exists."""
+    """A consumer that was assumed to be new already exists."""
 
 
 @dataclass(frozen=True, slots=True)
 class LockedConsumer:
-    """A claim, with the locked consumer and its current allocations. consumer_id is None if there is no consumer yet.
+    """A claim with its locked consumer and that consumer's current allocations.
 
-    inserted: this transaction has created the consumer. owner: that of a consumer that exists.
+    consumer_id: None if the consumer does not exist yet. inserted: this transaction created the consumer. owner: the
+    project, user and type of an existing consumer.
     """
 
     claim: Claim
@@ -163,8 +164,9 @@ def write(
 ) -> None:
     """Replace the allocations of several consumers in one transaction.
 
-    `names` and `known` (provider ids by uuid) may be outdated. Raises BadRequest for an unknown provider or class,
-    ConsumerGenerationConflict, and Refused if an inventory is missing, too small, or does not allow the amount.
+    `names` and `known` (provider ids by uuid) may be stale. Raises BadRequest for an unknown provider or class,
+    ConsumerGenerationConflict for a stale generation, and StateConflict if an inventory is missing, too small, or does
+    not allow the amount.
     """
     attempts = 0
 
@@ -181,7 +183,7 @@ def write(
 
 
 def release(writer: Writer, consumer: str) -> None:
-    """Delete a consumer's allocations without a check of its generation. Raises NoSuch if it has none."""
+    """Delete a consumer's allocations without checking its generation. Raises ObjectNotFound if it has none."""
 
     def work(transaction: Transaction) -> None:
         locked = _lock_consumer(transaction, Claim(consumer, {}))
@@ -204,9 +206,10 @@ def apply(
     *,
     assume_new: bool = False,
 ) -> None:
-    """`write` as part of a transaction, which must do nothing else or hold all locks already.
+    """Replace the allocations of several consumers within an existing transaction.
 
-    assume_new: insert consumers that must not exist without looking them up; raises _ConsumerExists if one does.
+    The transaction must do nothing else, or already hold all locks. assume_new: insert consumers that must not exist
+    without looking them up; raises _ConsumerExists if one does.
     """
     ids = _Ids(_providers(transaction, claims, known), _classes(transaction, claims, names), names.type_ids)
     locked = [
@@ -223,8 +226,8 @@ def apply(
         ):
             raise Race  # deleted, and maybe created again with another id: the retry looks it up
         _change_usage(transaction, provider_id, changes)
-    for one in locked:
-        _write_allocations(transaction, one, ids, incomplete)
+    for consumer in locked:
+        _write_allocations(transaction, consumer, ids, incomplete)
 
 
 def lock_consumers(transaction: Transaction, claims: Sequence[Claim]) -> list[LockedConsumer]:
@@ -237,28 +240,28 @@ def _sorted(claims: Sequence[Claim]) -> list[Claim]:
 
 
 def _providers(transaction: Transaction, claims: Sequence[Claim], known: Mapping[str, int]) -> dict[str, int]:
-    wanted = {uuid for claim in claims for uuid in claim.amounts}
-    found = {uuid: known[uuid] for uuid in wanted if uuid in known}
-    missing = sorted(wanted - found.keys())
+    requested = {uuid for claim in claims for uuid in claim.amounts}
+    id_map = {uuid: known[uuid] for uuid in requested if uuid in known}
+    missing = sorted(requested - id_map.keys())
     if missing:
-        found.update((uuid, id_) for uuid, id_ in transaction.connection.execute(_IDS, {"u": missing}))
+        id_map.update((uuid, id_) for uuid, id_ in transaction.connection.execute(_IDS, {"u": missing}))
     for uuid in missing:
-        if uuid not in found:
+        if uuid not in id_map:
             raise BadRequest(f"Allocation for resource provider '{uuid}' that does not exist.")
-    return found
+    return id_map
 
 
 def _classes(transaction: Transaction, claims: Sequence[Claim], names: Names) -> dict[str, int]:
-    """Ids of the requested classes. Only custom ones are looked up, since others are never renamed or deleted."""
-    wanted = {name: claim.consumer for claim in claims for amounts in claim.amounts.values() for name in amounts}
-    found = {name: names.class_ids[name] for name in wanted if name in names.class_ids and not is_custom(name)}
-    if len(found) < len(wanted):
-        found |= class_ids(transaction.connection, wanted.keys() - found.keys())
-    for name, consumer in wanted.items():
-        if name not in found:
+    """Return the ids of the requested classes. Only custom ones are queried, since standard ones never change."""
+    requested = {name: claim.consumer for claim in claims for amounts in claim.amounts.values() for name in amounts}
+    id_map = {name: names.class_ids[name] for name in requested if name in names.class_ids and not is_custom(name)}
+    if len(id_map) < len(requested):
+        id_map |= class_ids(transaction.connection, requested.keys() - id_map.keys())
+    for name, consumer in requested.items():
+        if name not in id_map:
             start = f"Unable to allocate inventory for consumer {consumer}"
             raise BadRequest(f"{start}: No such resource class {name}.")
-    return found
+    return id_map
 
 
 def _lock_consumer(transaction: Transaction, claim: Claim) -> LockedConsumer:
@@ -280,18 +283,18 @@ def _or_null(generation: int | None) -> str:
 def _usage_changes(locked: Sequence[LockedConsumer], ids: _Ids) -> dict[int, dict[int, _UsageChange]]:
     """Return the net changes by provider id and class id."""
     changes: dict[int, dict[int, _UsageChange]] = {}
-    for one in locked:
-        for uuid, amounts in one.claim.amounts.items():
+    for consumer in locked:
+        for uuid, amounts in consumer.claim.amounts.items():
             by_class = changes.setdefault(ids.providers[uuid], {})
             for name, amount in amounts.items():
                 by_class.setdefault(ids.classes[name], _UsageChange()).add(amount)
-        for row in one.allocations:
+        for row in consumer.allocations:
             changes.setdefault(row.provider_id, {}).setdefault(row.class_id, _UsageChange()).delta -= row.used
     return changes
 
 
 def _change_usage(transaction: Transaction, provider_id: int, changes: Mapping[int, _UsageChange]) -> None:
-    """Change `used` in a provider's inventories. Raises Refused or Race if one of them does not allow it."""
+    """Update `used` in a provider's inventories. Raises StateConflict or TransactionRace if one rejects it."""
     parameters: dict[str, object] = {"p": provider_id}
     for n, (class_id, change) in enumerate(sorted(changes.items())):
         parameters |= {f"c{n}": class_id, f"d{n}": change.delta}
@@ -302,11 +305,11 @@ def _change_usage(transaction: Transaction, provider_id: int, changes: Mapping[i
 
 
 def _usage_statement(count: int) -> sa.Update:
-    """Return the conditional update for `count` classes at once. Each is built once."""
-    made = _USAGE_STATEMENTS.get(count)
-    if made is None:
-        made = _USAGE_STATEMENTS[count] = _build_usage_statement(count)
-    return made
+    """Return the cached conditional UPDATE statement for `count` resource classes."""
+    statement = _USAGE_STATEMENTS.get(count)
+    if statement is None:
+        statement = _USAGE_STATEMENTS[count] = _build_usage_statement(count)
+    return statement
 
 
 def _build_usage_statement(count: int) -> sa.Update:
@@ -337,7 +340,7 @@ def _build_usage_statement(count: int) -> sa.Update:
 
 
 def _raise_reason(transaction: Transaction, provider_id: int, changes: Mapping[int, _UsageChange]) -> None:
-    """Raise the reason why the conditional update has matched too few inventories."""
+    """Find out why the conditional update matched too few inventories, and raise the corresponding error."""
     rows = {row.class_id: row for row in transaction.connection.execute(_INVENTORIES, {"p": provider_id})}
     uuid = (
         next((row.uuid for row in rows.values()), None)
@@ -361,7 +364,7 @@ def _raise_reason(transaction: Transaction, provider_id: int, changes: Mapping[i
             raise Refused(f"{start} violate inventory constraints.")
         if change.delta > 0 and row.used + change.delta > row.capacity:
             raise NoRoom(f"{start} exceed the capacity.")
-    raise Race  # the reason has passed in the meantime
+    raise Race  # a concurrent change has removed the cause
 
 
 def _write_allocations(
@@ -388,7 +391,7 @@ def _write_allocations(
         owner = Owner(
             claim.project_id or owner.project_id, claim.user_id or owner.user_id, type_id or owner.consumer_type_id
         )
-    amounts = [(ids.classes[name], one) for of in claim.amounts.values() for name, one in of.items()]
+    amounts = [(ids.classes[name], used) for by_class in claim.amounts.values() for name, used in by_class.items()]
     _count_usage(transaction, owner, 1, amounts)
     now = clock.utcnow()
     connection.execute(
@@ -409,7 +412,7 @@ def _write_allocations(
 
 
 def _count_usage(transaction: Transaction, owner: Owner, sign: int, amounts: Iterable[tuple[int, int]]) -> None:
-    """Add a consumer and its amounts by class id to what its owner uses, or with a sign of -1 subtract them."""
+    """Add a consumer and its amounts (by class id) to its project's usage, or subtract them if `sign` is -1."""
     for class_id, amount in ((CONSUMERS, 1), *amounts):
         transaction.used[owner, class_id] += sign * amount
 

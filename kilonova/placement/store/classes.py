@@ -1,4 +1,4 @@
-"""Changes of custom resource classes."""
+"""Creates, renames and deletes custom resource classes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _DELETE = sa.delete(resource_classes).where(resource_classes.c.id == sa.bindpara
 
 
 def ensure(transaction: Transaction, name: str) -> bool:
-    """Create a custom class if it is missing. Returns whether it was."""
+    """Create a custom resource class if it is missing, and return whether it was created."""
     if transaction.connection.execute(_BY_NAME, {"n": name}).first() is not None:
         return False
     transaction.connection.execute(_CREATE, {"name": name})
@@ -26,15 +26,16 @@ def ensure(transaction: Transaction, name: str) -> bool:
 
 
 def create(transaction: Transaction, name: str) -> None:
-    """Create a custom class. Raises Refused if it exists."""
+    """Create a custom resource class. Raises StateConflict if it already exists."""
     if not ensure(transaction, name):
         raise Refused(f"Conflicting resource class already exists: {name}.")
 
 
 def rename(transaction: Transaction, name: str, new: str) -> None:
-    """Rename a custom class (microversions 1.2 to 1.6).
+    """Rename a custom resource class (microversions 1.2 to 1.6).
 
-    Raises NoSuch, BadRequest for a standard class, and Refused if the new name exists.
+    Raises ObjectNotFound for an unknown class, BadRequest for a standard class, and StateConflict if the new name
+    exists.
     """
     class_id = _custom_id(transaction, name, "update")
     if new != name and transaction.connection.execute(_BY_NAME, {"n": new}).first() is not None:
@@ -45,7 +46,11 @@ def rename(transaction: Transaction, name: str, new: str) -> None:
 
 
 def delete(transaction: Transaction, name: str) -> None:
-    """Delete a custom class. Raises NoSuch, BadRequest for a standard class, and Refused if an inventory uses it."""
+    """Delete a custom resource class.
+
+    Raises ObjectNotFound for an unknown class, BadRequest for a standard class, and StateConflict if an inventory uses
+    it.
+    """
     class_id = _custom_id(transaction, name, "delete")
     if transaction.connection.execute(_PROVIDERS_WITH, {"i": class_id}).first() is not None:
         raise Refused(f"Error in delete resource class: {name}. Class is in use in inventory.")
@@ -54,12 +59,12 @@ def delete(transaction: Transaction, name: str) -> None:
 
 
 def _custom_id(transaction: Transaction, name: str, verb: str) -> int:
-    found = transaction.connection.execute(_BY_NAME, {"n": name}).scalar()
-    if found is None:
+    class_id = transaction.connection.execute(_BY_NAME, {"n": name}).scalar()
+    if class_id is None:
         raise NoSuch(f"No such resource class: {name}.")
     if not is_custom(name):
         raise BadRequest(f"Error in {verb} resource class: Cannot {verb} standard resource class {name}.")
-    return int(found)
+    return int(class_id)
 
 
 def _touch_providers(transaction: Transaction, class_id: int) -> None:

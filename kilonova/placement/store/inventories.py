@@ -1,4 +1,4 @@
-"""Inventories of resource providers."""
+"""Reads and writes the inventories of resource providers."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Inventory:
 
     @property
     def capacity(self) -> int:
-        """floor((total - reserved) * allocation_ratio), computed in double precision as OpenStack's Placement does."""
+        """The usable amount: floor((total - reserved) * allocation_ratio), in double precision as in OpenStack."""
         return min(math.floor((self.total - self.reserved) * self.allocation_ratio), _MAX_CAPACITY)
 
 
@@ -87,16 +87,16 @@ def replace(
     transaction: Transaction,
     uuid: str,
     generation: int | None,
-    wanted: Mapping[str, Inventory],
+    requested: Mapping[str, Inventory],
     *,
     keep_others: bool = False,
 ) -> int:
-    """Replace a provider's inventories, or with `keep_others` only those in `wanted`. Returns the new generation.
+    """Replace a provider's inventories, and return its new generation.
 
-    Raises InventoryInUse if an inventory to be removed has allocations, BadRequest for an unknown class, and
-    GenerationConflict.
+    keep_others: leave the inventories of classes that are not in `requested`. Raises InventoryInUse if an inventory to
+    be removed has allocations, BadRequest for an unknown class, and GenerationConflict for a stale generation.
     """
-    ids = _by_class_id(transaction, uuid, wanted)
+    ids = _by_class_id(transaction, uuid, requested)
     row = providers.increment_generation(transaction, uuid, generation)
     current = {stored.class_id: stored for stored in of(transaction.connection, row.id)}
     removed = [] if keep_others else [stored for class_id, stored in current.items() if class_id not in ids]
@@ -127,9 +127,9 @@ def add(transaction: Transaction, uuid: str, name: str, inventory: Inventory) ->
 
 
 def change(transaction: Transaction, uuid: str, generation: int, name: str, inventory: Inventory) -> int:
-    """Change an inventory. Returns the new generation.
+    """Update an inventory, and return the provider's new generation.
 
-    Raises NoSuch for an unknown class and BadRequest if the provider has no inventory of it.
+    Raises ObjectNotFound for an unknown class, and BadRequest if the provider has no inventory of that class.
     """
     class_id = _class_id(transaction, name)
     row = providers.increment_generation(transaction, uuid, generation)
@@ -139,7 +139,10 @@ def change(transaction: Transaction, uuid: str, generation: int, name: str, inve
 
 
 def remove(transaction: Transaction, uuid: str, name: str) -> None:
-    """Delete an inventory. Raises NoSuch, and ConcurrentUpdate if it is in use, as OpenStack's Placement does."""
+    """Delete one inventory of a provider.
+
+    Raises ObjectNotFound if it does not exist and, like OpenStack's Placement, ConcurrentUpdate if it is in use.
+    """
     class_id = _class_id(transaction, name)
     row = providers.increment_generation(transaction, uuid, None)
     if matched(_DELETE_UNUSED, transaction.connection, {"p": row.id, "c": class_id}) == 1:
@@ -149,18 +152,18 @@ def remove(transaction: Transaction, uuid: str, name: str) -> None:
     raise NoSuch(f"No inventory of class {name} found for delete of resource provider {uuid}.")
 
 
-def _by_class_id(transaction: Transaction, uuid: str, wanted: Mapping[str, Inventory]) -> dict[int, Inventory]:
+def _by_class_id(transaction: Transaction, uuid: str, requested: Mapping[str, Inventory]) -> dict[int, Inventory]:
     """Return the inventories by class id. Raises BadRequest for an unknown class in a request body."""
-    ids = class_ids(transaction.connection, wanted) if wanted else {}
-    for name in wanted:
+    ids = class_ids(transaction.connection, requested) if requested else {}
+    for name in requested:
         if name not in ids:
             start = f"Unknown resource class in inventory for resource provider {uuid}"
             raise BadRequest(f"{start}: No such resource class {name}.")
-    return {ids[name]: inventory for name, inventory in wanted.items()}
+    return {ids[name]: inventory for name, inventory in requested.items()}
 
 
 def _class_id(transaction: Transaction, name: str) -> int:
-    """Return the id of the class in a request's path. Raises NoSuch."""
+    """Return the id of the resource class named in a URL path. Raises ObjectNotFound if it does not exist."""
     ids = class_ids(transaction.connection, (name,))
     if name not in ids:
         raise NoSuch(f"No such resource class {name}.")

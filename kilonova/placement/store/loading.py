@@ -66,32 +66,32 @@ def all_providers(connection: Connection) -> list[ProviderRecord]:
 
 def trees(connection: Connection, touched: Collection[int], roots: Collection[int]) -> list[ProviderRecord]:
     """Read the complete current trees of the providers in `touched` and of the roots in `roots`."""
-    wanted = set(roots)
+    root_ids = set(roots)
     for ids in _chunks(touched):
-        wanted.update(connection.execute(_ROOTS_OF, {"ids": ids}).scalars())
-    found: list[Any] = []
-    for ids in _chunks(wanted):
-        found.extend(connection.execute(_IN_TREES, {"ids": ids}))
+        root_ids.update(connection.execute(_ROOTS_OF, {"ids": ids}).scalars())
+    provider_rows: list[Any] = []
+    for ids in _chunks(root_ids):
+        provider_rows.extend(connection.execute(_IN_TREES, {"ids": ids}))
     parts: tuple[list[Any], list[Any], list[Any]] = ([], [], [])
-    for ids in _chunks([row.id for row in found]):
+    for ids in _chunks([row.id for row in provider_rows]):
         for part, statement in zip(parts, (_INVENTORIES_OF, _TRAITS_OF, _AGGREGATES_OF), strict=True):
             part.extend(connection.execute(statement, {"ids": ids}))
-    return _records(found, *parts)
+    return _records(provider_rows, *parts)
 
 
 def usages(connection: Connection, touched: Collection[int]) -> dict[int, Usage]:
     """Read the generation and the `used` values of providers."""
-    found: dict[int, tuple[int, dict[int, int]]] = {}
+    by_provider: dict[int, tuple[int, dict[int, int]]] = {}
     for ids in _chunks(touched):
         for id_, generation, class_id, used in connection.execute(_USED_OF, {"ids": ids}):
-            by_class = found.setdefault(id_, (generation, {}))[1]
+            by_class = by_provider.setdefault(id_, (generation, {}))[1]
             if class_id is not None:
                 by_class[class_id] = used
-    return {**found}
+    return {**by_provider}
 
 
 def checksum(connection: Connection) -> tuple[int, int, int]:
-    """(number of providers, sum of generations, sum of `used`), to compare with `snapshot.checksum`."""
+    """Return (provider count, sum of generations, sum of `used`), to compare with the snapshot's checksum."""
     count, generations, used = connection.execute(_CHECKSUM).one()
     return int(count), int(generations), int(used)
 
@@ -104,7 +104,7 @@ def _records(
         inventories_of.setdefault(id_, {})[class_id] = (capacity, used, min_unit, max_unit, step_size)
     traits_of = _group_by_provider(traits)
     aggregates_of = _group_by_provider(aggregates)
-    none: dict[int, tuple[int, int, int, int, int]] = {}
+    no_inventories: dict[int, tuple[int, int, int, int, int]] = {}
     return [
         ProviderRecord(
             id_,
@@ -114,7 +114,7 @@ def _records(
             parent,
             root,
             at,
-            inventories_of.get(id_, none),
+            inventories_of.get(id_, no_inventories),
             traits_of.get(id_, ()),
             aggregates_of.get(id_, ()),
         )
@@ -124,12 +124,12 @@ def _records(
 
 
 def _group_by_provider(rows: Iterable[Any]) -> dict[int, tuple[Any, ...]]:
-    """Values by provider. Equal tuples are shared to save memory, since many hosts are alike."""
+    """Group values by provider id. Equal tuples are shared to save memory, since many hosts are alike."""
     lists: dict[int, list[Any]] = {}
     for id_, value in rows:
         lists.setdefault(id_, []).append(value)
     shared: dict[tuple[Any, ...], tuple[Any, ...]] = {}
-    return {id_: shared.setdefault(found, found) for id_, values in lists.items() for found in (tuple(values),)}
+    return {id_: shared.setdefault(group, group) for id_, values in lists.items() for group in (tuple(values),)}
 
 
 def _chunks(ids: Collection[int]) -> Iterator[list[int]]:

@@ -25,7 +25,7 @@ CUSTOM = "CUSTOM_"
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """Ids by name, names by id, and the time of the last change by name."""
+    """Lookup tables of resource classes, traits and consumer types: id by name, name by id, and update times."""
 
     class_ids: dict[str, int]
     class_names: dict[int, str]
@@ -49,7 +49,7 @@ _TYPE_BY_NAME = sa.select(consumer_types.c.id).where(consumer_types.c.name == sa
 
 
 def load(connection: Connection) -> Names:
-    """Read all names."""
+    """Read the names and ids of all resource classes, traits and consumer types."""
     classes = connection.execute(_CLASSES).all()
     known = connection.execute(_TRAITS).all()
     return Names(
@@ -63,14 +63,14 @@ def load(connection: Connection) -> Names:
     )
 
 
-def class_ids(connection: Connection, wanted: Collection[str]) -> dict[str, int]:
+def class_ids(connection: Connection, requested: Collection[str]) -> dict[str, int]:
     """Return the current ids of resource classes by name. Unknown names are left out."""
-    return {row.name: row.id for row in connection.execute(_CLASS_IDS, {"names": list(wanted)})}
+    return {row.name: row.id for row in connection.execute(_CLASS_IDS, {"names": list(requested)})}
 
 
-def trait_ids(connection: Connection, wanted: Collection[str]) -> dict[str, int]:
+def trait_ids(connection: Connection, requested: Collection[str]) -> dict[str, int]:
     """Return the current ids of traits by name, in the order of ids. Unknown names are left out."""
-    return {row.name: row.id for row in connection.execute(_TRAIT_IDS, {"names": list(wanted)})}
+    return {row.name: row.id for row in connection.execute(_TRAIT_IDS, {"names": list(requested)})}
 
 
 def consumer_type_id(transaction: Transaction, known: Mapping[str, int], name: str) -> int:
@@ -78,20 +78,20 @@ def consumer_type_id(transaction: Transaction, known: Mapping[str, int], name: s
 
     known: ids by name; they may be outdated, since consumer types are never deleted.
     """
-    found = known.get(name)
-    if found is None:
-        found = transaction.connection.execute(_TYPE_BY_NAME, {"n": name}).scalar()
-    if found is None:
-        found = inserted(_CREATE_TYPE, transaction.connection, {"name": name})
+    type_id = known.get(name)
+    if type_id is None:
+        type_id = transaction.connection.execute(_TYPE_BY_NAME, {"n": name}).scalar()
+    if type_id is None:
+        type_id = inserted(_CREATE_TYPE, transaction.connection, {"name": name})
         transaction.touch_names()
-    return int(found)
+    return int(type_id)
 
 
 def add_missing(connection: Connection, table: sa.Table, names: Iterable[str]) -> int:
     """Insert the names that the table lacks, in the given order. Returns their number."""
-    have = set(connection.execute(_all_names(table)).scalars())
+    existing = set(connection.execute(_all_names(table)).scalars())
     now = clock.utcnow()
-    rows = [{"name": name, "created_at": now, "updated_at": now} for name in names if name not in have]
+    rows = [{"name": name, "created_at": now, "updated_at": now} for name in names if name not in existing]
     if rows:
         connection.execute(sa.insert(table), rows)
     return len(rows)

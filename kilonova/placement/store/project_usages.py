@@ -1,6 +1,6 @@
-"""The resources that projects use, as sums that claims keep, so that nobody adds up all allocations of a project.
+"""Running totals of each project's resource usage, updated by every claim so that reads need not sum allocations.
 
-Each slot of the change log has its own sums, which may be negative: what a project uses is the total of all slots. A
+Each slot of the change log has its own sums, which may be negative: a project's usage is the total over all slots. A
 transaction changes the sums of its slot after it has locked the slot, so that claims of one project do not wait for
 each other.
 """
@@ -19,7 +19,7 @@ from kilonova.sql.engine import Database
 from kilonova.sql.upsert import adding
 
 CONSUMERS: Final = 0
-"""Stands for a resource class: the number of consumers with allocations is kept like an amount."""
+"""A pseudo resource class id, under which the number of consumers with allocations is stored."""
 
 _U = project_usages.c
 _KEY: Final = ("project_id", "user_id", "consumer_type_id", "class_id")
@@ -36,11 +36,11 @@ class Owner(NamedTuple):
 
 
 Changes = Mapping[tuple[Owner, int], int]
-"""What is added to the sums, by owner and resource class."""
+"""The amounts to add to the sums, by owner and resource class id."""
 
 
 def add(connection: Connection, slot: int, changed: Changes) -> None:
-    """Change the sums of a slot, which the transaction has locked."""
+    """Add usage changes to the sums of a change log slot, which the transaction must have locked."""
     rows = [
         {"slot": slot, **owner._asdict(), "class_id": class_id, "used": amount}
         for (owner, class_id), amount in sorted(changed.items())
@@ -51,24 +51,24 @@ def add(connection: Connection, slot: int, changed: Changes) -> None:
 
 
 def _counted() -> sa.Select[Any]:
-    """Add up all allocations, and counts their consumers."""
+    """Build the query that sums all allocations and counts their consumers, by owner."""
     owner = (
         consumers.c.project_id,
         consumers.c.user_id,
         sa.func.coalesce(consumers.c.consumer_type_id, sa.literal_column("0")),
     )
-    of = consumers.join(allocations, allocations.c.consumer_id == consumers.c.id)
-    amounts = sa.select(*owner, allocations.c.class_id, sa.func.sum(allocations.c.used)).select_from(of)
+    joined = consumers.join(allocations, allocations.c.consumer_id == consumers.c.id)
+    amounts = sa.select(*owner, allocations.c.class_id, sa.func.sum(allocations.c.used)).select_from(joined)
     number = sa.func.count(consumers.c.id.distinct())
-    numbers = sa.select(*owner, sa.literal_column(str(CONSUMERS)), number).select_from(of)
+    numbers = sa.select(*owner, sa.literal_column(str(CONSUMERS)), number).select_from(joined)
     both = sa.union_all(amounts.group_by(*owner, allocations.c.class_id), numbers.group_by(*owner)).subquery()
     return sa.select(*(column.label(name) for column, name in zip(both.c, (*_KEY, "used"), strict=True)))
 
 
 def _differences() -> sa.Select[Any]:
-    """Return the sums that do not agree with the allocations. One statement sees both as they were at one moment."""
-    kept = sa.select(*(_U[name] for name in _KEY), -_U.used)
-    both = sa.union_all(_counted(), kept).subquery().c
+    """Build the query for sums that disagree with the allocations; one statement reads both consistently."""
+    stored = sa.select(*(_U[name] for name in _KEY), -_U.used)
+    both = sa.union_all(_counted(), stored).subquery().c
     key, missing = [both[name] for name in _KEY], sa.func.sum(both.used)
     return sa.select(*key, missing.label("missing")).group_by(*key).having(missing != 0).order_by(*key)
 
@@ -80,19 +80,19 @@ _FILL = sa.insert(project_usages).from_select(
 
 
 def differences(connection: Connection) -> list[Any]:
-    """Return the sums that do not agree with the allocations, each with what is `missing` in it."""
+    """Return the stored sums that disagree with the allocations, each with the difference as `missing`."""
     return connection.execute(_DIFFERENCES).all()
 
 
 def recompute(connection: Connection) -> None:
-    """Replace all sums by those of the allocations. Claims that have not committed yet wait, and add theirs after."""
+    """Recompute all sums from the allocations. Uncommitted claims wait, and add their changes afterwards."""
     connection.execute(_LOCK)
     connection.execute(_DELETE)
     connection.execute(_FILL)
 
 
 def derived_tables(database: Database) -> list[DerivedTable]:
-    """Return the table of sums, for `sql.derived`."""
+    """Return the consistency check and repair of the `project_usages` table, for `sql.derived`."""
 
     def find() -> list[Any]:
         with database.read() as connection:

@@ -48,7 +48,7 @@ class Provider:
 
 
 class ProviderRow(NamedTuple):
-    """The columns of a provider's row that changes need."""
+    """The columns of a provider's database row that write operations need."""
 
     id: int
     uuid: str
@@ -292,9 +292,9 @@ def _subtree(connection: Connection, top: int, root: int) -> set[int]:
     children: dict[int | None, list[int]] = {}
     for id_, parent_id in connection.execute(_MEMBERS, {"r": root}):
         children.setdefault(parent_id, []).append(id_)
-    found, todo = set(), [top]
+    members, todo = set(), [top]
     while todo:
         id_ = todo.pop()
-        found.add(id_)
+        members.add(id_)
         todo.extend(children.get(id_, ()))
-    return found
+    return members

@@ -1,4 +1,4 @@
-"""The provider trees that changed lately, for clients that keep an earlier answer and want the differences only."""
+"""Tracks recently changed provider trees, for clients that cache candidates and fetch only the differences."""
 
 from __future__ import annotations
 
@@ -9,40 +9,40 @@ STEPS = 1000
 """Maximum number of steps to remember."""
 
 MOST = 200
-"""Maximum number of changed trees to report; beyond that, a whole answer costs less."""
+"""Maximum number of changed trees to report; beyond that, a full response is cheaper."""
 
 
 @dataclass(frozen=True, slots=True)
 class RecentChanges:
-    """Changes in the order in which they were applied to the snapshot.
+    """The recently changed provider trees, in the order in which the changes were applied to the snapshot.
 
-    since: position of the change log from which on they are complete. steps: the position after each step, and the root
-    UUIDs of the trees that it changed. Positions are sums of the log's counters.
+    since: the change log position from which the history is complete. steps: the position after each update, and the
+    root UUIDs of the trees that it changed. A position is the sum of the log's counters.
     """
 
     since: int
     steps: tuple[tuple[int, frozenset[str]], ...] = ()
 
     def plus(self, position: int, roots: Iterable[str]) -> RecentChanges:
-        """With one more step, after which the snapshot is at `position`."""
+        """Return the history with one more update, which changed these trees and ended at `position`."""
         steps = (*self.steps, (position, frozenset(roots)))
         if len(steps) <= STEPS:
             return RecentChanges(self.since, steps)
         return RecentChanges(steps[0][0], steps[1:])
 
     def after(self, position: int) -> frozenset[str] | None:
-        """Return the root UUIDs of all trees that changed after this position, and perhaps of some that did not.
+        """Return the root UUIDs of all trees that changed after this position, and possibly of some that did not.
 
-        None if that is not known any more, or if they are too many.
+        Returns None if the history does not cover the position, or if too many trees changed.
         """
         latest = self.steps[-1][0] if self.steps else self.since
         if not self.since <= position <= latest:
             return None
-        found: set[str] = set()
+        changed: set[str] = set()
         for at, roots in reversed(self.steps):
             if at <= position:
                 break
-            found |= roots
-            if len(found) > MOST:
+            changed |= roots
+            if len(changed) > MOST:
                 return None
-        return frozenset(found)
+        return frozenset(changed)

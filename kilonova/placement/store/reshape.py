@@ -38,7 +38,7 @@ _LOCK = sa.select(resource_providers.c.id).where(resource_providers.c.id == sa.b
 
 @dataclass(frozen=True, slots=True)
 class NewInventories:
-    """The inventories that a provider shall have, and the generation that it must have now."""
+    """The requested inventories of a provider, and the generation that it is expected to have."""
 
     generation: int
     inventories: Mapping[str, Inventory]
@@ -47,39 +47,37 @@ class NewInventories:
 def reshape(
     writer: Writer,
     names: Names,
-    wanted_inventories: Mapping[str, NewInventories],
-    wanted_claims: Sequence[Claim],
+    new_inventories: Mapping[str, NewInventories],
+    new_claims: Sequence[Claim],
     incomplete: IncompleteConsumer,
 ) -> None:
-    """Replace the inventories of providers (by uuid) and the allocations of consumers.
+    """Replace the inventories of providers (by uuid) and the allocations of consumers in one transaction.
 
-    Raises UnknownReshaped, GenerationConflict, InventoryInUse, and the errors of `claims.write`.
+    Raises ReshapeProviderNotFound, GenerationConflict, InventoryInUse, and the errors of `claims.write`.
     """
 
     def work(transaction: Transaction) -> None:
-        _lock(transaction, wanted_inventories, wanted_claims)
-        for uuid, new in sorted(wanted_inventories.items()):
+        _lock(transaction, new_inventories, new_claims)
+        for uuid, new in sorted(new_inventories.items()):
             if new.inventories:
                 inventories.replace(transaction, uuid, new.generation, new.inventories, keep_others=True)
             else:
                 providers.lock_at_generation(transaction, uuid, new.generation)
-        claims.apply(transaction, names, wanted_claims, {}, incomplete)
-        for uuid, new in sorted(wanted_inventories.items()):
+        claims.apply(transaction, names, new_claims, {}, incomplete)
+        for uuid, new in sorted(new_inventories.items()):
             inventories.replace(transaction, uuid, None, new.inventories)
 
     writer.run(work)
 
 
-def _lock(
-    transaction: Transaction, wanted_inventories: Mapping[str, NewInventories], wanted_claims: Sequence[Claim]
-) -> None:
+def _lock(transaction: Transaction, new_inventories: Mapping[str, NewInventories], new_claims: Sequence[Claim]) -> None:
     """Lock the consumers by uuid, then all providers involved by id, which is the order of all write transactions."""
-    locked = claims.lock_consumers(transaction, wanted_claims)
-    uuids = {*wanted_inventories, *(uuid for claim in wanted_claims for uuid in claim.amounts)}
-    consumers = [one.consumer_id for one in locked if one.consumer_id is not None]
+    locked = claims.lock_consumers(transaction, new_claims)
+    uuids = {*new_inventories, *(uuid for claim in new_claims for uuid in claim.amounts)}
+    consumers = [consumer.consumer_id for consumer in locked if consumer.consumer_id is not None]
     involved = transaction.connection.execute(_INVOLVED, {"uuids": sorted(uuids), "consumers": consumers}).scalars()
     for id_ in involved:
         transaction.connection.execute(_LOCK, {"i": id_})
-    for uuid in wanted_inventories:
+    for uuid in new_inventories:
         if not providers.with_uuid(transaction.connection, uuid):
             raise UnknownReshaped(uuid=uuid)

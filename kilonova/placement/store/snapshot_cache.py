@@ -68,7 +68,7 @@ class PlacementView:
 
 
 class SnapshotCache:
-    """Holds the newest view. Thread-safe."""
+    """The process's cache of the provider snapshot and name tables, updated on each read. Thread-safe."""
 
     def __init__(self, writer: Writer) -> None:
         self._writer, self._meters = writer, writer.meters
@@ -167,8 +167,8 @@ class SnapshotCache:
         self._writer.local_commits.clear()
         if not delta.complete:
             return self._rebuild(connection)
-        moved = replace(view, revisions=delta.revisions, total=sum(delta.revisions.values()))
-        return self._apply(connection, view, moved, delta.touched)
+        advanced = replace(view, revisions=delta.revisions, total=sum(delta.revisions.values()))
+        return self._apply(connection, view, advanced, delta.touched)
 
     def _rebuild(self, connection: Connection) -> PlacementView:
         """Read all providers. Changes committed meanwhile are in the log after `revisions`, for the next read."""
@@ -184,9 +184,9 @@ class SnapshotCache:
         return PlacementView(names.load(connection), snapshot, revisions, total, self.rebuilds, RecentChanges(total))
 
     def _apply(
-        self, connection: Connection, view: PlacementView, moved: PlacementView, touched: Mapping[int, ChangeKind]
+        self, connection: Connection, view: PlacementView, advanced: PlacementView, touched: Mapping[int, ChangeKind]
     ) -> PlacementView:
-        """Apply changes to the snapshot. `moved` is the old view with the new position."""
+        """Apply changes to the snapshot. `advanced` is the old view with the new change log position."""
         providers = [id_ for id_, kind in touched.items() if kind is ChangeKind.PROVIDER]
         usage = [id_ for id_, kind in touched.items() if kind is ChangeKind.USAGE]
         snapshot = view.snapshot
@@ -201,10 +201,10 @@ class SnapshotCache:
         stale = changes.NAMES_ID in touched or _lacks_names(view, snapshot)
         roots = excerpt.roots_of(view.snapshot, touched) | excerpt.roots_of(snapshot, touched)
         return replace(
-            moved,
+            advanced,
             names=names.load(connection) if stale else view.names,
             snapshot=snapshot,
-            recent=view.recent.plus(moved.total, roots),
+            recent=view.recent.plus(advanced.total, roots),
         )
 
     def _verify(self, connection: Connection, view: PlacementView) -> PlacementView:
@@ -215,7 +215,7 @@ class SnapshotCache:
             return view
         self.drifts += 1
         self._meters.record(DRIFTS)
-        LOG.error("The placement snapshot has drifted from the store (%s); it is read anew.", sums)
+        LOG.error("The placement snapshot has drifted from the store (%s); rebuilding it.", sums)
         return self._rebuild(connection)
 
 
@@ -239,7 +239,7 @@ def _advanced(view: PlacementView, commits: list[LocalCommit], total: int) -> Pl
 
 
 def _lacks_names(view: PlacementView, snapshot: Snapshot) -> bool:
-    """Whether providers have a class or trait that was created after the log was read, and whose name is missing."""
+    """Return whether the snapshot has a class or trait that was created after the view's names were read."""
     classes = snapshot.columns.keys() - view.snapshot.columns.keys()
     traits = snapshot.trait_bits.keys() - view.snapshot.trait_bits.keys()
     return not (classes <= view.names.class_names.keys() and traits <= view.names.trait_names.keys())
@@ -250,7 +250,7 @@ def _with_trees(connection: Connection, snapshot: Snapshot, touched: list[int]) 
     rows = [snapshot.row_of[id_] for id_ in touched if id_ in snapshot.row_of]
     roots = {info.id for row in rows if (info := snapshot.info[int(snapshot.root[row])]) is not None}
     records = loading.trees(connection, touched, roots)
-    present = {one.id for one in records}
+    present = {record.id for record in records}
     before = [
         info.id
         for root in roots

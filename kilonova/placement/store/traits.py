@@ -1,4 +1,4 @@
-"""Changes of custom traits, and the traits of resource providers."""
+"""Creates and deletes custom traits, and reads and sets the traits of resource providers."""
 
 from __future__ import annotations
 
@@ -45,14 +45,14 @@ def associated(connection: Connection) -> set[str]:
 
 
 def replace(
-    transaction: Transaction, uuid: str, generation: int | None, wanted: Sequence[str]
+    transaction: Transaction, uuid: str, generation: int | None, requested: Sequence[str]
 ) -> tuple[int, list[str]]:
-    """Set the provider's traits. Returns its new generation, and the traits in the order of `of`.
+    """Set the provider's traits, and return its new generation and the traits ordered by id.
 
-    Raises BadRequest for unknown traits, GenerationConflict and ProviderNotFound.
+    Raises BadRequest for unknown traits, GenerationConflict for a stale generation, and ProviderNotFound.
     """
-    ids = trait_ids(transaction.connection, wanted) if wanted else {}
-    unknown = sorted(set(wanted) - ids.keys())
+    ids = trait_ids(transaction.connection, requested) if requested else {}
+    unknown = sorted(set(requested) - ids.keys())
     if unknown:
         raise BadRequest(f"No such trait {', '.join(unknown)}.")
     row = providers.increment_generation(transaction, uuid, generation)
@@ -67,7 +67,7 @@ def replace(
 
 
 def create(transaction: Transaction, name: str) -> bool:
-    """Create a custom trait if it is missing. Returns whether it was."""
+    """Create a custom trait if it is missing, and return whether it was created."""
     if transaction.connection.execute(_BY_NAME, {"n": name}).first() is not None:
         return False
     transaction.connection.execute(_CREATE, {"name": name})
@@ -76,7 +76,10 @@ def create(transaction: Transaction, name: str) -> bool:
 
 
 def delete(transaction: Transaction, name: str) -> None:
-    """Delete a custom trait. Raises NoSuch, BadRequest for a standard trait, and Refused if a provider has it."""
+    """Delete a custom trait.
+
+    Raises ObjectNotFound for an unknown trait, BadRequest for a standard trait, and StateConflict if a provider has it.
+    """
     row = transaction.connection.execute(_BY_NAME, {"n": name}).first()
     if row is None:
         raise NoSuch(f"No such trait: {name}.")
@@ -89,7 +92,7 @@ def delete(transaction: Transaction, name: str) -> None:
 
 
 def updated_at(names: Names, name: str) -> datetime:
-    """Return the time of the trait's last change. Raises NoSuch."""
+    """Return the time of the trait's last change. Raises ObjectNotFound if the trait does not exist."""
     try:
         return names.trait_updated_at[name]
     except KeyError:

@@ -43,9 +43,9 @@ class Race(Exception):
 
 
 class Transaction:
-    """A write transaction: its connection, and its changes so far by provider id.
+    """A write transaction: its connection, and the providers that it has changed so far.
 
-    used: its changes of what projects use. Whoever changes these also touches a provider.
+    used: its changes to project usage. Code that changes project usage must also touch a provider.
     """
 
     __slots__ = ("connection", "touched", "used")
@@ -111,14 +111,14 @@ class LocalCommits:
         return commits
 
     def clear(self) -> None:
-        """Remove all, because the reader has read the change log."""
+        """Forget all announced and confirmed transactions, because the reader has read the change log instead."""
         with self._lock:
             self._announced.clear()
             self._confirmed.clear()
 
 
 class Writer:
-    """Runs write transactions on one placement database."""
+    """The runner of write transactions on a Placement database, which retries them after conflicts."""
 
     def __init__(self, database: Database, *, retries: int = RETRIES, meters: Meters = OFF) -> None:
         self.database, self.meters = database, meters
@@ -128,8 +128,8 @@ class Writer:
     def run(self, work: Callable[[Transaction], T]) -> T:
         """Run `work` in a transaction, log its changes, commit, and return its result.
 
-        After a deadlock, a serialization failure, a violated unique or foreign key, or `Race`, it runs again from the
-        start after a short random delay. Raises ConcurrentUpdate when the attempts are exhausted.
+        After a deadlock, a serialization failure, a violated unique or foreign key, or `TransactionRace`, it runs again
+        from the start after a short random delay. Raises ConcurrentUpdate when the attempts are exhausted.
         """
         for attempt in range(1, self._retries + 1):
             try:

@@ -1,4 +1,4 @@
-"""isolate_aggregates: aggregates with the metadata `trait:T=required` take only requests that require the trait T."""
+"""Request filter that reserves aggregates with `trait:T=required` metadata for requests that require trait T."""
 
 from __future__ import annotations
 

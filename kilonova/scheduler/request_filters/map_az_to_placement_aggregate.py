@@ -1,4 +1,4 @@
-"""map_az_to_placement_aggregate: hosts must be in one of the aggregates of the requested availability zone.
+"""Request filter that restricts hosts to the aggregates of the requested availability zone.
 
 Nothing is added for a zone without aggregates: it is the default zone, because the API has checked that it exists.
 """

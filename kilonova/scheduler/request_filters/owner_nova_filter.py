@@ -1,4 +1,4 @@
-"""owner_nova_filter: requires the trait OWNER_NOVA, with which compute services mark their own resource providers.
+"""Request filter that requires the trait OWNER_NOVA, which compute services set on their resource providers.
 
 Services older than `MIN_SERVICE_VERSION` do not set the trait, so it is not required while such a service exists.
 """

@@ -1,4 +1,4 @@
-"""require_image_type_support: requires hosts that support the image's disk format."""
+"""Request filter that requires hosts to support the image's disk format."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""require_tenant_aggregate: restricts a project to the aggregates whose metadata name it, if there are any.
+"""Request filter that restricts a project to the aggregates whose metadata names it, if there are any.
 
 The metadata key begins with `filter_tenant_id`; its value is one project id. A list of ids never matches.
 """

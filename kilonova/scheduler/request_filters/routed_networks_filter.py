@@ -1,4 +1,4 @@
-"""routed_networks_filter: requires hosts that have a network segment of each requested interface.
+"""Request filter that requires hosts to reach a network segment of each requested interface.
 
 `scheduler.request_context` has looked up the aggregates of the segments. A network without segments adds nothing.
 """

@@ -1,4 +1,4 @@
-"""transform_image_metadata: image properties that name a device model or architecture become required traits.
+"""Request filter that turns image properties for device models and architecture into required traits.
 
 If one of the values has no trait, none is added.
 """

@@ -1,1 +1,1 @@
-"""Revisions of the tables of Placement's database."""
+"""Alembic migrations of Placement's database."""

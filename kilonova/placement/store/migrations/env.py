@@ -1,4 +1,4 @@
-"""Executed by alembic to run these revisions."""
+"""The Alembic environment that runs Placement's migrations."""
 
 from __future__ import annotations
 

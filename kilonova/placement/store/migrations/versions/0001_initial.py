@@ -1,4 +1,4 @@
-"""initial"""
+"""Create the initial tables of Placement's database."""
 
 from __future__ import annotations
 

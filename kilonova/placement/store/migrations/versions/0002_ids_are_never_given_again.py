@@ -1,7 +1,7 @@
-"""ids are never given again
+"""Stop SQLite from reusing the ids of deleted rows.
 
-SQLite gave the id of a deleted last row to the next one. With AUTOINCREMENT it remembers the highest id of each table;
-that takes a new table. The other databases have always remembered.
+SQLite gave the id of a deleted last row to the next row. With AUTOINCREMENT it remembers the highest id of each table,
+which requires recreating the table. The other databases never reused ids.
 """
 
 from __future__ import annotations

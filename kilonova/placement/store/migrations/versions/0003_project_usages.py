@@ -1,4 +1,4 @@
-"""project usages"""
+"""Add the table `project_usages`, filled with the sums of existing allocations by project."""
 
 from __future__ import annotations
 
