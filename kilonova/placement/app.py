@@ -30,7 +30,7 @@ def make_app(
     auth_uri: str = "",
     meters: Meters = OFF,
 ) -> App:
-    """Create the application. `database` must have been prepared with `store.prepare.prepare`.
+    """Create the application. `database` must have been prepared with `store.db_sync.prepare`.
 
     Requests need an authenticated `kilonova.context` in their WSGI environment, which the middleware adds. policy: a
     result of `make_policy(OPS, …)`; default: the default rules.

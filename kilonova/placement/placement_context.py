@@ -56,6 +56,6 @@ class PlacementContext:
 
 
 def make_context(database: Database, settings: PlacementSettings, meters: Meters = OFF) -> PlacementContext:
-    """Create the context. `database` must have been prepared with `store.prepare.prepare`."""
+    """Create the context. `database` must have been prepared with `store.db_sync.prepare`."""
     writer = Writer(database, retries=settings.retries, meters=meters)
     return PlacementContext(database, writer, SnapshotCache(writer), settings, meters)

@@ -1,6 +1,6 @@
 """Host states for filters and weighers: each compute node's row combined with newer usage from Placement.
 
-`Snapshot` holds the rows of all hosts; `host_cache` loads them. This module must not access databases.
+`HostSnapshot` holds the rows of all hosts; `host_cache` loads them. This module must not access databases.
 """
 
 from __future__ import annotations

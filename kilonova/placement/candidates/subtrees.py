@@ -70,7 +70,7 @@ class Subtrees:
         )
 
     def _has_top(self, first: int, last: int, possible_tops: frozenset[int]) -> bool:
-        """Whether the first row, or a row that can still be chosen, is an ancestor of all rows up to the last."""
+        """Return whether the first row, or a row that can still be chosen, is an ancestor of rows first to last."""
         if last < first + self._size[first]:
             return True
         above = int(self._parent[first]) if possible_tops else -1

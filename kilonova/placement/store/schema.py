@@ -2,7 +2,7 @@
 
 `inventories.used` is the sum of the allocations from this provider and class. It is updated in the same transaction, so
 a claim is a conditional update. `inventories.capacity` is stored as floor((total - reserved) * allocation_ratio), so
-that all readers use the same integer. `changes` and `change_heads` are the change log (see `store.changes`).
+that all readers use the same integer. `changes` and `change_heads` are the change log (see `store.change_log`).
 `project_usages` has the sums of allocations by project (see `store.project_usages`).
 
 Ids are never reused, not even after the row with the highest one was deleted, because snapshots, the change log and
@@ -141,6 +141,6 @@ changes = sa.Table(
     sa.Column("position", sa.Integer, primary_key=True, autoincrement=False),
     # No foreign key, because entries outlive the provider. 0 stands for changed names.
     sa.Column("provider_id", sa.Integer, nullable=False),
-    # See `changes.ChangeKind`.
+    # See `change_log.ChangeKind`.
     sa.Column("what", sa.SmallInteger, nullable=False),
 )

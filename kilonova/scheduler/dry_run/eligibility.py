@@ -35,7 +35,7 @@ SECONDS = 5.0
 _MOST_REASONS: Final = 5
 
 Rejected = dict[str, tuple[str, Verdict]]
-"""By host: the name of the filter or service that rejects it, and the reason."""
+"""By host: the name of the filter or service that rejects the host, and the reason."""
 Columns = Sequence[tuple[Column, Sequence[str]]]
 """Each column with the names of its hosts."""
 

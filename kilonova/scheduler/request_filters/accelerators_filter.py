@@ -1,4 +1,4 @@
-"""accelerators_filter: a flavor with an accelerator device profile requires hosts that support accelerators."""
+"""Request filter that requires accelerator support if the flavor has an accelerator device profile."""
 
 from __future__ import annotations
 

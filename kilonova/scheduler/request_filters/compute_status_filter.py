@@ -1,4 +1,4 @@
-"""compute_status_filter: excludes hosts whose compute service is disabled, by a forbidden trait. Always enabled."""
+"""Request filter that excludes hosts whose compute service is disabled, by a forbidden trait. Always enabled."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""ephemeral_encryption_filter: encrypted local disks require hosts that support them in the requested format."""
+"""Request filter that requires support for the requested format of ephemeral disk encryption."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""packed_virtqueue_filter: a guest with packed virtqueues requires hosts that support them."""
+"""Request filter that requires support for packed virtqueues if the flavor or image enables them."""
 
 from __future__ import annotations
 

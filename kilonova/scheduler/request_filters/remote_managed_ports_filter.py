@@ -1,4 +1,4 @@
-"""remote_managed_ports_filter: a port of type `remote-managed` (on a SmartNIC) requires hosts that support it."""
+"""Request filter that requires support for `remote-managed` (SmartNIC) ports if the request has one."""
 
 from __future__ import annotations
 

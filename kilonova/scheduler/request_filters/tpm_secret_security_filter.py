@@ -1,4 +1,4 @@
-"""tpm_secret_security_filter: a guest with a TPM requires hosts that support the flavor's `hw:tpm_secret_security`."""
+"""Request filter that requires support for the flavor's `hw:tpm_secret_security` if the guest has a TPM."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""virtio_sound_filter: a guest with a virtio sound device requires hosts that support it."""
+"""Request filter that requires support for virtio sound if the guest has such a device."""
 
 from __future__ import annotations
 
