@@ -1,4 +1,4 @@
-"""The protocol of drivers whose guests can move to another host while they run. The rules of `virt.driver` apply."""
+"""The driver protocol for live migration. The rules of `virt.driver` apply to it too."""
 
 from __future__ import annotations
 
@@ -14,72 +14,80 @@ Intervention = Literal["abort", "post-copy", "pause"]
 
 
 class CannotMigrate(Conflict):
-    """The two hosts do not go together for this guest; another destination may."""
+    """The guest cannot live-migrate between these two hosts; another destination may work."""
 
     code, message = "cannot_migrate", "Migration pre-check error: {reason}."
 
 
 class MigrationAborted(Conflict):
-    """The guest runs on the source as before."""
+    """The live migration was aborted, and the guest still runs on the source."""
 
     code, message = ABORTED, "The live migration was aborted."
 
 
 @runtime_checkable
 class LiveMigration(Protocol):
-    """The order is `describe`, `offer`, `check`, `migrate`, `land`, and `withdraw` on the host without the guest.
+    """Driver protocol to move a running guest to another host.
 
-    Every call may be repeated, also after a restart of the agent. Until `withdraw`, both hosts list the guest in
-    `Lifecycle.guests`, and at most one as running. `Lifecycle.remove` on the other one leaves shared disks alone.
+    The call order is `describe`, `offer`, `check`, `migrate`, `land`, and then `withdraw` on the host that does not
+    have the guest. Every call is idempotent, also across a restart of the agent. Until `withdraw`, both hosts list the
+    guest in `Lifecycle.guests`, and at most one lists it as running. `Lifecycle.remove` on the other host does not
+    delete shared disks.
     """
 
     def describe(self, host: str, server: str) -> DriverData:
-        """Source: what a destination must know of the guest beyond its spec, such as its CPU and its disk files.
+        """Return the details of the guest that a destination needs beyond its spec, such as CPU and disk files.
 
-        Changes nothing. CannotMigrate, GuestNotFound.
+        Runs on the source and changes nothing. Raises CannotMigrate or GuestNotFound.
         """
         ...
 
     def offer(self, host: str, migration: str, guest: GuestSpec, description: DriverData) -> DriverData:
-        """Destination: connect the guest's volumes and interfaces, keep its CPUs and devices, and wait for it.
+        """Prepare the destination: connect the guest's volumes and interfaces, and reserve its CPUs and devices.
 
-        Returns what `check` needs, such as its address. CannotMigrate, GuestFailed.
+        Returns the data that `check` needs, such as the destination's address. Raises CannotMigrate or GuestFailed.
         """
         ...
 
     def check(self, host: str, server: str, migration: str, offer: DriverData, block: bool | None) -> Plan:
-        """Source: whether the guest can go there. Changes nothing. CannotMigrate, GuestNotFound.
+        """Check on the source that the guest can migrate to the offered destination, and return the plan.
 
-        block: whether local disks are copied, which is right exactly if the hosts do not share them. None: find out.
+        block: whether to copy local disks, which must be true exactly if the hosts do not share them; None detects it.
+        Changes nothing. Raises CannotMigrate or GuestNotFound.
         """
         ...
 
     def migrate(self, host: str, server: str, plan: Plan) -> Progress:
-        """Source: begin to send the guest, unless that has begun, and say how far it is. Does not wait for the end.
+        """Start the transfer on the source unless it has started, and return its progress without waiting.
 
-        MigrationAborted, GuestFailed, GuestNotFound: the migration is over, and the guest has not left. After a switch
-        to post-copy it always ends as "left", because the destination has the newer disks; `land` tells of a loss.
+        Raises MigrationAborted, GuestFailed or GuestNotFound if the migration has ended and the guest has not left.
+        After a switch to post-copy it always ends in the phase "left", because the destination has the newer disks;
+        `land` reports whether the guest was lost.
         """
         ...
 
     def outgoing(self, host: str) -> Mapping[str, Phase]:
-        """Source: the migrations that have begun, and have neither failed nor been withdrawn."""
+        """Return the phase of each migration from this host that has started and not failed or been withdrawn."""
         ...
 
     def steer(self, host: str, server: str, migration: str, how: Intervention) -> None:
-        """Source: abort, switch to post-copy, or pause the guest until the end. Does nothing unless in pre-copy."""
+        """Abort the migration, switch it to post-copy, or pause the guest until it completes.
+
+        Runs on the source, and has an effect only in pre-copy.
+        """
         ...
 
     def land(self, host: str, server: str, migration: str, handover: DriverData) -> GuestState:
-        """Destination: the guest has left the source, and is this host's from now on. It is off if it was lost.
+        """Complete the migration on the destination, after the guest has left the source.
 
-        handover: from the source's last `Progress`; empty if the source has not reported. GuestFailed, GuestNotFound.
+        A guest that was lost in the transfer is reported as off. handover: the data of the source's last `Progress`;
+        empty if the source has not reported. Raises GuestFailed or GuestNotFound.
         """
         ...
 
     def withdraw(self, host: str, server: str, migration: str, disks: Sequence[Disk]) -> bool:
-        """Remove what the migration has on a host, so that the guest can no longer run there. Shared disks stay.
+        """Remove the migration's guest and connections from a host, but not its shared disks.
 
-        Returns False, and changes nothing, if the guest has arrived at this host, or is still being sent from it.
+        Returns False and changes nothing if the guest has arrived on this host, or is still being sent from it.
         """
         ...

@@ -84,7 +84,7 @@ class LibvirtSettings:
 
     @classmethod
     def from_conf(cls, conf: Any) -> LibvirtSettings:
-        """Raises ConfigError for options that contradict each other."""
+        """Read the settings from the configuration. Raises ConfigError if options contradict each other."""
         return read_settings(cls, conf)
 
     @property
@@ -93,13 +93,13 @@ class LibvirtSettings:
         return self.virt_type == "qemu"
 
     def peer_uri(self, address: str) -> str:
-        """Return the URI by which other hosts reach the libvirt of this one, which has this address."""
+        """Return the libvirt URI that other hosts use to reach this host at `address`."""
         template = self.live_migration_uri or f"qemu+{self.live_migration_scheme or 'tcp'}://%s/system"
         return template.replace("%s", bracketed(address))
 
 
 def bracketed(address: str) -> str:
-    """Return an address as URIs have it."""
+    """Format an address for use in a URI, with brackets around an IPv6 address."""
     return f"[{address}]" if ":" in address else address
 
 

@@ -1,4 +1,4 @@
-"""What a simulated guest writes on its serial console when it boots. Knows only the guest's own description."""
+"""Generates the boot messages on a simulated guest's serial console from its spec."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ _DEVICES = (
 
 
 def boot_log(guest: GuestSpec, boots: int, started_at: str, rescue: str | None = None) -> str:
-    """The log of the guest's last start (of `boots` in all), each line ended by a newline, then the login prompt.
+    """Return the console log of the guest's latest boot, ending with the login prompt.
 
-    rescue: the image that it is rescued with.
+    boots: how often the guest has booted. rescue: the id of its rescue image, if it is in rescue.
     """
     lines = [f"[{0.000001 + 0.0413 * number:12.6f}] {text}" for number, text in enumerate(_kernel_lines(guest))]
     lines += ["", "Starting init system...", f"boot {boots} at {started_at} UTC", *_network_lines(guest)]
@@ -68,7 +68,7 @@ def _user_lines(guest: GuestSpec) -> Iterator[str]:
 
 
 def _sectors(guest: GuestSpec, disk: Disk) -> int:
-    """Return the size in sectors of 512 bytes."""
+    """Return a disk's size in sectors of 512 bytes."""
     if disk.format == "swap":
         return (disk.size or guest.swap_mb) * 2048
     return (disk.size or guest.root_gb) * 2097152

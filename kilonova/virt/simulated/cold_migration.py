@@ -1,7 +1,7 @@
-"""The original and the copy of a simulated guest that is resized or cold-migrated (`driver.Moving`).
+"""Resize and cold migration of simulated guests (`virt.driver.ColdMigration`).
 
-If one host has both, the rows of the one that is not current stand in the store under the server's id with ASIDE. So
-they still count in the host's usage, and keep their CPUs and devices.
+If one host has both the original and the copy, the inactive version's rows are stored under the server's id plus the
+suffix ASIDE. So they still count in the host's usage, and keep their CPUs and devices.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _MARK: Final = "INSERT OR REPLACE INTO versions VALUES (?, ?, ?, ?)"
 
 
 def pack(store: GuestStore, guest: Guest, migration: str) -> dict[str, Any]:
-    """Mark a guest as the original. All that its disks contain is the number of its boots."""
+    """Mark a guest as the migration's original, and return its simulated disk content: the boot count."""
     with store.file.transaction() as db:
         _delete(db, guest.host, guest.spec.uuid + ASIDE)
         db.execute(_MARK, (guest.host, guest.spec.uuid, migration, "original"))
@@ -29,7 +29,7 @@ def pack(store: GuestStore, guest: Guest, migration: str) -> dict[str, Any]:
 
 
 def unpack(store: GuestStore, host: str, guest: GuestSpec, migration: str, packed: Mapping[str, Any]) -> None:
-    """Create the copy, switched off."""
+    """Create the resized copy of a guest on the destination, shut off."""
     with store.file.transaction() as db:
         if _key(db, host, guest.uuid, migration, "original") == guest.uuid:
             _swap(db, host, guest.uuid)
@@ -39,7 +39,7 @@ def unpack(store: GuestStore, host: str, guest: GuestSpec, migration: str, packe
 
 
 def activate(store: GuestStore, host: str, server: str, migration: str, version: Version) -> None:
-    """Make a version the current one. Raises GuestNotFound."""
+    """Make the migration's original or copy the guest's current version. Raises GuestNotFound."""
     with store.file.transaction() as db:
         key = _key(db, host, server, migration, version)
         if key == server + ASIDE:
@@ -49,7 +49,7 @@ def activate(store: GuestStore, host: str, server: str, migration: str, version:
 
 
 def discard(store: GuestStore, host: str, server: str, migration: str, version: Version) -> None:
-    """Delete a version. The other one is current then, if the host has it."""
+    """Delete the migration's original or copy, and make the other version current if this host has it."""
     with store.file.transaction() as db:
         key = _key(db, host, server, migration, version)
         if key is not None:
@@ -59,7 +59,7 @@ def discard(store: GuestStore, host: str, server: str, migration: str, version: 
 
 
 def _key(db: sqlite3.Connection, host: str, server: str, migration: str, version: Version) -> str | None:
-    """Return the id under which the store has a version; None if the host does not have it."""
+    """Return the store's key for the guest's original or copy, or None if the host does not have it."""
     sql = "SELECT server FROM versions WHERE host = ? AND server IN (?, ?) AND migration = ? AND version = ?"
     row = db.execute(sql, (host, server, server + ASIDE, migration, version)).fetchone()
     return None if row is None else str(row[0])

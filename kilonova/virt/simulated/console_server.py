@@ -1,7 +1,7 @@
-"""Serves the consoles of all simulated guests of a process on one port, from an event loop in a thread of its own.
+"""Serves the consoles of all simulated guests of a process on one port, from an event loop thread.
 
-Port and thread exist from the first console on that somebody opens. A connection begins with an HTTP request, `CONNECT`
-and the path of a console. Paths contain a secret, because other users of the machine can reach the port too.
+The port and thread are created when the first console is opened. A connection begins with an HTTP `CONNECT` request for
+a console's path. Paths contain a secret, because other users of the machine can reach the port too.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ from kilonova.virt.simulated.shell import Shell
 LOG = logging.getLogger(__name__)
 
 Open = Callable[[str, str], Shell | None]
-"""`open(host, server)`: a new session of a guest that is running; None for others."""
+"""Callback `open(host, server)` that returns a new shell session, or None if the guest is not running."""
 
 _GREETING_SECONDS: Final = 10.0
-_LOOK_EACH: Final = 3.0  # seconds between looks whether the guest still runs
+_LOOK_EACH: Final = 3.0  # seconds between checks whether the guest still runs
 _MOST_CONNECTIONS: Final = 500
 
 
@@ -48,7 +48,10 @@ KINDS: Final = frozenset(_SERVERS)
 
 
 class ConsoleServer:
-    """Consoles at `address`. open_shell: see `Open`."""
+    """A TCP server for the serial and VNC consoles of simulated guests.
+
+    address: the address to listen on. open_shell: returns a new session for a running guest, else None.
+    """
 
     def __init__(self, address: str, open_shell: Open) -> None:
         self._address, self._open_shell = address, open_shell
@@ -61,7 +64,7 @@ class ConsoleServer:
         self._connections = 0
 
     def path(self, host: str, server: str, kind: ConsoleKind) -> str:
-        """Return the path of a console in the request with which a connection begins."""
+        """Return the path that a client must send in its CONNECT request to open a console."""
         return f"/{self._secret}/{kind}/{host}/{server}"
 
     def port(self) -> int:
@@ -110,7 +113,7 @@ class ConsoleServer:
             if self._connections <= _MOST_CONNECTIONS:
                 await self._greet(reader, writer)
         except (OSError, EOFError, ValueError, asyncio.LimitOverrunError, KilonovaError) as error:
-            LOG.debug("A console of a simulated guest ends: %s", error)
+            LOG.debug("Console connection of a simulated guest closed: %s", error)
         finally:
             self._connections -= 1
             writer.close()

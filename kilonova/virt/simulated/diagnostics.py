@@ -11,7 +11,7 @@ from kilonova.virt.simulated.store import Guest
 
 
 def diagnostics(guest: Guest) -> Diagnostics:
-    """What the spec and the last start of a guest say."""
+    """Build a simulated guest's diagnostics from its spec and its last start time."""
     spec = guest.spec
     return Diagnostics(
         power_state=guest.power_state,

@@ -1,8 +1,8 @@
-"""Hypervisors that keep books and run nothing: thousands of hosts in one process, for trying and testing a cloud.
+"""The simulated driver, which records guests without running them, for thousands of hosts in one process.
 
-Implements every protocol of `virt.driver`, with sizes, delays and failures as configured. Guests live in a file of
-their own (`simulated_store`), so they survive the agent; another process can have something happen to them there.
-It must not know workflows, tickets or the control plane.
+It implements every protocol of `virt.driver`, with configurable sizes, delays and failures. Guests are stored in a
+separate SQLite file, so they survive a restart of the agent, and another process can inject incidents there. It must
+not depend on workflows, command ids or the control plane.
 """
 
 from __future__ import annotations
@@ -77,12 +77,12 @@ _CAPABILITIES = frozenset({
 _WITH_CELLS = frozenset({"COMPUTE_SOCKET_PCI_NUMA_AFFINITY"})
 _DEFAULTS = SimulatedSettings()
 _OFF = frozenset({states.SHUTDOWN, states.CRASHED, states.NOSTATE})
-_LOOK_EACH: Final = 0.2  # seconds between looks for incidents that another process has ordered
+_LOOK_EACH: Final = 0.2  # seconds between polls for incidents that another process has injected
 
 
 @dataclass(frozen=True, slots=True)
 class _Reached:
-    """A power state: its number, and whether a guest that is off can get there."""
+    """A target power state: its `core.states` constant, and whether a stopped guest can reach it."""
 
     number: int
     from_off: bool
@@ -98,9 +98,10 @@ _TARGETS: Mapping[str, _Reached] = {
 
 
 class SimulatedDriver:
-    """All hosts of one process. `path` is the file of the guests, made when it is not there.
+    """The driver for all simulated hosts of one process.
 
-    sources: for config drives and snapshots; without, guests have neither.
+    path: the SQLite file of the guests, created if missing. sources: provides config drives and image uploads; without
+    it, guests have neither config drives nor snapshots.
     """
 
     name = "simulated"
@@ -132,7 +133,7 @@ class SimulatedDriver:
         return _CAPABILITIES | _WITH_CELLS if self._state.cells else _CAPABILITIES
 
     def end_delays(self) -> None:
-        """Let the calls that are under way finish at once, because the driver is about to be closed."""
+        """Cut short the simulated delays of running calls, because the driver is about to be closed."""
         self._closing.set()
 
     def close(self) -> None:
@@ -213,7 +214,7 @@ class SimulatedDriver:
         boots = self._guest(host, server).boots if delay else None
         self._begin("power", host, delay)
         guest = self._guest(host, server)
-        if boots not in (None, guest.boots):  # it was started anew in the meantime, which is the last word
+        if boots not in (None, guest.boots):  # it was restarted meanwhile, which takes precedence
             return _state(guest)
         target = _TARGETS[state]
         off = guest.power_state in _OFF
@@ -276,7 +277,7 @@ class SimulatedDriver:
         self._begin("order", host, 0.0)
         snapshots.quiesce(self._store, self._guest(host, server), on)
 
-    # -- orders to the guest's system
+    # -- commands to the guest's operating system
 
     def set_password(self, host: str, server: str, password: str) -> None:
         self._tell(host, server, "the administrator's password was changed")
@@ -285,7 +286,7 @@ class SimulatedDriver:
         self._tell(host, server, "NMI received: the kernel has written a crash dump")
 
     def _tell(self, host: str, server: str, line: str) -> None:
-        """Give a guest that is on an order. line: what it writes on its console then."""
+        """Simulate a command to an active guest by writing `line` to its console log."""
         self._begin("order", host, 0.0)
         if self._guest(host, server).power_state in _OFF:
             raise GuestUnharmed(reason=f"guest {server} is not running")
@@ -356,16 +357,16 @@ class SimulatedDriver:
         self._write_to(host, server, volume, lambda now: into if now == file else now)
 
     def _write_to(self, host: str, server: str, volume: str, chosen: Callable[[str | None], str | None]) -> None:
-        """Have the guest write to the file `chosen(the present one)` of a volume."""
+        """Change a volume's active file to `chosen(current file name)`."""
 
-        def written(disk: Disk) -> Disk:
+        def update(disk: Disk) -> Disk:
             connection = disk.connection or {}
             data = connection.get("data", {})
             return msgspec.structs.replace(
                 disk, connection=connection | {"data": data | {"name": chosen(data.get("name"))}}
             )
 
-        self._change_disk(host, server, volume, written)
+        self._change_disk(host, server, volume, update)
 
     def _change_disk(self, host: str, server: str, volume: str | None, changed: Callable[[Disk], Disk]) -> None:
         self._begin("disk", host, self._settings.delays.disk)
@@ -373,7 +374,7 @@ class SimulatedDriver:
         disk = next((disk for disk in guest.spec.disks if disk.volume_id == volume), None)
         if disk is None:
             raise GuestUnharmed(reason=f"it has no volume {volume}")
-        disks = tuple(changed(one) if one is disk else one for one in guest.spec.disks)
+        disks = tuple(changed(other) if other is disk else other for other in guest.spec.disks)
         self._store.change(replace(guest, spec=msgspec.structs.replace(guest.spec, disks=disks)))
 
     def console_output(self, host: str, server: str) -> str:
@@ -404,7 +405,7 @@ class SimulatedDriver:
 
     def describe(self, host: str, server: str) -> DriverData:
         self._guest(host, server)
-        return {}  # its spec says all about a simulated guest
+        return {}  # the spec fully describes a simulated guest
 
     def offer(self, host: str, migration: str, guest: GuestSpec, description: DriverData) -> DriverData:
         self._begin("offer", host, 0.0)
@@ -441,7 +442,7 @@ class SimulatedDriver:
                     self._happen(incident, changed)
                     self._store.settle(number)
             except TryAgain as error:
-                LOG.debug("Incidents of simulated guests wait: %s", error.text)
+                LOG.debug("Failed to apply incidents of simulated guests; will retry: %s", error.text)
 
     def _happen(self, incident: Incident, changed: Changed) -> None:
         for host in self._store.hosts_of(incident.server):
@@ -466,10 +467,10 @@ class SimulatedDriver:
 
     def _guest(self, host: str, server: str) -> Guest:
         self._check(host)
-        found = self._store.get(host, server)
-        if found is None:
+        guest = self._store.get(host, server)
+        if guest is None:
             raise GuestNotFound(server=server, host=host)
-        return found
+        return guest
 
 
 def _state(guest: Guest) -> GuestState:

@@ -1,7 +1,8 @@
-"""Failures on order for the simulated driver: which call of which command fails, and how.
+"""Fault injection for the simulated driver: which calls of which command fail, and with which error.
 
-Written as `command@N` or `command@N-M` (calls counted from 1 in this process), and `command@N:host` to count and fail
-only on one host. With `!` at the end no other host should be tried, with `~` the guest is as it was before.
+A fault is written `command@N` or `command@N-M`, where calls are counted from 1 in this process. `command@N:host` counts
+and fails only on that host. The default error is GuestFailed; a trailing `!` selects GuestAborted (no other host is
+tried), and `~` selects GuestUnharmed (the guest is unchanged).
 """
 
 from __future__ import annotations
@@ -28,7 +29,10 @@ class FaultInvalid(Invalid):
 
 @dataclass(frozen=True, slots=True)
 class InjectedFault:
-    """Calls first to last of a command fail with an error, on one host or all together."""
+    """A rule that makes calls number `first` to `last` of a driver command fail with `error`.
+
+    host: count only calls for this host; None counts the calls for all hosts together.
+    """
 
     command: str
     first: int
@@ -38,16 +42,16 @@ class InjectedFault:
 
 
 def parse(text: str) -> InjectedFault:
-    """Return one fault as written in the configuration. FaultInvalid."""
-    found = _FORM.fullmatch(text.strip())
-    if found is None or found["command"] not in COMMANDS:
+    """Parse a fault from its notation in the configuration. Raises FaultInvalid."""
+    match = _FORM.fullmatch(text.strip())
+    if match is None or match["command"] not in COMMANDS:
         raise FaultInvalid(text=text)
-    first = int(found["first"])
-    return InjectedFault(found["command"], first, int(found["last"] or first), found["host"], _ERRORS[found["error"]])
+    first = int(match["first"])
+    return InjectedFault(match["command"], first, int(match["last"] or first), match["host"], _ERRORS[match["error"]])
 
 
 class FaultPlan:
-    """Counts calls and raises when one's turn has come. Safe from any thread."""
+    """A thread-safe counter of driver calls that raises the injected faults when they are due."""
 
     def __init__(self, faults: Iterable[InjectedFault]) -> None:
         self._faults = tuple(faults)
@@ -55,8 +59,8 @@ class FaultPlan:
         self._lock = threading.Lock()
 
     def check(self, command: str, host: str) -> None:
-        """GuestFailed, GuestAborted or GuestUnharmed when this call is one that must fail."""
-        assert command in COMMANDS, f"add {command} to COMMANDS in simulated_faults.py"
+        """Count a call, and raise GuestFailed, GuestAborted or GuestUnharmed if a fault is due."""
+        assert command in COMMANDS, f"add {command} to COMMANDS in virt/simulated/faults.py"
         if self._faults:
             fault = self._due(command, host)
             if fault is not None:

@@ -1,4 +1,4 @@
-"""The letters on the screens of simulated guests: 5 by 7 dots, for the printable characters of ASCII."""
+"""A 5 by 7 pixel font of printable ASCII, for the VNC screens of simulated guests."""
 
 from __future__ import annotations
 
@@ -60,14 +60,14 @@ _LETTERS: Final = """
 
 
 def _read() -> dict[str, tuple[int, ...]]:
-    found = {}
+    glyphs = {}
     code = ord("!")
     for group in _LETTERS.strip("\n").split("\n\n"):
         for dots in zip(*(line.split(" ") for line in group.split("\n")), strict=True):
-            found[chr(code)] = tuple(int(row.replace("#", "1").replace(".", "0"), 2) for row in dots)
+            glyphs[chr(code)] = tuple(int(row.replace("#", "1").replace(".", "0"), 2) for row in dots)
             code += 1
-    return found
+    return glyphs
 
 
 GLYPHS: Final = _read()
-"""For each character seven numbers, whose bits are the dots of a line. A space is not there."""
+"""Seven row bitmaps for each printable character except the space."""

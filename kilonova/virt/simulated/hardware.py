@@ -1,7 +1,7 @@
-"""The insides of a simulated host: NUMA nodes, cores and threads, memory pages, PCI devices in presets.
+"""The hardware of a simulated host: NUMA nodes, cores and threads, memory pages, and preset PCI devices.
 
-CPUs are numbered as on common servers: the first threads of all cores, then the second ones. Devices are dealt to the
-nodes in turn.
+CPUs are numbered as on common servers: the first threads of all cores, then the second threads. Devices are assigned to
+the nodes round-robin.
 """
 
 from __future__ import annotations
@@ -20,16 +20,17 @@ SMALL_KB = 4
 
 
 class HardwareInvalid(Invalid):
-    """`[simulated]` describes a host that cannot be; the agent does not start."""
+    """The `[simulated]` options describe an impossible host, so the agent does not start."""
 
     code, message = "hardware_invalid", "[simulated]{option} is {value!r}: {why}."
 
 
 @dataclass(frozen=True, slots=True)
 class Hardware:
-    """cells: NUMA nodes, 0 for a host that tells of none. threads: of each core. pages: per node (KiB, number).
+    """The configured hardware layout of a simulated host.
 
-    devices: (preset, number).
+    cells: the number of NUMA nodes; 0 reports no NUMA topology. threads: per core. pages: (size in KiB, count) per
+    node. devices: (preset, count).
     """
 
     cells: int = 0
@@ -41,7 +42,7 @@ class Hardware:
 
 @dataclass(frozen=True, slots=True)
 class _Preset:
-    """One card. functions: how many virtual functions it has, and their product."""
+    """A model of PCI card. functions: its number of virtual functions. function_id: their product id."""
 
     vendor_id: str
     product_id: str
@@ -57,7 +58,7 @@ PRESETS = {
 
 
 def from_conf(group: Any) -> Hardware:
-    """From the option group `[simulated]`. HardwareInvalid."""
+    """Parse the hardware options of `[simulated]`. Raises HardwareInvalid."""
     pages = tuple(_pair("hugepages", text) for text in group.hugepages)
     devices = []
     for text in group.pci_devices:
@@ -78,7 +79,10 @@ def _pair(option: str, text: str) -> tuple[int, int]:
 
 
 def cells(hardware: Hardware, cpus: int, memory_mb: int) -> tuple[CellFacts, ...]:
-    """Return the NUMA nodes of a host of so many CPUs and MiB. HardwareInvalid when they cannot be dealt evenly."""
+    """Build the NUMA nodes of a host with the given CPU count and memory.
+
+    Raises HardwareInvalid if the CPUs cannot be divided evenly, or the huge pages exceed a node's memory.
+    """
     count = hardware.cells
     if not count:
         return ()
@@ -114,8 +118,8 @@ def _cores(cell: int, cores: int, cells_: int, threads: int) -> Iterable[list[in
 
 
 def devices(hardware: Hardware) -> tuple[PciDevice, ...]:
-    """Return the devices, each card at a bus of its own."""
-    found: list[PciDevice] = []
+    """Build the host's PCI devices, with each card on its own bus."""
+    pci_devices: list[PciDevice] = []
     cards = [name for name, number in hardware.devices for _ in range(number)]
     for number, name in enumerate(cards):
         preset, bus = PRESETS[name], f"0000:{0x80 + number:02x}"
@@ -123,9 +127,9 @@ def devices(hardware: Hardware) -> tuple[PciDevice, ...]:
         kind: Any = "type-PF" if preset.functions else "type-PCI"
         first = f"{bus}:00.0"
         devname = f"{name}{number}" if preset.functions else None
-        found.append(PciDevice(first, preset.vendor_id, preset.product_id, kind, node, devname=devname))
-        found += [
+        pci_devices.append(PciDevice(first, preset.vendor_id, preset.product_id, kind, node, devname=devname))
+        pci_devices += [
             PciDevice(f"{bus}:02.{function}", preset.vendor_id, preset.function_id, "type-VF", node, first)
             for function in range(preset.functions)
         ]
-    return tuple(found)
+    return tuple(pci_devices)

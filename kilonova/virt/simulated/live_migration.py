@@ -1,7 +1,7 @@
-"""Live migration between simulated hypervisors: disks and memory are copied by the clock, at a configured speed.
+"""Live migration between simulated hosts. Progress is computed from elapsed time and a configured speed.
 
-The two hosts share nothing, so they may belong to different processes. All that a simulated guest has in memory, the
-time of its start and its console, travels in the handover. It therefore runs on the destination only from `land` on.
+The two hosts share no state, so they may be in different processes. A simulated guest's memory, which is its start time
+and console lines, is passed in the handover. So the guest runs on the destination only after `land`.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _ON: Final = (states.RUNNING, states.POWER_PAUSED)
 
 
 class _Memory(msgspec.Struct, frozen=True):
-    """The handover. The defaults are those of a guest that was lost."""
+    """The state of a simulated guest that is handed over to the destination. The defaults mean a lost guest."""
 
     boots: int = 0
     power_state: int = states.CRASHED
@@ -44,7 +44,10 @@ class _Incoming(msgspec.Struct, frozen=True, tag="incoming"):
 
 
 class _Outgoing(msgspec.Struct, frozen=True, tag="outgoing"):
-    """The source's record of a migration. amounts: `seconds` after `begun`. memory: of the guest when it began."""
+    """The source's record of a migration.
+
+    amounts: the progress at `seconds` after `begun`. memory: the guest's state when the migration began.
+    """
 
     migration: str
     begun: datetime
@@ -62,13 +65,16 @@ _decode = msgspec.json.Decoder(_Incoming | _Outgoing).decode
 
 
 class SimulatedMigrations:
-    """`virt.live_migration.LiveMigration` over a store. fault(command, host): raises when a failure is due."""
+    """The simulated driver's implementation of `LiveMigration`, on top of a guest store.
+
+    fault: called as `fault(command, host)`; raises if an injected fault is due.
+    """
 
     def __init__(self, store: GuestStore, link: MigrationLink, fault: Callable[[str, str], None]) -> None:
         self._store, self._link, self._fault = store, link, fault
 
     def offer(self, host: str, migration: str, guest: GuestSpec) -> DriverData:
-        """Return the waiting guest has no power state. It replaces the remains of an earlier stay."""
+        """Create a placeholder guest in NOSTATE on the destination, replacing any stale guest of the server."""
         known = self._store.get(host, guest.uuid)
         if known is not None and known.power_state in _ON:
             raise CannotMigrate(reason="the destination already runs a guest of this server")
@@ -77,7 +83,7 @@ class SimulatedMigrations:
         return {"storage": self._link.shared_storage}
 
     def check(self, guest: Guest, migration: str, offer: DriverData, block: bool | None) -> Plan:
-        """Hosts share their disks if their storage has the same name."""
+        """Return the migration plan, or raise CannotMigrate. Hosts share disks if their storage names are equal."""
         shared = bool(self._link.shared_storage) and offer.get("storage") == self._link.shared_storage
         disks = () if shared else _local_disks(guest.spec)
         if guest.power_state not in _ON:
@@ -89,7 +95,10 @@ class SimulatedMigrations:
         return Plan(migration, guest.spec.memory_mb * _MIB, disks)
 
     def migrate(self, guest: Guest, plan: Plan) -> Progress:
-        """Advance the copy to the present. The fault `transfer` is a cut of the network."""
+        """Start the migration or advance it to the current time, and return its progress.
+
+        The injected fault `transfer` simulates a lost network connection.
+        """
         host, server = guest.host, guest.spec.uuid
         job = self._record(host, server, plan.migration)
         if not isinstance(job, _Outgoing):
@@ -130,12 +139,12 @@ class SimulatedMigrations:
         return None
 
     def outgoing(self, host: str) -> dict[str, Phase]:
-        """Return the phases by migration."""
+        """Return the phase of each outgoing migration of the host, by migration id."""
         records = map(_decode, self._store.migrations(host).values())
         return {job.migration: job.phase for job in records if isinstance(job, _Outgoing)}
 
     def steer(self, guest: Guest, migration: str, how: Intervention) -> None:
-        """In post-copy, too, the guest no longer runs on the source."""
+        """Abort a migration, switch it to post-copy, or pause its guest. Post-copy also pauses the source guest."""
         job = self._record(guest.host, guest.spec.uuid, migration)
         if isinstance(job, _Outgoing) and job.mode in ("pre-copy", "pause"):
             if how != "abort" and guest.power_state == states.RUNNING:
@@ -143,7 +152,7 @@ class SimulatedMigrations:
             self._keep(guest.host, guest.spec.uuid, replace(job, mode=how))
 
     def land(self, guest: Guest, migration: str, handover: DriverData) -> Guest:
-        """Give the waiting guest its memory."""
+        """Complete a migration by applying the handed-over state to the destination's placeholder guest."""
         host, server = guest.host, guest.spec.uuid
         record = self._record(host, server, migration)
         if not isinstance(record, _Incoming):
@@ -158,7 +167,10 @@ class SimulatedMigrations:
         return guest
 
     def withdraw(self, host: str, server: str, migration: str) -> bool:
-        """Return a guest that is there for another reason than this migration stays."""
+        """Remove the migration's stopped guest from a host. Return False if it has arrived or is still being sent.
+
+        A guest that does not belong to this migration is left alone.
+        """
         record = self._record(host, server, migration)
         if record is None:
             return True
@@ -182,16 +194,16 @@ class SimulatedMigrations:
 
 
 def _local_disks(spec: GuestSpec) -> tuple[int, ...]:
-    """Their sizes in bytes."""
+    """Return the sizes of a guest's local disks in bytes."""
     on_volume = any(disk.source == "volume" and disk.boot_index == 0 for disk in spec.disks)
     sizes = (0 if on_volume else max(1, spec.root_gb) * 1024, spec.ephemeral_gb * 1024, spec.swap_mb)
     return tuple(size * _MIB for size in sizes if size)
 
 
 def _copied(before: Amounts, seconds: float, link: MigrationLink, *, running: bool) -> Amounts:
-    """Return the amounts after so many more seconds.
+    """Return the migration's progress after `seconds` more.
 
-    Disks go first. Of memory, a running guest dirties a part again.
+    Disks are copied first. A running guest dirties part of the copied memory again.
     """
     sent = int(seconds * link.speed * _MIB) if link.speed else before.disk_remaining + before.memory_remaining
     disk = min(sent, before.disk_remaining)

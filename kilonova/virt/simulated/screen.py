@@ -1,4 +1,4 @@
-"""The screen of a simulated guest: 25 lines of 80 characters, and their pixels in the form that a VNC client wants."""
+"""The 80 by 25 text screen of a simulated guest, rendered in a VNC client's pixel format."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _TAB: Final = 8
 
 @dataclass(frozen=True, slots=True)
 class PixelFormat:
-    """How a client wants pixels: bits, byte order, and for each of red, green and blue its maximum and shift."""
+    """A VNC pixel format: bits per pixel, byte order, and the maximum and shift of red, green and blue."""
 
     bits: int = 32
     big_endian: bool = False
@@ -41,11 +41,11 @@ class PixelFormat:
         return cls(bits, bool(big_endian), (red, green, blue), (shifts[0], shifts[1], shifts[2]))
 
     def pack(self) -> bytes:
-        """Return the 16 bytes of the protocol."""
+        """Encode the pixel format as the 16 bytes of the RFB protocol."""
         return self._PACKED.pack(self.bits, min(self.bits, 24), self.big_endian, True, *self.maxima, *self.shifts)
 
     def pixel(self, colour: tuple[int, int, int]) -> bytes:
-        """Return a colour as the bytes of a pixel."""
+        """Encode an RGB colour as one pixel in this format."""
         parts = zip(colour, self.maxima, self.shifts, strict=True)
         value = sum((part * most // 255) << shift for part, most, shift in parts) & ((1 << self.bits) - 1)
         return value.to_bytes(self.bits // 8, "big" if self.big_endian else "little")
@@ -88,7 +88,7 @@ class Screen:
             self.changed = set(range(LINES))
 
     def text(self) -> str:
-        """What the screen shows."""
+        """Return the screen's content as text."""
         return "\n".join("".join(line).rstrip() for line in self._lines)
 
     def pixels(self, line: int, form: PixelFormat) -> bytes:

@@ -1,4 +1,4 @@
-"""How many simulated hypervisors there are, how large, how slow and how broken: the option group `[simulated]`."""
+"""The `[simulated]` options: the number, size, delays and injected faults of simulated hosts."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from kilonova.virt.simulated.hardware import Hardware
 
 @dataclass(frozen=True, slots=True)
 class Sizes:
-    """One host. memory in MiB, disk in GiB. The defaults hold ten m1.xlarge (8 vCPU, 16 GiB, 160 GB)."""
+    """The capacity of each simulated host. The defaults fit ten m1.xlarge (8 vCPUs, 16 GiB, 160 GB)."""
 
     vcpus: int = option("simulated.vcpus")
     memory_mb: int = option("simulated.memory_mb")
@@ -22,7 +22,7 @@ class Sizes:
 
 @dataclass(frozen=True, slots=True)
 class Delays:
-    """Seconds that a command takes."""
+    """The simulated duration of each kind of driver command, in seconds."""
 
     spawn: float = option("simulated.spawn_delay")
     destroy: float = option("simulated.destroy_delay")
@@ -37,7 +37,10 @@ class Delays:
 
 @dataclass(frozen=True, slots=True)
 class MigrationLink:
-    """How guests move while they run. Rates in MiB/s; a speed of 0 takes no time. shared_storage: its name, if any."""
+    """The settings of simulated live migrations.
+
+    Rates are in MiB/s; a speed of 0 completes at once. shared_storage: the name of the host's shared storage, if any.
+    """
 
     speed: float = option("simulated.migration_speed")
     dirty_rate: float = option("simulated.dirty_rate")
@@ -55,7 +58,7 @@ class ConsoleAddresses:
 
 @dataclass(frozen=True, slots=True)
 class SimulatedSettings:
-    """How many hosts, how large, how slow, how broken."""
+    """The simulated driver's settings: the number of hosts, and their size, delays and injected faults."""
 
     hosts: int = option("simulated.hosts")
     prefix: str = option("simulated.host_prefix")
@@ -70,7 +73,7 @@ class SimulatedSettings:
 
     @classmethod
     def from_conf(cls, conf: Any) -> SimulatedSettings:
-        """From the option group `[simulated]` and `my_ip`. FaultInvalid for a fault that cannot be read."""
+        """Read the settings from the configuration. Raises FaultInvalid or HardwareInvalid."""
         return read_settings(
             cls,
             conf,
@@ -84,5 +87,5 @@ class SimulatedSettings:
 
 
 def host_names(count: int, prefix: str = "sim-") -> tuple[str, ...]:
-    """`sim-0001` and on; the first names stay the same when the count grows."""
+    """Return `count` host names from `sim-0001` on. Existing names are stable when the count grows."""
     return tuple(f"{prefix}{number:04d}" for number in range(1, count + 1))

@@ -1,4 +1,4 @@
-"""The shell that users find on the consoles of simulated guests. It knows the guest's own description and no more."""
+"""The minimal shell on the consoles of simulated guests. Its commands only read the guest's own record."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from kilonova.virt.simulated.store import Guest
 
 _LONGEST: Final = 1000  # characters of a line
 _KEYS_WITHOUT_EFFECT: Final = re.compile(r"\x1b(\[[0-9;?]*[ -/]*[@-~]|O.)?")
-"""What terminals send for arrow keys and the like."""
+"""The escape sequences that terminals send for arrow keys and the like."""
 PROMPT: Final = "$ "
 
 
 @dataclass
 class Shell:
-    """One session at a console. power_off: has the guest shut down."""
+    """A shell session on a simulated guest's console. power_off: a callback that shuts the guest down."""
 
     guest: Guest
     rescue: str | None
@@ -27,13 +27,13 @@ class Shell:
     _line: str = field(default="", init=False)
 
     def greeting(self) -> str:
-        """What the console shows when somebody opens it."""
+        """Return the boot log and prompt that a newly opened console shows."""
         log = boot_log(self.guest.spec, self.guest.boots, self.guest.started_at, self.rescue).rstrip("\n")
         hint = "This is a simulated guest. Enter `help` to see its commands."
         return f"{log}cirros (automatic login)\n\n{hint}\n{PROMPT}".replace("\n", "\r\n")
 
     def typed(self, text: str) -> str:
-        """What appears on the console when this is typed."""
+        """Process typed text, and return the console's output: the echo and the results of commands."""
         return "".join(map(self._key, _KEYS_WITHOUT_EFFECT.sub("", text).replace("\r\n", "\r")))
 
     def _key(self, key: str) -> str:

@@ -1,4 +1,4 @@
-"""Snapshots of simulated guests. All that their root disk holds is how often it was booted: one sector of text."""
+"""Snapshots and quiescing of simulated guests, whose root disk is one sector of text with the boot count."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _FROZEN, _THAWED = "file systems frozen", "file systems thawed"
 
 
 def upload(sources: Sources | None, guest: Guest, image: str) -> None:
-    """Store the guest's root disk in an image. Raises GuestUnharmed and what `Sources.upload` raises."""
+    """Upload the guest's root disk to an image. Raises GuestUnharmed and the errors of `Sources.upload`."""
     if sources is None:
         raise GuestUnharmed(reason="it has no image service")
     disk = (b"%s%d\n" % (_LABEL, guest.boots)).ljust(_SECTOR, b"\0")
@@ -25,26 +25,26 @@ def upload(sources: Sources | None, guest: Guest, image: str) -> None:
 
 
 def boots_in(sources: Sources | None, image: Image) -> int:
-    """How often the disk in an image was booted; 0 for all but snapshots of simulated guests. Raises Unavailable.
+    """Read the boot count from a snapshot of a simulated guest; return 0 for any other image.
 
-    Only images that were taken of a server, or that are not the one that the server was made from, are read.
+    Only snapshots of servers, and images that differ from the server's base image, are downloaded. Raises Unavailable.
     """
-    taken = "instance_uuid" in image.properties or image.properties.get("base_image_ref", image.id) != image.id
-    if sources is None or not image.id or not taken:
+    is_snapshot = "instance_uuid" in image.properties or image.properties.get("base_image_ref", image.id) != image.id
+    if sources is None or not image.id or not is_snapshot:
         return 0
     try:
         data = sources.image(image.id)
     except (NotFound, Conflict):  # simulated guests start without their image
         return 0
     disk = b"".join(data.pieces) if data.size == _SECTOR else next(data.pieces, b"")
-    found = re.match(re.escape(_LABEL) + rb"(\d{1,9})\n", disk)
-    return int(found[1]) if found else 0
+    match = re.match(re.escape(_LABEL) + rb"(\d{1,9})\n", disk)
+    return int(match[1]) if match else 0
 
 
 def is_frozen(store: GuestStore, guest: Guest) -> bool:
     """Return whether the file systems of a guest are frozen, as its console says."""
-    said = [line for line in store.written_lines(guest.host, guest.spec.uuid) if line in (_FROZEN, _THAWED)]
-    return said[-1:] == [_FROZEN]
+    lines = [line for line in store.written_lines(guest.host, guest.spec.uuid) if line in (_FROZEN, _THAWED)]
+    return lines[-1:] == [_FROZEN]
 
 
 def quiesce(store: GuestStore, guest: Guest, on: bool) -> None:

@@ -1,4 +1,4 @@
-"""Prepares both hosts for a live migration, and cleans up after it. `live_job` runs the transfer.
+"""Prepares both hosts for a live migration, and cleans up after it. `live_monitor` runs the transfer.
 
 From `offer` until `withdraw`, both hosts have a domain for the guest, so both account for its memory and CPUs.
 """
@@ -48,7 +48,7 @@ _POST_COPY_SECONDS: Final = 10.0  # how long `land` waits for post-copy to end b
 
 
 def describe(host: Hypervisor, server: str) -> DriverData:
-    """On the source, return the guest's local disks, machine type and CPU for the destination to check."""
+    """Return the source guest's local disks, machine type and CPU, for the destination to check."""
     xml = domains.xml(_migratable(host, server))
     cpu = next(map(as_text, xml.iterfind("cpu[model]")), None)
     machine = next(xml.iterfind("os/type")).attrib["machine"]
@@ -57,7 +57,7 @@ def describe(host: Hypervisor, server: str) -> DriverData:
 
 
 def offer(host: Hypervisor, migration: str, guest: GuestSpec, description: DriverData) -> DriverData:
-    """On the destination, check compatibility, prepare disks and connections, and define a placeholder domain.
+    """Prepare the destination: check compatibility, create disks and connections, and define a placeholder domain.
 
     The placeholder has no local disks, so that it cannot damage disks on shared storage.
     """
@@ -88,7 +88,7 @@ def offer(host: Hypervisor, migration: str, guest: GuestSpec, description: Drive
 
 
 def check(host: Hypervisor, server: str, migration: str, offer: DriverData, block: bool | None) -> Plan:
-    """On the source, validate the destination's offer and return the migration plan. Raises CannotMigrate.
+    """Validate the destination's offer on the source, and return the migration plan. Raises CannotMigrate.
 
     The hosts share storage if the source can see the destination's migration state file.
     """
@@ -106,7 +106,7 @@ def check(host: Hypervisor, server: str, migration: str, offer: DriverData, bloc
 
 
 def land(host: Hypervisor, server: str, migration: str, handover: DriverData) -> GuestState:
-    """On the destination, complete a live migration and return the guest's state.
+    """Complete a live migration on the destination, and return the guest's state.
 
     A guest whose post-copy can never finish is forced off.
     """

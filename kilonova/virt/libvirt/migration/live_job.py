@@ -1,7 +1,7 @@
-"""The source's side of a live migration while it runs: progress, steering, and the verdict where the guest is.
+"""Monitors a running live migration on the source: progress, interventions, and which host has the guest.
 
-Each call looks at libvirt's job, the domain and the note, so it does not matter which agent began the migration. If
-the job has ended without success, the destination is asked too, since a daemon may have died at the last moment.
+Each call reads libvirt's job, the domain and the migration state file, so it also works after an agent restart. If the
+job ended without success, the destination is queried too, because a daemon may have died at the last moment.
 """
 
 from __future__ import annotations
@@ -43,14 +43,14 @@ from kilonova.virt.live_migration import Intervention, MigrationAborted
 LOG = logging.getLogger(__name__)
 
 _PATIENCE: Final = 300.0
-"""Seconds to wait for a destination that alone knows where the guest is, or that lacks a part of its memory."""
+"""Seconds to wait for an unreachable destination when the outcome is unknown, or post-copy is interrupted."""
 
 _calls: dict[tuple[Hypervisor, str], Future[None]] = {}
-"""The calls that this process has made, by host and migration."""
+"""The libvirt migration calls that this process has started, by host and migration id."""
 
 
 def migrate(host: Hypervisor, server: str, plan: Plan) -> Progress:
-    """See `LiveMigration.migrate`."""
+    """Start the live migration unless it has started, and return its progress without waiting."""
     domain, to = domains.get(host, server), msgspec.convert(plan.data, Destination)
     note = read_note(note_path(host, server), plan.migration)
     if not isinstance(note, Outgoing):
@@ -60,35 +60,38 @@ def migrate(host: Hypervisor, server: str, plan: Plan) -> Progress:
         return Progress("pre-copy")
     try:
         return _Look(host, domain, plan, to, note).progress()
-    except libvirt.libvirtError as error:  # a look that fails says nothing about the migration
-        LOG.info("The migration of guest %s cannot be watched: %s", server, error)
+    except libvirt.libvirtError as error:  # a failed poll does not mean a failed migration
+        LOG.info("The migration of guest %s cannot be monitored: %s", server, error)
         raise HypervisorSilent from error
 
 
 def outgoing(host: Hypervisor) -> Mapping[str, Phase]:
-    """See `LiveMigration.outgoing`."""
+    """Return the phase of each outgoing live migration of the host, by migration id."""
     notes = (read_note(note_path(host, domain.UUIDString())) for domain in host.connection.get().listAllDomains())
     return {note.migration: note.phase for note in notes if isinstance(note, Outgoing)}
 
 
 def steer(host: Hypervisor, server: str, migration: str, how: Intervention) -> None:
-    """See `LiveMigration.steer`. If it is too early for libvirt, `migrate` tries again."""
+    """Abort a live migration, switch it to post-copy, or pause its guest. Has an effect only in pre-copy.
+
+    If libvirt is not ready for the intervention yet, `migrate` retries it.
+    """
     note = read_note(note_path(host, server), migration)
     if isinstance(note, Outgoing) and note.phase == "pre-copy" and note.intervention not in (how, "abort"):
-        with suppress(OSError):  # on a full disk, the agent's repetitions get here again
+        with suppress(OSError):  # on a full disk, the agent's retries call this again
             write_note(host, server, replace(note, intervention=how))
         _intervene(domains.get(host, server), how)
 
 
 def allowed_downtime(settings: LibvirtSettings, plan: Plan, seconds: float) -> int:
-    """For how many milliseconds the guest may be paused at the end. That grows in steps while the migration lasts."""
-    steps, most = settings.live_migration_downtime_steps, settings.live_migration_downtime
+    """Return the maximum downtime in milliseconds after `seconds` of migration. It increases in steps."""
+    steps, maximum = settings.live_migration_downtime_steps, settings.live_migration_downtime
     step = int(seconds / (settings.live_migration_downtime_delay * max(2.0, (plan.memory + sum(plan.disks)) / GIB)))
-    return int(most / steps + (most - most / steps) * min(step, steps) / steps)
+    return int(maximum / steps + (maximum - maximum / steps) * min(step, steps) / steps)
 
 
 def _job(domain: Domain) -> Mapping[str, Any]:
-    """Return the statistics of the domain's migration; none if libvirt is not sending it."""
+    """Return the job statistics of the domain's outgoing migration; empty if there is none."""
     with errors.ignoring(libvirt.VIR_ERR_OPERATION_INVALID):  # the domain is off
         job: dict[str, Any] = domain.jobStats()
         if job.get("operation") == libvirt.VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT:
@@ -109,7 +112,7 @@ def _intervene(domain: Domain, how: Intervention | None) -> None:
 
 @dataclass(slots=True)
 class _Look:
-    """One look at a migration that has begun."""
+    """A single poll of a started live migration on its source host."""
 
     host: Hypervisor
     domain: Domain
@@ -147,7 +150,7 @@ class _Look:
         )
 
     def _repair_post_copy(self, *, calling: bool) -> Progress:
-        """Each host has a part of the guest's memory. Reconnect them, for up to `_PATIENCE` seconds."""
+        """Try to resume an interrupted post-copy, for up to `_RECOVERY_TIMEOUT` seconds."""
         resume = getattr(libvirt, "VIR_MIGRATE_POSTCOPY_RESUME", 0)  # since libvirt 8.5
         if self._ask_destination() == "absent" or self._patience_is_over():
             return self._left()
@@ -156,12 +159,12 @@ class _Look:
         return Progress("post-copy", seconds=self._seconds)
 
     def _verdict(self, error: BaseException | None) -> Progress:
-        """Return the job is over, and libvirt does not say that it has succeeded."""
-        if self.note.phase == "post-copy" or (there := self._ask_destination()) == "arrived":
+        """Determine which host has the guest after libvirt's job ended without reporting success."""
+        if self.note.phase == "post-copy" or (at_destination := self._ask_destination()) == "arrived":
             return self._left()
         state, _reason = self.domain.state()
         rolled_back = state == libvirt.VIR_DOMAIN_RUNNING or (error is not None and not errors.connection_lost(error))
-        certain = rolled_back or there == "absent"
+        certain = rolled_back or at_destination == "absent"
         if not certain and not self._patience_is_over():
             return Progress("pre-copy", seconds=self._seconds)
         if certain and self.note.ran and state == libvirt.VIR_DOMAIN_PAUSED:
@@ -189,10 +192,10 @@ class _Look:
     def _ask_destination(self) -> Literal["arrived", "absent", "unknown"]:
         with closing(Connection(self.to.uri)) as peer, suppress(HypervisorSilent, libvirt.libvirtError):
             with errors.ignoring(libvirt.VIR_ERR_NO_DOMAIN):
-                there = peer.get().lookupByUUIDString(self.domain.UUIDString())
-                if has_arrived(there):
+                remote_domain = peer.get().lookupByUUIDString(self.domain.UUIDString())
+                if has_arrived(remote_domain):
                     return "arrived"
-                if there.isActive():
+                if remote_domain.isActive():
                     return "unknown"
             return "absent"
         return "unknown"
@@ -205,7 +208,7 @@ class _Look:
     def _remember(self, **changes: Any) -> None:
         if (changed := replace(self.note, **changes)) != self.note:
             self.note = changed
-            with suppress(OSError):  # a full disk is a good reason to migrate, and must not end the watch
+            with suppress(OSError):  # a full disk is a good reason to migrate, and must not stop the monitoring
                 write_note(self.host, self.domain.UUIDString(), changed)
 
     @property

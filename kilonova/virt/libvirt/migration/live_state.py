@@ -1,6 +1,6 @@
-"""What the two hosts of a live migration tell each other, and what each notes for itself.
+"""The data that the two hosts of a live migration exchange, and the state file that each host writes.
 
-A note is a file in the guest's directory, because libvirt does not change the metadata of a domain while it migrates.
+The state file is in the guest's directory, because libvirt does not allow metadata changes while a domain migrates.
 """
 
 from __future__ import annotations
@@ -24,7 +24,10 @@ _PAUSED_AFTER_ARRIVAL: Final = ("USER", "IOERROR", "WATCHDOG", "POSTCOPY_FAILED"
 
 
 class LocalDisk(msgspec.Struct, frozen=True):
-    """A writable disk in the directory of a guest. target: such as vda. size: in bytes. image: its backing image."""
+    """A writable disk in a guest's directory.
+
+    target: its device name, such as vda. size: in bytes. image: the id of its backing image.
+    """
 
     name: str
     target: str
@@ -33,7 +36,7 @@ class LocalDisk(msgspec.Struct, frozen=True):
 
 
 class Description(msgspec.Struct, frozen=True):
-    """The guest as it runs on the source. cpu: the XML of its CPU, if that has a model."""
+    """The source's description of a migrating guest. cpu: its <cpu> XML, if that names a model."""
 
     origin: Origin
     disks: tuple[LocalDisk, ...]
@@ -43,9 +46,10 @@ class Description(msgspec.Struct, frozen=True):
 
 
 class Destination(msgspec.Struct, frozen=True):
-    """The offer. kernel: see `kernel_id`. shared: whether it sees the source's disks. copied: those that it lacks.
+    """The destination's offer: how to reach it, and what it has prepared for the guest.
 
-    domain: the XML that it would give to a new guest, with its taps, volumes, consoles and CPUs.
+    kernel: see `get_kernel_id`. shared: whether it can see the source's disks. copied: the disks to copy to it. domain:
+    the XML that it would define for the guest, with its own taps, volumes, consoles and CPUs.
     """
 
     host: str
@@ -59,17 +63,17 @@ class Destination(msgspec.Struct, frozen=True):
 
 
 class Incoming(msgspec.Struct, frozen=True, tag="incoming"):
-    """The destination's note."""
+    """The state of a live migration on its destination host."""
 
     migration: str
     landed: bool = False
 
 
 class Outgoing(msgspec.Struct, frozen=True, tag="outgoing"):
-    """The source's note. ran: the guest was not paused at the beginning.
+    """The state of a live migration on its source host.
 
-    shared_with: the destination, if it is to own the same directory.
-    trouble_since: when it became unclear which host has the guest, or when post-copy was interrupted.
+    ran: the guest was running, not paused, at the start. shared_with: the destination, if it takes over the same
+    directory. trouble_since: when it became unclear which host has the guest, or when post-copy was interrupted.
     """
 
     migration: str
@@ -86,43 +90,43 @@ _decode = msgspec.json.Decoder(Note).decode
 
 
 def read_note(path: Path, migration: str | None = None) -> Note | None:
-    """Return the note in a file, unless it is about another migration."""
+    """Read a migration state file. Return None if it is missing or belongs to another migration."""
     try:
         note: Note = _decode(path.read_bytes())
     except FileNotFoundError:
         return None
-    except OSError as error:  # a failure would be taken for the end of the migration
+    except OSError as error:  # other errors would be mistaken for the end of the migration
         raise HypervisorSilent from error
     return note if migration in (None, note.migration) else None
 
 
 def note_path(host: Hypervisor, server: str) -> Path:
-    """Return the file of a host's note."""
+    """Return the path of the host's migration state file for a guest."""
     return host.directory(server).migration_note(host.name)
 
 
 def write_note(host: Hypervisor, server: str, note: Note) -> None:
-    """Replace the host's note."""
+    """Atomically replace the host's migration state file for a guest."""
     with files.created(note_path(host, server)) as partial:
         partial.write_bytes(msgspec.json.encode(note))
 
 
 def is_under_way(host: Hypervisor, server: str) -> bool:
-    """Return whether the host sends the guest or waits for it."""
+    """Return whether the host is the source or destination of an unfinished live migration of the guest."""
     note = read_note(note_path(host, server))
     return not note.landed if isinstance(note, Incoming) else note is not None
 
 
 def kernel_id() -> str:
-    """Return the same text for all hosts on one machine.
+    """Return the kernel's boot id, which is equal for all hosts on one machine.
 
-    They share a page cache, so any file is safe for them to share.
+    Such hosts share a page cache, so they can safely share any file.
     """
     return _BOOT_ID.read_text().strip()
 
 
 def has_arrived(domain: Domain) -> bool:
-    """Whether the domain on the destination has certainly taken over, so that the one on the source may be deleted."""
+    """Return whether the destination's domain has certainly taken over, so the source's may be deleted."""
     state, reason = domain.state()
     if state == libvirt.VIR_DOMAIN_PAUSED:
         return reason in {getattr(libvirt, f"VIR_DOMAIN_PAUSED_{name}") for name in _PAUSED_AFTER_ARRIVAL}
@@ -130,10 +134,7 @@ def has_arrived(domain: Domain) -> bool:
 
 
 def in_post_copy(domain: Domain) -> bool:
-    """Return whether the guest runs on the destination, which still lacks a part of its memory.
-
-    For the domain of either.
-    """
+    """Return whether a migration is in its post-copy phase, given the source's or destination's domain."""
     return post_copy_interrupted(domain) or domain.state() in (
         [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_POSTCOPY],
         [libvirt.VIR_DOMAIN_RUNNING, libvirt.VIR_DOMAIN_RUNNING_POSTCOPY],

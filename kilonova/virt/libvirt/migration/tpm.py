@@ -1,6 +1,7 @@
-"""Carries the state of a guest's emulated TPM between libvirt's place for it and the guest's directory.
+"""Moves the state of a guest's emulated TPM between libvirt's swtpm directory and the guest's directory.
 
-In the directory it moves, stays and is deleted with the disks. While it is there, it is the copy that counts.
+In the guest's directory, the state is migrated, preserved and deleted with the disks. If a copy is there, it is
+authoritative.
 """
 
 from __future__ import annotations
@@ -14,7 +15,10 @@ from kilonova.virt.libvirt.storage import guest_files
 
 
 def stow(host: Hypervisor, server: str) -> None:
-    """Take the state of a guest that is off from libvirt. It is dropped unless the host owns the guest's directory."""
+    """Move a stopped guest's TPM state from libvirt into the guest's directory.
+
+    The state is discarded if this host does not own that directory.
+    """
     live, directory = host.tpm_path / server, host.directory(server)
     if live.exists() and directory.owner == host.name and not directory.tpm.exists():
         partial = directory.tpm.with_suffix(guest_files.PARTIAL)
@@ -26,18 +30,18 @@ def stow(host: Hypervisor, server: str) -> None:
 
 
 def restore(host: Hypervisor, server: str) -> None:
-    """Give libvirt the stowed state of a guest that is about to start."""
-    live, stowed = host.tpm_path / server, host.directory(server).tpm
-    if stowed.exists():
-        partial = stowed.with_suffix(guest_files.PARTIAL)
+    """Move a guest's saved TPM state back to libvirt before the guest starts."""
+    live, saved = host.tpm_path / server, host.directory(server).tpm
+    if saved.exists():
+        partial = saved.with_suffix(guest_files.PARTIAL)
         guest_files.delete(live)
         guest_files.delete(partial)
-        _copy(stowed, live)
-        guest_files.delete(stowed.rename(partial))
+        _copy(saved, live)
+        guest_files.delete(saved.rename(partial))
 
 
 def _copy(source: Path, target: Path) -> None:
-    """The copy is on the disk afterwards, so the source may be deleted."""
+    """Copy a directory tree and sync it to disk, so that the source may be deleted."""
     shutil.copytree(source, target)
     for path in (*target.rglob("*"), target, target.parent):
         files.sync(path)

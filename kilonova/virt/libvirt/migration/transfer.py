@@ -23,7 +23,7 @@ _SSH: Final = "ssh -o BatchMode=yes -o ConnectTimeout=10 -o ServerAliveInterval=
 
 
 class Origin(msgspec.Struct, frozen=True):
-    """The directory of a guest on the host that it leaves. names: of the files that go with it."""
+    """The location of a guest's directory on the source host. names: the files to transfer."""
 
     host: str
     address: str
@@ -32,14 +32,14 @@ class Origin(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, host: Hypervisor, server: str) -> Origin:
-        """Return the current version of a guest."""
+        """Describe the directory of a guest's current version on this host."""
         directory = host.directory(server)
         address = host.settings.migration_inbound_addr or host.settings.my_ip or host.address
         return cls(host.name, address.replace("%s", host.name), str(directory.path), directory.data)
 
 
 def fetch(host: Hypervisor, origin: Origin, names: Sequence[str], into: Path) -> None:
-    """Copy files of the guest's directory, with their holes. They are on the disk afterwards. Raises OSError."""
+    """Copy files from the guest's directory on the source, preserving sparseness, and sync them. Raises OSError."""
     _copy(host, origin, Path(origin.path), names, into)
 
 
@@ -59,9 +59,11 @@ def fetch_image(host: Hypervisor, origin: Origin, image: str, scratch: Path) -> 
 def _copy(host: Hypervisor, origin: Origin, folder: Path, names: Sequence[str], into: Path) -> None:
     if not names:
         return
-    if GuestDirectory(Path(origin.path)).owner == origin.host:  # this host sees the very directory
+    if GuestDirectory(Path(origin.path)).owner == origin.host:  # the directory is on shared storage
         files.require_space(into / names[0], sum((folder / name).stat().st_blocks * 512 for name in names))
-        programs.run("cp", "-R", "--reflink=auto", "--remove-destination", "-t", into, *(folder / one for one in names))
+        programs.run(
+            "cp", "-R", "--reflink=auto", "--remove-destination", "-t", into, *(folder / name for name in names)
+        )
     else:
         _TRANSPORTS[host.settings.remote_filesystem_transport](origin.address, folder, names, into)
     for path in (*into.rglob("*"), into):
@@ -69,7 +71,7 @@ def _copy(host: Hypervisor, origin: Origin, folder: Path, names: Sequence[str], 
 
 
 def _by_ssh(address: str, folder: Path, names: Sequence[str], into: Path) -> None:
-    """With tar, because scp fills the holes of sparse files."""
+    """Copy files over SSH with tar, because scp does not preserve sparse files."""
     send = shlex.join(["tar", "--create", "--sparse", "--directory", str(folder), "--", *names])
     pipeline = f'{_SSH} -- "$0" "$1" | tar --extract --no-same-owner --directory "$2"'
     programs.run("bash", "-o", "pipefail", "-c", pipeline, address, send, into)

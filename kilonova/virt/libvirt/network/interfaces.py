@@ -1,7 +1,7 @@
-"""Plugs the ports of guests into the host's network: a tap on the bridge that the port's binding names.
+"""Plugs guests' ports into the host's network, as taps on the bridge that the port binding names.
 
-Each tap has the names of its host and server as its alias, so it is found again whatever has become of the domain.
-An SR-IOV port has no tap: libvirt hands its PCI function to the guest.
+A tap's alias holds its host and server, so it can be found even if the domain is gone. An SR-IOV port has no tap:
+libvirt passes its PCI function through to the guest.
 """
 
 from __future__ import annotations
@@ -18,21 +18,21 @@ from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.network import sr_iov
 
-_BRIDGE_SECONDS: Final = 30.0  # that the network service has for making a bridge
+_BRIDGE_SECONDS: Final = 30.0  # how long to wait for the network service to create a bridge
 _OVS: Final = ("ovs-vsctl", "--timeout=60")
 _INTEGRATION_BRIDGE: Final = "br-int"
 
 
 def plug(host: Hypervisor, spec: GuestSpec, vif: Vif) -> None:
-    """Make the port's tap and put it on its bridge; done already is done. GuestFailed."""
+    """Create the port's tap and add it to its bridge. Idempotent. Raises GuestFailed."""
     if vif.vif_type in sr_iov.VIF_TYPES:
         return
     if vif.vif_type not in _JOINS:
         raise GuestFailed(reason=f"port {vif.id} has the binding type {vif.vif_type}, which this host cannot plug")
     tap, multi_queue = host.tap(vif.id), domain.queues(host, spec) > 1
-    found = _links(host).get(tap)
-    if found is None or found.get("linkinfo", {}).get("info_data", {}).get("multi_queue", False) != multi_queue:
-        if found is not None:
+    link = _links(host).get(tap)
+    if link is None or link.get("linkinfo", {}).get("info_data", {}).get("multi_queue", False) != multi_queue:
+        if link is not None:
             _delete(host, tap, vif.vif_type)
         owner = () if host.tap_owner is None else ("user", str(host.tap_owner))
         host.run(["ip", "tuntap", "add", tap, "mode", "tap", *owner, *(["multi_queue"] if multi_queue else [])])
@@ -43,28 +43,31 @@ def plug(host: Hypervisor, spec: GuestSpec, vif: Vif) -> None:
 
 
 def unplug(host: Hypervisor, vif: Vif) -> None:
-    """Delete the port's tap; one that is not there is done."""
+    """Delete the port's tap if it exists."""
     if vif.vif_type in _JOINS:
         _delete(host, host.tap(vif.id), vif.vif_type)
 
 
 def unplug_guest(host: Hypervisor, server: str, known: Collection[Vif], keep: Collection[Vif] = ()) -> None:
-    """Delete the taps of a guest but for those to keep. A known port that is another guest's by now is left alone."""
+    """Delete a guest's taps, except those of the ports in `keep`.
+
+    known: the ports in the guest's record. A tap that now belongs to another guest is not deleted.
+    """
     taps = {host.tap(vif.id): (server, str(vif.vif_type)) for vif in known if vif.vif_type in _JOINS} | plugged(host)
-    kept = {host.tap(vif.id) for vif in keep}
+    retained = {host.tap(vif.id) for vif in keep}
     for tap, (owner, vif_type) in taps.items():
-        if owner == server and tap not in kept:
+        if owner == server and tap not in retained:
             _delete(host, tap, vif_type)
 
 
 def plugged(host: Hypervisor) -> dict[str, tuple[str, str]]:
-    """(server, binding type) of each tap of the host."""
-    found = {}
+    """Return (server id, VIF type) for each tap of the host, by tap name."""
+    taps = {}
     for name, link in _links(host).items():
         if (alias := link.get("ifalias", "")).startswith(_mark(host)):
             server, _, vif_type = alias.removeprefix(_mark(host)).partition(" ")
-            found[name] = server, vif_type
-    return found
+            taps[name] = server, vif_type
+    return taps
 
 
 def with_carrier(host: Hypervisor) -> set[str]:
@@ -73,9 +76,9 @@ def with_carrier(host: Hypervisor) -> set[str]:
 
 
 def element_of(domain: ET.Element, vif: Vif) -> ET.Element | None:
-    """Return the device of a port in the XML of a domain.
+    """Find a port's device element in a domain's XML.
 
-    Not by its MAC address, which is unique only in its network.
+    It is not matched by MAC address, which is unique only within a network.
     """
     if vif.vif_type in sr_iov.VIF_TYPES:
         return sr_iov.find(domain, vif)
@@ -108,14 +111,14 @@ def _join_linux_bridge(host: Hypervisor, _spec: GuestSpec, vif: Vif) -> None:
 
 
 def _join_open_vswitch(host: Hypervisor, spec: GuestSpec, vif: Vif) -> None:
-    """Neutron's agent and OVN recognise the port by its external ids."""
+    """Add the tap to an Open vSwitch bridge, with the external ids by which Neutron and OVN identify it."""
     if vif.details.get("ovs_hybrid_plug"):  # without that bridge, no security group would apply
         raise GuestFailed(reason="Neutron's iptables_hybrid firewall is not supported; use its openvswitch firewall")
     tap, bridge = host.tap(vif.id), vif.details.get("bridge_name") or _INTEGRATION_BRIDGE
-    known_as = {"iface-id": vif.id, "iface-status": "active", "attached-mac": vif.mac, "vm-uuid": spec.uuid}
-    columns = [f"external-ids:{key}={json.dumps(value)}" for key, value in known_as.items()]
+    external_ids = {"iface-id": vif.id, "iface-status": "active", "attached-mac": vif.mac, "vm-uuid": spec.uuid}
+    columns = [f"external-ids:{key}={json.dumps(value)}" for key, value in external_ids.items()]
     columns += [f"mtu_request={vif.network.mtu}"] if vif.network.mtu else []
-    if bridge.startswith("tbr-"):  # the bridge of a trunk is made here, and deleted by Neutron
+    if bridge.startswith("tbr-"):  # the bridge of a trunk is created here, and deleted by Neutron
         datapath = f"datapath_type={vif.details.get('datapath_type') or 'system'}"
         host.run([*_OVS, "--may-exist", "add-br", bridge, "--", "set", "Bridge", bridge, datapath])
     host.run([*_OVS, "--may-exist", "add-port", bridge, tap, "--", "set", "Interface", tap, *columns])
@@ -126,4 +129,4 @@ _JOINS: Final[Mapping[str | None, Callable[[Hypervisor, GuestSpec, Vif], None]]]
     "ovs": _join_open_vswitch,
     "tap": lambda _host, _spec, _vif: None,  # the network service routes it
 }
-"""How a tap joins its network, by the port's `binding:vif_type`."""
+"""The function that connects a tap to its network, by the port's `binding:vif_type`."""

@@ -1,4 +1,4 @@
-"""Ports that are PCI functions of the host. `binding:profile`, which only administrators set, names the function."""
+"""Domain XML for SR-IOV ports. The PCI address comes from the admin-only `binding:profile`."""
 
 from __future__ import annotations
 
@@ -16,20 +16,23 @@ _ADDRESS: Final = re.compile(r"(?P<domain>[0-9a-f]{4}):(?P<bus>[0-9a-f]{2}):(?P<
 
 
 def device(vif: Vif) -> ET.Element:
-    """Return the port in a domain. libvirt gives a virtual function its MAC address and VLAN. GuestAborted."""
+    """Build the device element of an SR-IOV port. libvirt sets a virtual function's MAC address and VLAN.
+
+    Raises GuestAborted if the port has no direct vnic_type or no pci_slot.
+    """
     address = _address(vif)
     if not address or vif.vnic_type not in ("direct", "direct-physical"):
         raise GuestAborted(reason=f"SR-IOV port {vif.id} needs a direct vnic_type and a pci_slot in its profile")
     if vif.vif_type == "hostdev_physical":
-        made = ET.Element("hostdev", mode="subsystem", type="pci", managed="yes")
-        add(made, "source/address", **address)
-        return made
-    made = ET.Element("interface", type="hostdev", managed="yes")
-    add(made, "mac", address=vif.mac)
-    add(made, "source/address", type="pci", **address)
+        element = ET.Element("hostdev", mode="subsystem", type="pci", managed="yes")
+        add(element, "source/address", **address)
+        return element
+    element = ET.Element("interface", type="hostdev", managed="yes")
+    add(element, "mac", address=vif.mac)
+    add(element, "source/address", type="pci", **address)
     if vlan := int(vif.details.get("vlan") or 0):
-        add(made, "vlan/tag", id=vlan)
-    return made
+        add(element, "vlan/tag", id=vlan)
+    return element
 
 
 def find(domain: ET.Element, vif: Vif) -> ET.Element | None:

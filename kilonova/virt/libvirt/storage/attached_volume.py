@@ -1,4 +1,4 @@
-"""A volume as a guest has it now. Only the domain's XML says which file or device that is: a record may lag behind."""
+"""Reads and changes the source of an attached volume in the domain XML; the guest's record may be stale."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from kilonova.virt.libvirt.storage.drives import Drive
 
 @dataclass(frozen=True, slots=True)
 class AttachedVolume:
-    """Each property asks libvirt again. disk: as in the guest's record."""
+    """A volume attached to a guest. Each property queries libvirt anew. disk: its entry in the guest's record."""
 
     host: Hypervisor
     domain: Domain
@@ -29,33 +29,33 @@ class AttachedVolume:
 
     @property
     def target(self) -> str:
-        """libvirt's name of the disk, as vdb."""
+        """The disk's target name in libvirt, such as vdb."""
         return self._attributes("target")["dev"]
 
     @property
     def source(self) -> str:
-        """Its file or device, or the name of a network disk."""
-        found = self._attributes("source")
-        return found.get("file") or found.get("dev") or found["name"]
+        """The path of the volume's file or block device, or the name of a network disk."""
+        attributes = self._attributes("source")
+        return attributes.get("file") or attributes.get("dev") or attributes["name"]
 
     @property
     def format(self) -> str:
-        """The format of its source."""
+        """The volume's disk format, such as raw or qcow2."""
         return self._attributes("driver")["type"]
 
     def xml_of(self, drive: Drive) -> str:
-        """Return the XML of another drive for this guest."""
+        """Build the <disk> XML that `drive` would have in this guest."""
         return domain.disk_xml(self.host, domains.record_of(self.domain).spec, drive, ())
 
     def redefine(self, drive: Drive) -> None:
         """Give the disk another source in the domain's definition and record. A running QEMU is not changed."""
         flags = libvirt.VIR_DOMAIN_XML_INACTIVE | libvirt.VIR_DOMAIN_XML_SECURE
         definition, new = ET.fromstring(self.domain.XMLDesc(flags)), ET.fromstring(self.xml_of(drive))
-        element, of_source = self._element(definition), ("driver", "source", "auth", "backingStore")
+        element, source_tags = self._element(definition), ("driver", "source", "auth", "backingStore")
         element.set("type", drive.type)
         element[:] = [
-            *(one for one in new if one.tag in of_source),
-            *(one for one in element if one.tag not in of_source),
+            *(child for child in new if child.tag in source_tags),
+            *(child for child in element if child.tag not in source_tags),
         ]
         self.host.connection.get().defineXML(ET.tostring(definition, encoding="unicode"))
         self.note(drive.disk)
@@ -63,11 +63,11 @@ class AttachedVolume:
     def note(self, disk: Disk) -> None:
         """Replace the disk in the guest's record."""
         record = domains.record_of(self.domain)
-        disks = tuple(disk if one.volume_id == self.disk.volume_id else one for one in record.spec.disks)
+        disks = tuple(disk if other.volume_id == self.disk.volume_id else other for other in record.spec.disks)
         domains.keep_record(self.domain, replace(record, spec=replace(record.spec, disks=disks)))
 
     def refuse_if_suspended(self) -> None:
-        """Raises GuestUnharmed: the saved memory of a guest names the present source."""
+        """Raise GuestUnharmed if the guest is suspended: its saved state refers to the current source."""
         if self.domain.hasManagedSaveImage():
             raise GuestUnharmed(reason="the files of its volumes cannot change while it is suspended")
 
@@ -75,18 +75,28 @@ class AttachedVolume:
         return next(self._element(domains.xml(self.domain)).iterfind(tag)).attrib
 
     def _element(self, domain: ET.Element) -> ET.Element:
-        found = domain.find(f"devices/disk[serial='{self.disk.volume_id}']")
-        if found is None:
+        element = domain.find(f"devices/disk[serial='{self.disk.volume_id}']")
+        if element is None:
             raise _not_attached(self.disk.volume_id)
-        return found
+        return element
 
 
 @contextmanager
 def changing(host: Hypervisor, server: str, volume: str | None) -> Iterator[AttachedVolume]:
-    """A volume of a guest. Raises GuestNotFound; GuestUnharmed if the guest lacks it, and for failures in the block."""
+    """Yield a guest's attached volume, and translate errors in the block to GuestUnharmed.
+
+    Raises GuestNotFound, or GuestUnharmed if the volume is not attached.
+    """
     domain = domains.get(host, server)
     with errors.translated(server, GuestUnharmed):
-        disk = next((one for one in domains.record_of(domain).spec.disks if volume and one.volume_id == volume), None)
+        disk = next(
+            (
+                candidate
+                for candidate in domains.record_of(domain).spec.disks
+                if volume and candidate.volume_id == volume
+            ),
+            None,
+        )
         if disk is None:
             raise _not_attached(volume)
         yield AttachedVolume(host, domain, disk)

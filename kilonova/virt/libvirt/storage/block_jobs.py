@@ -1,4 +1,4 @@
-"""Waits for the jobs in which QEMU copies or merges the disk of a running guest. target: the disk's name, as vdb."""
+"""Waits for, completes and cancels QEMU block jobs. `target` is a disk's target name, such as vdb."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ _SECONDS_TO_END: Final = 60
 
 
 def running(domain: Domain, target: str) -> bool:
-    """Return whether the disk has a job."""
+    """Return whether a block job is running on the disk."""
     return bool(domain.blockJobInfo(target, 0))
 
 
 def wait_until_ready(domain: Domain, target: str) -> None:
-    """Wait until a copy has all data and follows the guest's writes. Raises OSError if the job fails."""
+    """Wait until a block copy has all data and mirrors the guest's writes. Raises OSError if it fails."""
 
     def ready() -> bool:
         mirror = domains.xml(domain).find(f"devices/disk/target[@dev='{target}']/../mirror")
@@ -30,18 +30,18 @@ def wait_until_ready(domain: Domain, target: str) -> None:
 
 
 def wait_until_ended(domain: Domain, target: str, seconds: float = math.inf) -> None:
-    """Wait for the end of a job. Only the domain's XML tells whether it has succeeded."""
+    """Wait until the disk's block job has ended. Only the domain's XML shows whether it succeeded."""
     domains.wait_until(lambda: not running(domain, target), seconds)
 
 
 def pivot(domain: Domain, target: str) -> None:
-    """End a job that is ready. The guest uses the copy from now on."""
+    """Complete a ready block job, switching the guest to the copy."""
     domain.blockJobAbort(target, libvirt.VIR_DOMAIN_BLOCK_JOB_ABORT_PIVOT)
     wait_until_ended(domain, target, _SECONDS_TO_END)
 
 
 def cancel(domain: Domain, target: str) -> None:
-    """End the disk's job, if it has one. The guest keeps its disk; a copy that was ready stays as of this moment."""
+    """Cancel the disk's block job, if any. The guest keeps its disk; a ready copy remains as a snapshot."""
     with ignoring(libvirt.VIR_ERR_OPERATION_INVALID, libvirt.VIR_ERR_INVALID_ARG):  # the guest or the job has ended
         if running(domain, target):
             domain.blockJobAbort(target, 0)

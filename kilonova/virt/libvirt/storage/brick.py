@@ -1,4 +1,4 @@
-"""Volumes that become block devices of the host, through os-brick: iSCSI, Fibre Channel, NVMe over Fabrics and others.
+"""Connects iSCSI, Fibre Channel, NVMe-oF and other block volumes to the host through os-brick.
 
 os-brick is optional, and takes a second and 40 MB to import. So it is imported at its first use.
 """
@@ -24,13 +24,13 @@ LOG = logging.getLogger(__name__)
 
 _ROOT_HELPER: Final = "sudo -n"
 _ADDRESS: Final = ("target_iqn", "target_wwn", "target_lun", "target_nqn", "nqn", "vol_uuid", "device_path")
-"""The entries of a connection that tell the old place of a migrated volume from the new one."""
+"""The connection fields that distinguish a migrated volume's old location from its new one."""
 
 
 def initiators(host: Hypervisor) -> dict[str, Any]:
-    """Return the host's names for iSCSI, Fibre Channel and NVMe.
+    """Return os-brick's connector properties, such as the host's iSCSI, Fibre Channel and NVMe names.
 
-    Empty without os-brick, or for a libvirt without root.
+    Empty if os-brick is not installed or libvirt runs without root.
     """
     if host.tap_owner is not None or importlib.util.find_spec("os_brick") is None:
         return {}
@@ -59,7 +59,7 @@ def disconnect(host: Hypervisor, server: str, disk: Disk) -> None:
 
 
 def rescan(host: Hypervisor, server: str, disk: Disk) -> None:
-    """Have the kernel read the device's size again. Raises OSError."""
+    """Make the kernel reread the size of the volume's device. Raises OSError."""
     with _connector(host, disk) as connector:
         connector.extend_volume(_data(disk, _use(host, server, disk)))
 
@@ -70,7 +70,7 @@ def _use(host: Hypervisor, server: str, disk: Disk) -> Use:
 
 
 def _device(use: Use) -> dict[str, Any] | None:
-    """What `connect_volume` has returned, if it got so far."""
+    """Return the stored result of os-brick's `connect_volume`, or None if that call did not finish."""
     try:
         return dict(json.loads(use.notes.read_text()))
     except (FileNotFoundError, ValueError):
@@ -95,7 +95,10 @@ def _connector(host: Hypervisor, disk: Disk) -> Iterator[Any]:
 
 @contextmanager
 def _library(host: Hypervisor) -> Iterator[Any]:
-    """os-brick's module `connector`. Its errors may quote passwords of targets, so users see only their class."""
+    """Yield os-brick's `connector` module, and convert its errors to OSError.
+
+    Its error messages may contain target passwords, so users see only the error's class.
+    """
     try:
         yield _load(host.instances_path.parent / "locks")
     except ImportError as error:

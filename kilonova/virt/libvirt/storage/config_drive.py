@@ -14,7 +14,7 @@ _ROOT: Final = PurePosixPath("/")
 
 
 def write(path: Path, contents: Mapping[str, bytes]) -> None:
-    """Create a config drive with these files, by their paths."""
+    """Write a config drive ISO to `path`. contents: the data of each file, by its path on the drive."""
     import pycdlib  # takes time and memory, and most guests have no config drive
 
     by_name = {_ROOT / name: content for name, content in contents.items()}

@@ -1,6 +1,6 @@
-"""The disks of a guest on its own host: root disk, ephemeral disks, swap, config drive, kernel and ramdisk.
+"""Creates a guest's local disks: root, ephemeral, swap, config drive, kernel and ramdisk.
 
-A file that exists is complete, and keeps its content. Disks that a guest writes to are always qcow2.
+An existing file is always complete, and its content is preserved. Writable disks are always qcow2.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 _FORMAT: Final = "qcow2"
 _SWAP: Final = "swap"
 _RESCUE: Final = ".rescue"
-_RESCUE_GB: Final = 16  # what a rescue image may have, also if the root disk is smaller
+_RESCUE_GB: Final = 16  # allowed size of a rescue image, even if the root disk is smaller
 _FORMATTERS: Final = {
     "ext2": ("mkfs.ext2", "-qF", "-L"),
     "ext3": ("mkfs.ext3", "-qF", "-L"),
@@ -38,10 +38,10 @@ _FORMATTERS: Final = {
 
 
 def prepare(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> list[Drive]:
-    """Create the local disks that are missing, and give the others the sizes of the spec.
+    """Create the guest's missing local disks, resize the existing ones to the spec, and return their drives.
 
-    The config drive is only listed: `write_config_drive` creates it when the addresses of the devices are known.
-    Raises ImageRefused, GuestAborted, OSError, and the errors of `Sources`.
+    The config drive is only listed: `write_config_drive` creates it when the addresses of the devices are known. Raises
+    ImageRefused, GuestAborted, OSError, and the errors of `Sources`.
     """
     drives = []
     if root := _local_root(spec):
@@ -56,14 +56,14 @@ def prepare(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> lis
 
 
 def write_config_drive(host: Hypervisor, spec: GuestSpec, drives: Sequence[Drive]) -> None:
-    """Create the config drive among these drives, if there is one and it is missing."""
+    """Write the config drive file if `drives` includes one and it does not exist yet."""
     for drive in drives:
         if drive.role == "config" and not Path(drive.source).exists():
             config_drive.write(Path(drive.source), host.sources.config_drive(spec))
 
 
 def file_name(spec: GuestSpec, disk: Disk) -> str:
-    """Return the name of a local disk of the spec in the guest's directory."""
+    """Return the name of a local disk's file in the guest's directory."""
     ephemeral = _ephemeral_disks(spec)
     if disk in ephemeral:
         return f"disk.eph{ephemeral.index(disk)}"
@@ -71,13 +71,13 @@ def file_name(spec: GuestSpec, disk: Disk) -> str:
 
 
 def require_root(spec: GuestSpec, directory: GuestDirectory) -> None:
-    """Raise GuestAborted if the local root disk of a guest that had one is missing. A new one would hide the loss."""
+    """Raise GuestAborted if an existing guest's local root disk is missing. Recreating it would hide the loss."""
     if _local_root(spec) and not directory.root_disk.exists():
         raise GuestAborted(reason="the server's root disk is missing on its host; restore it, or rebuild the server")
 
 
 def prepare_rescue(host: Hypervisor, spec: GuestSpec, image: Image, directory: GuestDirectory) -> list[Drive]:
-    """Create the disks of a rescue system. Its config drive has the password of the rescue."""
+    """Create the rescue disk and its boot files, and a config drive with the rescue password."""
     image_cache.fetch(host, image.id, limit=max(spec.root_gb, _RESCUE_GB) * GIB)
     root = _from_image(host, image, Disk("image", image_id=image.id), directory.path / f"disk{_RESCUE}", None)
     drives = [
@@ -99,9 +99,11 @@ def _from_image(host: Hypervisor, image: Image, disk: Disk, path: Path, size: in
     if not path.exists():
         image_cache.create_overlay(host, image.id or str(disk.image_id), path, None if is_iso else size)
     else:
-        below = image_cache.image_below(path)
-        if below and not image_cache.path_of(host, below).exists():  # the disk has come from another host
-            image_cache.fetch(host, below)
+        backing_image = image_cache.image_below(path)
+        if (
+            backing_image and not image_cache.path_of(host, backing_image).exists()
+        ):  # the disk has come from another host
+            image_cache.fetch(host, backing_image)
         if size and not is_iso:
             _grow(path, size)
     return Drive("root", str(path), _FORMAT, disk, device="cdrom" if is_iso else "disk", read_only=is_iso)
@@ -122,18 +124,23 @@ def _direct_boot(
 
 
 def _ephemeral_disks(spec: GuestSpec) -> list[Disk]:
-    wanted = [disk for disk in spec.disks if disk.source == "blank" and disk.format != _SWAP and disk.size]
-    return sorted(wanted, key=lambda disk: disk.device or "")
+    blank = [disk for disk in spec.disks if disk.source == "blank" and disk.format != _SWAP and disk.size]
+    return sorted(blank, key=lambda disk: disk.device or "")
 
 
 def _ephemeral(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> Iterator[Drive]:
-    usual = "ntfs" if spec.image.properties.get("os_type") == "windows" else "ext4"
+    default_format = "ntfs" if spec.image.properties.get("os_type") == "windows" else "ext4"
     for number, disk in enumerate(_ephemeral_disks(spec)):
         path, size = directory.path / f"disk.eph{number}", (disk.size or 0) * GIB
         if path.exists():
             _grow(path, size)
         else:
-            _format(path, size, disk.format or host.settings.default_ephemeral_format or usual, f"ephemeral{number}")
+            _format(
+                path,
+                size,
+                disk.format or host.settings.default_ephemeral_format or default_format,
+                f"ephemeral{number}",
+            )
         yield Drive("ephemeral", str(path), _FORMAT, disk)
 
 

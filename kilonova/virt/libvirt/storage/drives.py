@@ -1,4 +1,4 @@
-"""A disk that is ready on the host: what the modules for storage hand to those that write a domain's XML."""
+"""The Drive type: a prepared disk, which the storage modules pass to the domain XML builders."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ Role = Literal["root", "ephemeral", "swap", "config", "volume", "rescue", "kerne
 
 @dataclass(frozen=True, slots=True)
 class Drive:
-    """Where QEMU finds the data of a disk.
+    """A disk that is ready on the host, with the location where QEMU finds its data.
 
-    source: a path, or the name of a network disk. format: stated, never probed. disk: its entry in the guest's spec,
-    with device name, bus, boot index and volume id. protocol, hosts (name, port) and auth (user, type of the secret,
-    its uuid in libvirt): of a network disk.
+    source: a path, or the name of a network disk. format: always explicit, never probed. disk: its entry in the guest's
+    spec, with device name, bus, boot index and volume id. protocol, hosts (name, port) and auth (user, secret type,
+    libvirt secret UUID): for network disks.
     """
 
     role: Role

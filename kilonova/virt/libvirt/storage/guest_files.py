@@ -40,38 +40,38 @@ _DELETED_TO_KEEP: Final[Mapping[Keep, tuple[str, ...]]] = {
 
 @dataclass(frozen=True, slots=True)
 class GuestDirectory:
-    """The directory of one version of a guest. It need not exist."""
+    """A guest's directory on its host, which need not exist. During a resize, a guest has two."""
 
     path: Path
 
     @property
     def root_disk(self) -> Path:
-        """The disk that was made from the image."""
+        """The path of the root disk."""
         return self.path / "disk"
 
     @property
     def console_log(self) -> Path:
-        """What the guest wrote on its serial port."""
+        """The path of the serial console log."""
         return self.path / "console.log"
 
     @property
     def nvram(self) -> Path:
-        """The variables of its UEFI firmware."""
+        """The path of the guest's UEFI variable store."""
         return self.path / "nvram.fd"
 
     @property
     def tpm(self) -> Path:
-        """The state of its TPM, between `tpm.stow` and the next start."""
+        """The path of the guest's TPM state between `tpm.save` and the next start."""
         return self.path / "tpm"
 
     @property
     def domain_xml(self) -> Path:
-        """The definition of a version that is not the current one, and so is unknown to libvirt."""
+        """The path of the saved domain XML of an inactive resize version, which is not defined in libvirt."""
         return self.path / "domain.xml"
 
     @property
     def packed(self) -> Path:
-        """Exists while the destination of a resize may set this directory aside."""
+        """The path of a marker file that allows the destination of a resize to rename this directory."""
         return self.path / "packed"
 
     @property
@@ -81,26 +81,26 @@ class GuestDirectory:
 
     @property
     def version(self) -> str | None:
-        """What `mark` has written: the latest resize, and which of its two versions this is."""
+        """The version label `MIGRATION.original` or `MIGRATION.copy` of the latest resize, if any."""
         return self._read(_VERSION)
 
     @property
     def data(self) -> tuple[str, ...]:
-        """The names of the files that go with the guest when it moves."""
+        """The names of the files to transfer when the guest migrates."""
         return tuple(sorted(path.name for name in _DATA for path in self.path.glob(name) if path.suffix != PARTIAL))
 
     def migration_note(self, host: str) -> Path:
-        """What a host has noted about the latest live migration."""
+        """Return the path of a host's state file for the guest's latest live migration."""
         return self.path / f"migration.{host}.json"
 
     def mark(self, version: str) -> None:
-        """Set the `version`."""
+        """Write the label that says whether this directory is the original or the copy of a resize."""
         self._write(_VERSION, version)
 
     def belongs_to(self, host: str) -> bool:
-        """Return whether the host may delete it.
+        """Return whether the host may delete this directory.
 
-        One with a guest's files and without an owner was made by someone else.
+        A directory with guest files but no owner was created by other software.
         """
         owner = self.owner
         return owner == host or (owner is None and set(self.data) <= {self.tpm.name})
@@ -112,33 +112,36 @@ class GuestDirectory:
             self._write(_OWNER, host)
 
     def pass_on(self, host: str, to: str) -> None:
-        """Make another host the owner, if this one is."""
+        """Transfer ownership of the directory to host `to`, if `host` owns it."""
         if self.owner == host:
             self._write(_OWNER, to)
 
     def borrow(self, host: str) -> None:
-        """Claim the directory. If it is another host's, as in an evacuation, `give_back` undoes that until `keep`."""
+        """Claim the directory, recording its previous owner if that is another host, as in an evacuation.
+
+        `restore_owner` reverts the claim until `confirm_claim` is called.
+        """
         if (owner := self.owner) and owner != host and self._read(_LENDER) is None:
             self._write(_LENDER, owner)
         self.claim(host)
 
     def keep(self, host: str) -> None:
-        """Have a directory that the host has borrowed stay with it."""
+        """Make the host's tentative claim of the directory permanent."""
         if self.owner == host:
             delete(self.path / _LENDER)
 
     def give_back(self, host: str) -> None:
-        """Return a directory that the host has borrowed."""
+        """Give the directory back to its previous owner, if the host's claim is still tentative."""
         if self.owner == host and (lender := self._read(_LENDER)):
             self._write(_OWNER, lender)
             delete(self.path / _LENDER)
 
     def files(self) -> set[Path]:
-        """What it contains, except for the name of its owner."""
+        """Return the paths in the directory, except the owner file."""
         return set(self.path.glob("*")) - {self.path / _OWNER}
 
     def delete(self, keep: Keep = "nothing") -> None:
-        """Delete the directory, or the files that are not to be kept."""
+        """Delete the directory or, if `keep` names disks to preserve, only the other files."""
         if keep != "nothing":
             self.delete_files(RESCUE_FILES, *_DELETED_TO_KEEP[keep])
             return
@@ -146,7 +149,7 @@ class GuestDirectory:
             delete(path)
 
     def delete_files(self, *patterns: str) -> None:
-        """Delete the files whose names match."""
+        """Delete the files that match any of the glob patterns."""
         for pattern in patterns:
             for path in list(self.path.glob(pattern)):
                 delete(path)
@@ -163,7 +166,7 @@ class GuestDirectory:
 
 
 def delete(path: Path) -> None:
-    """Delete a file or a tree. One that is not there is done.
+    """Delete a file or directory tree if it exists.
 
     A removal does not wait for a start, so files may appear in a tree and disappear from it during the deletion.
     """

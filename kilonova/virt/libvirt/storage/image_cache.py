@@ -1,7 +1,7 @@
-"""The images that a host keeps: checked, raw, named by their ids, and never changed. Root disks are overlays on them.
+"""A host's image cache: validated, immutable raw files named by image id, which back guests' root disks.
 
-Several threads and hosts may share the cache. The time of a file's last change is the time of its last known use.
-Only files that are in `cache_records` are deleted.
+Several threads and hosts may share the cache. A file's mtime is the time of its last known use. Only files listed in
+`image_cache_records` are deleted.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ _LEAST_AGE: Final = 600  # seconds; an image that was just fetched has no overla
 
 
 def path_of(host: Hypervisor, image: str) -> Path:
-    """Return the place of an image.
+    """Return the path of an image in the cache.
 
-    Raises ImageRefused for a path in place of an id, as a user may put in `kernel_id`.
+    Raises ImageRefused if `image` is not a plain id, for example a path that a user has put in `kernel_id`.
     """
     if not _ID.fullmatch(image):
         raise checks.ImageRefused(why=f"{image!r} is not the id of an image")
@@ -39,7 +39,7 @@ def path_of(host: Hypervisor, image: str) -> Path:
 
 
 def fetch(host: Hypervisor, image: str, limit: int | None = None) -> Path:
-    """Return the file of an image, which is downloaded once. limit: the largest disk allowed, in bytes.
+    """Download an image unless it is cached, and return its path. limit: the maximum virtual size in bytes.
 
     Raises ImageRefused, OSError, and the errors of `Sources.image`.
     """
@@ -58,30 +58,30 @@ def fetch(host: Hypervisor, image: str, limit: int | None = None) -> Path:
 
 
 def create_overlay(host: Hypervisor, image: str, path: Path, size: int | None) -> None:
-    """Create a disk with an image's content in a guest's directory. size: in bytes; None for that of the image."""
+    """Create a qcow2 disk backed by a cached image. size: in bytes; None for the image's size."""
     fetch(host, image, size)
     with files.created(path) as partial:  # the relative name stays right when the disk moves to another host
         qemu_img.create(partial, "qcow2", size, backing=f"../{IMAGE_CACHE}/{image}")
 
 
 def image_below(disk: Path) -> str | None:
-    """Return the id of the image on which a local disk is an overlay."""
+    """Return the id of a local disk's backing image, or None if it has none."""
     backing = qemu_img.info(disk, "qcow2").backing_file
     return Path(backing).name if backing else None
 
 
 def cache_image(host: Hypervisor, image: str) -> None:
-    """See `virt.driver.ImageCache`."""
+    """Download an image into the host's cache, unless it is cached already."""
     fetch(host, image)
 
 
 def cached_images(host: Hypervisor) -> list[str]:
-    """See `virt.driver.ImageCache`."""
+    """List the ids of the images in the host's cache."""
     return [name for name in image_cache_records.names(host) if _ID.fullmatch(name) and path_of(host, name).exists()]
 
 
 def keep_clean(host: Hypervisor, closed: threading.Event) -> None:
-    """Delete the downloads that a killed agent has left, and then unused images now and then, until `closed` is set."""
+    """Delete interrupted downloads, then periodically delete unused images until `closed` is set."""
     for image in filter(_ID.fullmatch, image_cache_records.names(host)):
         _delete_partial_files(host, image)
     interval = host.settings.image_cache_interval
@@ -89,7 +89,7 @@ def keep_clean(host: Hypervisor, closed: threading.Event) -> None:
         try:
             remove_unused(host)
         except OSError as error:
-            LOG.warning("Unused images stay on %s for now: %s", host.name, error)
+            LOG.warning("Failed to remove unused images on %s; will retry: %s", host.name, error)
 
 
 def _delete_partial_files(host: Hypervisor, image: str) -> None:
@@ -97,9 +97,9 @@ def _delete_partial_files(host: Hypervisor, image: str) -> None:
     if path.exists() and not any(path.parent.glob(f"{image}.*")):
         return
     with files.locked(path):  # waits for a download under way
-        for left in list(path.parent.glob(f"{image}.*")):
-            if left.suffix == files.PARTIAL and host.may_clean(f"The interrupted download {left.name}"):
-                left.unlink(missing_ok=True)
+        for leftover in list(path.parent.glob(f"{image}.*")):
+            if leftover.suffix == files.PARTIAL and host.may_clean(f"The interrupted download {leftover.name}"):
+                leftover.unlink(missing_ok=True)
         if not (path.exists() or host.settings.report_only):
             image_cache_records.remove(host, image)
 
@@ -131,7 +131,7 @@ def _is_qcow2_disk(path: Path) -> bool:
 
 
 def _space_is_scarce(host: Hypervisor) -> bool:
-    """No quota counts the cache, so it must not keep deleted images while guests need the space."""
+    """Return whether the disk is nearly full. No quota limits the cache, so it must then yield space to guests."""
     disk = shutil.disk_usage(host.instances_path)
     return disk.free < _SCARCE * disk.total
 

@@ -17,12 +17,12 @@ _IMAGE_ID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.I
 
 
 def add(host: Hypervisor, name: str) -> None:
-    """Record a file, before it is created."""
+    """Record that Kilonova owns a cache file. Call this before creating the file."""
     _touch(_files(host) / name)
 
 
 def remove(host: Hypervisor, name: str) -> None:
-    """Delete the record of a file, after the file."""
+    """Delete the record of a cache file. Call this after deleting the file."""
     (_files(host) / name).unlink(missing_ok=True)
 
 
@@ -32,9 +32,9 @@ def names(host: Hypervisor) -> list[str]:
 
 
 def add_earlier_files(host: Hypervisor) -> None:
-    """Record, once for each host, the files of releases that kept no records.
+    """Record the cache files of earlier releases, which wrote no records. Runs once per host.
 
-    These named a file by the id of its image. Nova never does: it uses a hash, `ephemeral_…` and `swap_…`.
+    Those releases named each file by its image id. Nova never does: it uses a hash, `ephemeral_…` and `swap_…`.
     """
     done = host.instances_path / CACHE_RECORDS / "hosts" / host.name
     if not done.exists():

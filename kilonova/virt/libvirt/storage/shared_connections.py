@@ -1,6 +1,6 @@
-"""Counts the guests that use a connection of their host, such as a mounted export or a LUN. The last one closes it.
+"""Reference counts for host connections that guests share, such as an NFS mount or a LUN.
 
-    INSTANCES/_connections/HOST/CONNECTION/SERVER.ID    one empty file for each volume or share of a guest
+INSTANCES/_connections/HOST/CONNECTION/SERVER.ID one empty file for each volume or share of a guest
 
 The file exists before the connection is opened and until it is closed, so a crash forgets no connection.
 """
@@ -21,23 +21,26 @@ from kilonova.virt.libvirt.storage import guest_files
 
 @dataclass(frozen=True, slots=True)
 class Use:
-    """The use of a connection for one volume or share of one guest."""
+    """A reference to a shared host connection, held for one volume or share of one guest."""
 
     marker: Path
 
     @classmethod
     def of(cls, host: Hypervisor, address: str, server: str, device: str) -> Use:
-        """address: any text that is equal for all users of the connection. device: the id of the volume or share."""
+        """Return the reference for a guest's volume or share, without recording it.
+
+        address: any text that is equal for all users of the connection. device: the id of the volume or share.
+        """
         return cls(_directory(host) / _name(address) / f"{server}.{device}")
 
     @property
     def notes(self) -> Path:
-        """A file for what closing the connection needs. It is deleted with the last use."""
+        """The path of a file with the data needed to close the connection. It is deleted with the last reference."""
         return self.marker.with_name("notes")
 
     @contextmanager
     def opening(self) -> Iterator[None]:
-        """Record the use. The block opens the connection, while no other thread opens or closes it."""
+        """Record the reference, and lock the connection while the block opens it."""
         with files.locked(self.marker.parent):
             self.marker.parent.mkdir(mode=0o700, exist_ok=True)
             self.marker.touch()
@@ -45,7 +48,7 @@ class Use:
 
     @contextmanager
     def closing(self) -> Iterator[bool]:
-        """Tell the block whether this is the last use, and forget it if the block succeeds."""
+        """Lock the connection and yield whether this is its last reference. Drop the reference on success."""
         with files.locked(self.marker.parent):
             last = list(self.marker.parent.glob("*.*")) == [self.marker]
             yield last
@@ -53,34 +56,34 @@ class Use:
 
 
 def uses(host: Hypervisor, server: str, device: str) -> list[Use]:
-    """Return the recorded uses of a guest. device: a pattern."""
+    """List a guest's recorded references. device: a glob pattern for volume or share ids."""
     return [Use(marker) for marker in _directory(host).glob(f"*/{server}.{device}")]
 
 
 def mount_point(host: Hypervisor, export: str) -> Path:
-    """Where an export is mounted. Hosts with equal settings agree on it, which live migration needs."""
+    """Return an export's mount point. It is equal on hosts with equal settings, as live migration requires."""
     return Path(host.settings.nfs_mount_point_base or host.instances_path.parent / "mnt") / _name(export)
 
 
-def mount(host: Hypervisor, use: Use, export: str, *options: str) -> Path:
+def mount(host: Hypervisor, reference: Use, export: str, *options: str) -> Path:
     """Mount an export unless it is mounted. options: arguments of `mount`. Raises OSError and SubprocessError."""
     point = mount_point(host, export)
     try:
-        with use.opening():
-            use.notes.write_text(str(point))
+        with reference.opening():
+            reference.notes.write_text(str(point))
             if not os.path.ismount(point):
                 point.mkdir(parents=True, exist_ok=True)
                 run_here(["mount", *options, "--source", export, "--target", str(point)])
     except Exception:
-        unmount(use)
+        unmount(reference)
         raise
     return point
 
 
-def unmount(use: Use) -> None:
-    """End the use of an export, and unmount it if it was the last one. Raises OSError and SubprocessError."""
-    with use.closing() as last:
-        if last and use.notes.exists() and (point := use.notes.read_text()):
+def unmount(reference: Use) -> None:
+    """Drop a reference to an export, and unmount it if that was the last. Raises OSError or SubprocessError."""
+    with reference.closing() as last:
+        if last and reference.notes.exists() and (point := reference.notes.read_text()):
             if os.path.ismount(point):
                 run_here(["umount", point])
             if os.path.isdir(point):

@@ -23,19 +23,25 @@ def mount_point(host: Hypervisor, share: Share) -> Path:
 
 
 def mount(host: Hypervisor, server: str, share: Share) -> None:
-    """See `virt.driver.Shares`."""
+    """Mount an NFS or CephFS share on the host for a guest. Raises ShareFailed."""
     with _reported(host, share, "mounted"), tempfile.NamedTemporaryFile(buffering=0) as secret:
         if share.protocol == "CEPHFS":
             secret.write((share.key or "").encode())  # every user of the host can read a command line
-            kind, own = "ceph", [f"name={share.user}", f"secretfile={secret.name}", *host.settings.ceph_mount_options]
+            kind, type_options = (
+                "ceph",
+                [f"name={share.user}", f"secretfile={secret.name}", *host.settings.ceph_mount_options],
+            )
         else:
-            kind, own = "nfs", [host.settings.nfs_mount_options or ""]
-        options = ",".join(filter(None, [*own, "nosuid", "nodev"]))  # guests write these files
+            kind, type_options = "nfs", [host.settings.nfs_mount_options or ""]
+        options = ",".join(filter(None, [*type_options, "nosuid", "nodev"]))  # guests write these files
         shared_connections.mount(host, _use(host, server, share), share.export, "-t", kind, "-o", options)
 
 
 def unmount(host: Hypervisor, server: str, share: Share) -> None:
-    """See `virt.driver.Shares`."""
+    """Unmount a guest's share unless other guests use it.
+
+    Raises GuestUnharmed if the guest is active, and ShareFailed.
+    """
     domain = domains.find(host, server)
     if domain is not None and domain.isActive():
         raise GuestUnharmed(reason="a share can only be taken from a guest that is off")
@@ -45,8 +51,8 @@ def unmount(host: Hypervisor, server: str, share: Share) -> None:
 
 def unmount_all(host: Hypervisor, server: str) -> None:
     """Unmount the shares of a guest that is being removed."""
-    for use in shared_connections.uses(host, server, "share-*"):
-        shared_connections.unmount(use)
+    for reference in shared_connections.uses(host, server, "share-*"):
+        shared_connections.unmount(reference)
 
 
 def _use(host: Hypervisor, server: str, share: Share) -> Use:

@@ -1,8 +1,8 @@
-"""Copies the root disk of a guest into an image that depends on no other file (`virt.driver.Snapshots`).
+"""Snapshots a guest's root disk into a standalone image (`virt.driver.Snapshots`).
 
-A guest that is on keeps running: a backup job of libvirt copies the disk as it was when the job began. The job changes
-neither the domain nor its disks and ends by itself, so a killed agent leaves only temporary files, which its next start
-deletes.
+An active guest keeps running: a libvirt backup job copies the disk as it was when the job began. The job changes
+neither the domain nor its disks and ends by itself, so a killed agent leaves only temporary files, which it deletes at
+its next start.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _ABORT_SECONDS: Final = 60
 
 
 def snapshot(host: Hypervisor, server: str, image: str) -> None:
-    """See `Snapshots.snapshot`."""
+    """Flatten the guest's root disk and upload it as the data of `image`."""
     domain, disk = domains.get(host, server), host.directory(server).root_disk
     if not disk.exists():
         raise GuestUnharmed(reason="its root disk is not on its host")
@@ -48,7 +48,7 @@ def _bytes_of_data(host: Hypervisor, disk: Path) -> int:
 
 
 def _back_up(domain: Domain, disk: Path, backup: Path) -> None:
-    if _backing_up(domain):  # for an agent that was killed
+    if _backing_up(domain):  # started by an agent that was killed
         with errors.ignoring(libvirt.VIR_ERR_OPERATION_INVALID):
             domain.abortJob()
         domains.wait_until(lambda: not _backing_up(domain), _ABORT_SECONDS)

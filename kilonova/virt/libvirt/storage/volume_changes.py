@@ -1,4 +1,4 @@
-"""Volumes that grow, or move to another place, while a guest has them."""
+"""Extends and swaps volumes that are attached to a guest."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ LOG = logging.getLogger(__name__)
 
 
 def grow(host: Hypervisor, server: str, disk: Disk) -> None:
-    """See `Growing.grow`."""
+    """Rescan an extended volume on the host, and notify the guest of its new size."""
     with changing(host, server, disk.volume_id) as volume:
         volumes.rescan(host, server, disk if disk.connection else volume.disk)
         if volume.domain.isActive():
@@ -31,7 +31,7 @@ def grow(host: Hypervisor, server: str, disk: Disk) -> None:
 
 
 def swap(host: Hypervisor, server: str, old: Disk, new: Disk) -> None:
-    """See `Swapping.swap`."""
+    """Copy an attached volume to a new volume, switch the guest over, and disconnect the old volume."""
     with changing(host, server, old.volume_id) as volume:
         volume.refuse_if_suspended()
         drive = volumes.connect(host, server, new)
@@ -54,7 +54,7 @@ def swap(host: Hypervisor, server: str, old: Disk, new: Disk) -> None:
 
 
 def _resize(volume: AttachedVolume, disk: Disk) -> None:
-    """QEMU would also cut a disk, so a late command with an earlier size must not reach it."""
+    """Grow the disk in QEMU, never below its current size: a stale command must not shrink it."""
     capacity, _allocated, _physical = volume.domain.blockInfo(volume.target)
     is_raw_file = volume.format == "raw" and Path(volume.source).is_file()
     size = max((disk.size or 0) * GIB, capacity, Path(volume.source).stat().st_size if is_raw_file else 0)
@@ -63,7 +63,7 @@ def _resize(volume: AttachedVolume, disk: Disk) -> None:
 
 def _mirror(volume: AttachedVolume, drive: Drive) -> None:
     domain, target = volume.domain, volume.target
-    block_jobs.cancel(domain, target)  # that of an agent that was killed
+    block_jobs.cancel(domain, target)  # started by an agent that was killed
     flags = libvirt.VIR_DOMAIN_BLOCK_COPY_REUSE_EXT | libvirt.VIR_DOMAIN_BLOCK_COPY_TRANSIENT_JOB
     domain.blockCopy(target, volume.xml_of(drive), flags=flags)
     block_jobs.wait_until_ready(domain, target)

@@ -17,11 +17,11 @@ from kilonova.virt.libvirt.storage.attached_volume import AttachedVolume, changi
 from kilonova.virt.libvirt.storage.drives import Drive
 
 _Chain = dict[Path, str]
-"""The files of a volume with their formats, beginning with the one that the guest writes to."""
+"""A volume's backing chain: the format of each file, starting with the active file."""
 
 
 def take_snapshot(host: Hypervisor, server: str, volume: str, file: str) -> None:
-    """See `VolumeSnapshots.take_snapshot`."""
+    """Make `file` the volume's active qcow2 overlay, creating it if necessary. Idempotent."""
     with changing(host, server, volume) as attached:
         top, new = _top(attached), _beside(attached, file)
         if new != top:
@@ -39,9 +39,12 @@ def take_snapshot(host: Hypervisor, server: str, volume: str, file: str) -> None
 
 
 def merge_snapshot(host: Hypervisor, server: str, volume: str, file: str | None, into: str | None) -> None:
-    """See `VolumeSnapshots.merge_snapshot`. Cinder names the file that stays below the guest's as `file` alone."""
+    """Delete a volume snapshot: commit `file` into `into`, or pull files into the active file.
+
+    If only one of `file` and `into` is given, it names the file that remains as the active file's backing file.
+    """
     with changing(host, server, volume) as attached:
-        block_jobs.cancel(attached.domain, attached.target)  # that of an agent that was killed
+        block_jobs.cancel(attached.domain, attached.target)  # started by an agent that was killed
         chain, name = _chain(_top(attached), attached.format), into or file
         base = _beside(attached, name) if name else None
         if base is not None and base not in chain:
@@ -55,11 +58,11 @@ def merge_snapshot(host: Hypervisor, server: str, volume: str, file: str | None,
 
 def _switch(volume: AttachedVolume, new: Path) -> None:
     snapshot = ET.Element("domainsnapshot")
-    disks, own = ET.SubElement(snapshot, "disks"), volume.target
+    disks, own_target = ET.SubElement(snapshot, "disks"), volume.target
     for target in domains.xml(volume.domain).iterfind("devices/disk/target"):
         name = target.attrib["dev"]
-        disk = ET.SubElement(disks, "disk", name=name, snapshot="external" if name == own else "no")
-        if name == own:
+        disk = ET.SubElement(disks, "disk", name=name, snapshot="external" if name == own_target else "no")
+        if name == own_target:
             ET.SubElement(disk, "driver", type="qcow2")
             ET.SubElement(disk, "source", file=str(new))
     flags = libvirt.VIR_DOMAIN_SNAPSHOT_CREATE_DISK_ONLY | libvirt.VIR_DOMAIN_SNAPSHOT_CREATE_NO_METADATA
@@ -69,20 +72,20 @@ def _switch(volume: AttachedVolume, new: Path) -> None:
 
 
 def _commit(volume: AttachedVolume, chain: _Chain, file: Path, base: Path) -> None:
-    """Write a file into the one below it, and take it out of the chain."""
+    """Commit a file into its backing file, and remove it from the chain."""
     if file not in chain:
         return
     order, domain, target = list(chain), volume.domain, volume.target
-    place = order.index(file)
-    if order.index(base) != place + 1:
+    position = order.index(file)
+    if order.index(base) != position + 1:
         raise GuestUnharmed(reason=f"{base.name} is not the file below {file.name}")
     if not domain.isActive():
         qemu_img.run("commit", "-qd", "-f", "qcow2", file)
-        if place:
-            qemu_img.run("rebase", "-u", "-f", "qcow2", "-b", base.name, "-F", chain[base], order[place - 1])
+        if position:
+            qemu_img.run("rebase", "-u", "-f", "qcow2", "-b", base.name, "-F", chain[base], order[position - 1])
         else:
             _writes_to(volume, base, chain[base])
-    elif place:
+    elif position:
         domain.blockCommit(target, str(base), str(file), 0, libvirt.VIR_DOMAIN_BLOCK_COMMIT_RELATIVE)
         block_jobs.wait_until_ended(domain, target)
     else:
@@ -93,7 +96,7 @@ def _commit(volume: AttachedVolume, chain: _Chain, file: Path, base: Path) -> No
 
 
 def _pull(volume: AttachedVolume, chain: _Chain, base: Path | None) -> None:
-    """Copy the files above a base, or all files, into the one that the guest writes to."""
+    """Pull the files above `base`, or all backing files, into the volume's active file."""
     order = list(chain)
     between = order[1 : order.index(base) if base else None]
     if not between:
@@ -109,7 +112,7 @@ def _pull(volume: AttachedVolume, chain: _Chain, base: Path | None) -> None:
 
 
 def _check_gone(volume: AttachedVolume, file: Path) -> None:
-    """The volume service deletes the file when it hears of a success."""
+    """Raise GuestUnharmed if the file is still in the chain: Cinder deletes it after a successful merge."""
     if file in _chain(_top(volume), volume.format):
         raise GuestUnharmed(reason=f"QEMU could not merge {file.name}")
 

@@ -1,4 +1,4 @@
-"""Connects volumes to a host, by the `driver_volume_type` of their connection. Formats are stated, never probed."""
+"""Connects volumes to a host according to their `driver_volume_type`. Formats are never probed."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from kilonova.virt.libvirt.storage.shared_connections import Use
 
 
 def _nothing(host: Hypervisor, server: str, disk: Disk) -> None:
-    """The host keeps no state for such a volume."""
+    """Do nothing, for volume types that need no state on the host."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Transport:
-    """How a host reaches one type of volumes. Each function can be repeated."""
+    """The idempotent connect, disconnect and rescan functions of one volume type."""
 
     connect: Callable[[Hypervisor, str, Disk], Drive]
     disconnect: Callable[[Hypervisor, str, Disk], None] = _nothing
@@ -31,13 +31,13 @@ class _Transport:
 
 
 def connector(host: Hypervisor) -> dict[str, Any]:
-    """See `virt.driver.Inventory`."""
-    own = {"host": host.name, "ip": host.settings.my_ip, "platform": platform.machine(), "os_type": sys.platform}
-    return own | {"multipath": False} | brick.initiators(host)
+    """Return the host's volume connector properties for Cinder."""
+    base = {"host": host.name, "ip": host.settings.my_ip, "platform": platform.machine(), "os_type": sys.platform}
+    return base | {"multipath": False} | brick.initiators(host)
 
 
 def connect(host: Hypervisor, server: str, disk: Disk) -> Drive:
-    """Make a volume reachable for a guest. Raises OSError and SubprocessError."""
+    """Connect a volume to the host for a guest, and return its drive. Raises OSError or SubprocessError."""
     if not disk.connection:
         raise OSError(f"volume {disk.volume_id} has no connection")
     if disk.connection_data.get("encrypted"):
@@ -57,7 +57,7 @@ def disconnect(host: Hypervisor, server: str, disk: Disk) -> None:
 
 
 def rescan(host: Hypervisor, server: str, disk: Disk) -> None:
-    """Have the host notice that a volume has grown."""
+    """Make the host detect the new size of an extended volume."""
     _transport(disk).rescan(host, server, disk)
 
 
@@ -67,7 +67,7 @@ def _local(host: Hypervisor, server: str, disk: Disk) -> Drive:
 
 
 def _rbd(host: Hypervisor, server: str, disk: Disk) -> Drive:
-    """QEMU talks to Ceph itself. The operator has stored the key as a secret of libvirt."""
+    """Describe an RBD volume, to which QEMU connects directly. The operator stores its key as a libvirt secret."""
     data, auth = disk.connection_data, None
     secret = data.get("secret_uuid") or host.settings.rbd_secret_uuid
     if data.get("auth_enabled") or secret:
