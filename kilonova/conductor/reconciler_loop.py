@@ -129,15 +129,15 @@ RECONCILERS: Final[tuple[Reconciler, ...]] = (
 )
 
 
-def reconcile(row: Reconciler, api: ApiContext, memory: Memory, meters: Meters = OFF) -> int:
+def reconcile(row: Reconciler, api: ApiContext, state: Memory, meters: Meters = OFF) -> int:
     """Run a reconciler, and repair or report the findings whose grace period is over. Returns the number of repairs."""
-    current = list(row.find(api, memory))
-    overdue = due(memory, current)
-    if memory.pause(0):  # the process is stopping, and not everything was compared
+    current = list(row.find(api, state))
+    overdue = due(state, current)
+    if state.pause(0):  # the process is stopping, and not everything was compared
         return 0
     held = held_back(current, api.settings)
     for finding in overdue:  # findings with a grace period are due with back-off, all others in each run
-        if finding.key in held and (finding.grace or finding.key not in memory.reported):
+        if finding.key in held and (finding.grace or finding.key not in state.reported):
             text = "Reconciler %s leaves finding %s to an operator (%s): %s"
             LOG.log(
                 logging.INFO if finding.routine else logging.WARNING,
@@ -147,9 +147,9 @@ def reconcile(row: Reconciler, api: ApiContext, memory: Memory, meters: Meters =
                 held[finding.key],
                 finding.text,
             )
-    memory.reported.update(finding.key for finding in overdue)
-    memory.reported.intersection_update(held)
-    pending = sum(finding.key in memory.reported and not finding.routine for finding in current)
+    state.reported.update(finding.key for finding in overdue)
+    state.reported.intersection_update(held)
+    pending = sum(finding.key in state.reported and not finding.routine for finding in current)
     repaired = sum(
         not finding.routine for finding in _repair(finding for finding in overdue if finding.key not in held)
     )
@@ -158,7 +158,7 @@ def reconcile(row: Reconciler, api: ApiContext, memory: Memory, meters: Meters =
     return repaired
 
 
-def rest(row: Reconciler, memory: Memory, *, took: float, cpu: float, uptime: float) -> float:
+def rest(row: Reconciler, state: Memory, *, took: float, cpu: float, uptime: float) -> float:
     """Return the seconds until a reconciler's next run, given its last run's wall time (`took`) and CPU time.
 
     After the recovery period that follows a start, a full scan is limited to its share of a CPU core, unless one of its
@@ -168,7 +168,7 @@ def rest(row: Reconciler, memory: Memory, *, took: float, cpu: float, uptime: fl
     if row.find not in _SWEEPS or uptime < _RECOVERY_S:
         return usual
     now = clock.monotonic()
-    return max(usual, min(cpu / _CORE_SHARE, MAX_DELAY_S, *(finding.due - now for finding in memory.suspects.values())))
+    return max(usual, min(cpu / _CORE_SHARE, MAX_DELAY_S, *(finding.due - now for finding in state.suspects.values())))
 
 
 def _repair(findings: Iterable[Finding]) -> list[Finding]:
@@ -242,10 +242,10 @@ class ReconcilerLoop:
         if (request.apply and request.apply_all) or (request.no_limit and not request.apply_all):
             raise RepairChoiceInvalid
         row = self._row(request.name)
-        memory = replace(self._memories[request.name], facts={})
-        current = list(row.find(self._api, memory))
+        state = replace(self._memories[request.name], facts={})
+        current = list(row.find(self._api, state))
         held = held_back(current, self._api.settings)
-        waiting = {finding.key: seconds_left(memory, finding) for finding in current}
+        waiting = {finding.key: seconds_left(state, finding) for finding in current}
         overdue = [finding for finding in current if not waiting[finding.key]]
         if request.apply:
             current = chosen = _chosen(row, current, request.apply)

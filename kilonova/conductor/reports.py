@@ -1,7 +1,7 @@
-"""What agents tell: beats, records of their hosts, guests that changed by themselves, progress of live migrations.
+"""Handlers for agents' reports: heartbeats, host records, guest state changes and live migration progress.
 
-A new host becomes a service row and a compute node row, is mapped to this cell when discovery is automatic, and the
-scheduler hears of every change. It must not know how agents or drivers work.
+A new host gets a service row and a compute node row, and is mapped to this cell if discovery is automatic. The
+scheduler is notified of every change. This module must not depend on how agents or drivers work.
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ from kilonova.sql.engine import Database
 LOG = logging.getLogger(__name__)
 
 _STATUSES: Final = {"queued": "queued", "pre-copy": "running", "post-copy": "running (post-copy)"}
-"""The status of a live migration in each phase, in their order."""
+"""The status of a live migration in each phase, in the order of the phases."""
 
 AgentSeen = Callable[[str, int, tuple[str, ...]], object]
 
 
 @dataclass(frozen=True, slots=True)
 class NewHosts:
-    """What happens to a host that reports for the first time.
+    """The policy for registering a host that reports for the first time.
 
-    discover: it is mapped to the cell at once, not only by `manage discover_hosts`. enable: its service starts enabled.
-    down_time: seconds of silence after which a host of another agent is a new one's.
+    discover: map it to the cell immediately, without `manage discover_hosts`. enable: its service starts enabled.
+    down_time: seconds without a heartbeat from a host's agent after which another agent may take the host over.
     """
 
     discover: bool = True
@@ -46,14 +46,20 @@ class NewHosts:
 
     @classmethod
     def from_conf(cls, conf: Any, *, all_in_one: bool) -> NewHosts:
-        """Discovered in the all-in-one, else when `[scheduler]discover_hosts_in_cells_interval` is above 0."""
+        """Build the policy from the configuration.
+
+        Discovery is automatic in the all-in-one, and if `[scheduler]discover_hosts_in_cells_interval` is above 0.
+        """
         discover = all_in_one or conf.scheduler.discover_hosts_in_cells_interval > 0
         down_time = liveness.down_after(conf.report_interval, conf.service_down_time)
         return cls(discover, conf.enable_new_services, down_time)
 
 
 class AgentReports:
-    """The handlers for one cell. agent_seen(agent, epoch, in_hand) is called after every beat, for open commands."""
+    """The RPC handlers for the reports of one cell's agents.
+
+    agent_seen(agent, epoch, in_hand): called after every heartbeat, so that lost commands can be resent.
+    """
 
     def __init__(
         self,
@@ -69,10 +75,10 @@ class AgentReports:
     ) -> None:
         self._cell, self._api, self._cell_uuid, self._bus, self._new_hosts = cell, api, cell_uuid, bus, new_hosts
         self._agent_seen, self._directory, self._resume_guests = agent_seen, directory, resume_guests
-        self._mapped: set[str] = set()  # hosts of which we know that they are mapped
+        self._mapped: set[str] = set()  # hosts that are known to be mapped
 
     def handlers(self) -> dict[str, Handler]:
-        """For `Bus.serve`."""
+        """Return the RPC handlers by method name, for `Bus.serve`."""
         return {
             calls.agent_beat.name: self._beat,
             calls.host_reports.name: self._reports,
@@ -81,86 +87,89 @@ class AgentReports:
             migration_progress.name: self._migration_progress,
         }
 
-    def _beat(self, _ctx: Context, told: AgentBeat) -> BeatReply:
-        beat = hosts.agent_beat(self._cell, told.agent, told.epoch)
+    def _beat(self, _ctx: Context, message: AgentBeat) -> BeatReply:
+        beat = hosts.agent_beat(self._cell, message.agent, message.epoch)
         if not beat.known:
             return BeatReply(unknown=True, time=clock.utcnow())
         if beat.restarted:
-            LOG.info("Agent %s has restarted with epoch %s and %s hosts", told.agent, told.epoch, told.hosts)
+            LOG.info("Agent %s has restarted with epoch %s and %s hosts", message.agent, message.epoch, message.hosts)
             if self._directory is not None:
                 self._directory.forget()
         if self._agent_seen is not None:
-            self._agent_seen(told.agent, told.epoch, told.in_hand)
-        if told.silent is not None:
-            self._tell_scheduler(hosts.disable_silent(self._cell, told.agent, told.silent))
-        unknown = told.first and not hosts.release_unless(self._cell, told.agent, told.hosts)
-        if not told.ask:
+            self._agent_seen(message.agent, message.epoch, message.in_hand)
+        if message.silent is not None:
+            self._tell_scheduler(hosts.disable_silent(self._cell, message.agent, message.silent))
+        unknown = message.first and not hosts.release_unless(self._cell, message.agent, message.hosts)
+        if not message.ask:
             return BeatReply(unknown=unknown, time=clock.utcnow())
         with self._cell.read() as connection:
-            disabled = hosts.disabled_hosts(connection, told.agent)
-            evacuated = tuple(migrations.evacuated_from(connection, told.agent))
+            disabled = hosts.disabled_hosts(connection, message.agent)
+            evacuated = tuple(migrations.evacuated_from(connection, message.agent))
         return BeatReply(unknown=unknown, disabled=disabled, time=clock.utcnow(), evacuated=evacuated)
 
-    def _guest_changed(self, _ctx: Context, told: GuestChanged) -> None:
-        """From an agent of the release before, which tells only once."""
-        version = guest_states.follow(self._cell, told).version
-        guest_states.follow(self._cell, msgspec.structs.replace(told, version=version))
+    def _guest_changed(self, _ctx: Context, message: GuestChanged) -> None:
+        """Handle a guest state change from an agent of the previous release, which reports it only once."""
+        version = guest_states.follow(self._cell, message).version
+        guest_states.follow(self._cell, msgspec.structs.replace(message, version=version))
 
-    def _follow_guest(self, _ctx: Context, told: GuestChanged) -> calls.Followed:
-        return guest_states.follow(self._cell, told, resume=self._resume_guests)
+    def _follow_guest(self, _ctx: Context, message: GuestChanged) -> calls.Followed:
+        return guest_states.follow(self._cell, message, resume=self._resume_guests)
 
-    def _migration_progress(self, _ctx: Context, told: ProgressReport) -> None:
-        """Store the amounts, and the server's progress in percent. A late report does not take the status back."""
-        order, status = ("preparing", *_STATUSES.values()), _STATUSES[told.progress.phase]
-        values = {"status": status, **(msgspec.to_builtins(told.progress.amounts) or {})}
+    def _migration_progress(self, _ctx: Context, message: ProgressReport) -> None:
+        """Store a live migration's transfer counters and the server's progress.
+
+        A late report does not revert the status.
+        """
+        order, status = ("preparing", *_STATUSES.values()), _STATUSES[message.progress.phase]
+        values = {"status": status, **(msgspec.to_builtins(message.progress.amounts) or {})}
         with self._cell.write() as connection:
-            amounts, migration = told.progress.amounts, migrations.by_uuid(connection, told.migration)
+            amounts, migration = message.progress.amounts, migrations.by_uuid(connection, message.migration)
             if amounts is not None and migration is not None and migration.status in order:
                 servers.change(connection, migration.instance_uuid, {"progress": amounts.percent}, tasks=("migrating",))
-            migrations.change(connection, told.migration, values, statuses=order[: order.index(status) + 1])
+            migrations.change(connection, message.migration, values, statuses=order[: order.index(status) + 1])
 
-    def _reports(self, _ctx: Context, told: HostReports) -> BeatReply:
-        nodes = [node_row(report) for report in told.reports]
-        done = hosts.register(
+    def _reports(self, _ctx: Context, message: HostReports) -> BeatReply:
+        nodes = [node_row(report) for report in message.reports]
+        result = hosts.register(
             self._cell,
-            told.agent,
-            told.epoch,
-            told.version,
+            message.agent,
+            message.epoch,
+            message.version,
             nodes,
             enable=self._new_hosts.enable,
             down_time=self._new_hosts.down_time,
         )
-        for host, other in done.others:
-            LOG.error("Agent %s reports host %s, which agent %s serves and is alive", told.agent, host, other)
-        for host in set(done.refused) - {host for host, _ in done.others}:
+        for host, other in result.others:
+            LOG.error("Agent %s reports host %s, which agent %s serves and is alive", message.agent, host, other)
+        for host in set(result.refused) - {host for host, _ in result.others}:
             LOG.error("Host %s reports a node uuid that is not the one on record; it is not taken into service", host)
-        names = [report.host for report in told.reports if report.host not in set(done.refused)]
-        if done.new and self._directory is not None:
+        names = [report.host for report in message.reports if report.host not in set(result.refused)]
+        if result.new and self._directory is not None:
             self._directory.forget()
         if self._new_hosts.discover:
-            self._map(names, set(done.new))
+            self._map(names, set(result.new))
         self._tell_scheduler(names)
-        return BeatReply(disabled=done.disabled, refused=done.refused)
+        return BeatReply(disabled=result.disabled, refused=result.refused)
 
     def _map(self, names: list[str], new: set[str]) -> None:
-        # a host may be on record and not mapped, when we died in between: the agent then sends its report again
-        unsure = [host for host in names if host in new or host not in self._mapped]
-        if unsure:
-            found = hosts.map_hosts(self._api, self._cell_uuid, unsure)
-            if found:
-                LOG.info("Mapped %s new hosts to cell %s", len(found), self._cell_uuid)
-            self._mapped.update(unsure)
+        # a host may be registered but unmapped if this process died in between; the agent then resends its report
+        unmapped = [host for host in names if host in new or host not in self._mapped]
+        if unmapped:
+            mapped = hosts.map_hosts(self._api, self._cell_uuid, unmapped)
+            if mapped:
+                LOG.info("Mapped %s new hosts to cell %s", len(mapped), self._cell_uuid)
+            self._mapped.update(unmapped)
 
     def _tell_scheduler(self, names: list[str]) -> None:
         if names:
             try:
                 self._bus.cast(calls.hosts_changed, HostsChanged(tuple(names)))
             except Unavailable as error:
-                LOG.debug("No scheduler to tell of %s changed hosts: %s", len(names), error.text)
+                LOG.debug("No scheduler to notify of %s changed hosts: %s", len(names), error.text)
 
 
 def node_row(report: HostReport) -> dict[str, Any]:
-    """Return a report as a row of compute_nodes."""
+    """Convert a host report to a row of the table compute_nodes."""
     row = msgspec.structs.asdict(report)
     row["hypervisor_hostname"] = row.pop("node")
     for name in ("cpu_info", "supported_instances", "stats"):

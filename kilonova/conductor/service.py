@@ -1,7 +1,7 @@
-"""The conductor's part in workflows: owns the engine and handles the bus calls that concern it.
+"""The conductor service: owns the workflow engine and handles its RPC calls.
 
-`reports` handles the reports and heartbeats of agents. `wiring` serves both under the topic `conductor` and the id of
-the conductor, so that another conductor can forward a message that it received by mistake.
+`agent_reports` handles the reports and heartbeats of agents. Both are served under the topic `conductor` and under the
+conductor's id, so that another conductor can forward a message that it received by mistake.
 """
 
 from __future__ import annotations
@@ -21,9 +21,10 @@ from kilonova.workflows.engine.timers import Timers
 
 
 class Conductor:
-    """A conductor. me: its id, which is unique among conductors and stays the same after a restart.
+    """A conductor: the workflow engine with its RPC handlers.
 
-    on_events: called with external events after the workflows that wait for them.
+    me: its id, which is unique among conductors and stable across restarts. on_events: called with external events
+    after they have been delivered to the waiting workflows.
     """
 
     def __init__(
@@ -45,11 +46,11 @@ class Conductor:
 
     @property
     def agent_seen(self) -> Callable[..., None]:
-        """The handler of `agent_beat` calls this as `agent_seen(agent, epoch, in_hand)`."""
+        """The callback for agent heartbeats, called with `(agent, epoch, in_hand)`."""
         return self.engine.agent_seen
 
     def handlers(self) -> dict[str, Handler]:
-        """Handlers of the calls in the topic `conductor` that concern workflows."""
+        """Return the handlers of the workflow RPC calls in the topic `conductor`."""
         return {
             "wake_workflow": self._wake_workflow,
             "deliver_events": self._deliver_events,
@@ -57,7 +58,7 @@ class Conductor:
         }
 
     def start(self, bus: Bus, more: Mapping[str, Handler] | None = None) -> None:
-        """Serve these handlers and `more` (those of `reports`), then resume unfinished workflows."""
+        """Serve the workflow handlers and the additional handlers in `more`, then resume unfinished workflows."""
         self._stop_serving = bus.serve("conductor", {**self.handlers(), **(more or {})}, address=self.engine.me)
         self.engine.start()
 

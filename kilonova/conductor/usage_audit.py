@@ -1,8 +1,8 @@
-"""Sends `instance.exists` for each server that existed in the last audit period, and records for which hosts it has.
+"""The instance usage audit: sends `instance.exists` for each server that existed in the last audit period.
 
-The conductors of a cell share the work host by host: a record in the cell's database belongs to the one that has made
-it. If that stops, another continues after ten minutes and may send some notifications again. Each is sent by this
-thread itself and not from the queue of the others, because bills depend on them.
+The conductors of a cell share the work by host: the conductor that creates a host's audit record in the cell's database
+audits that host. If it stops, another conductor continues after ten minutes and may resend some notifications. They are
+sent synchronously, not through the notification queue, because billing depends on them.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _BATCH: Final = 100  # servers
 
 
 class UsageAuditor:
-    """The thread of a conductor that audits the hosts of its cell."""
+    """A conductor's thread that runs the usage audit for the hosts of its cell."""
 
     def __init__(self, cell: Database, period: AuditPeriod, notifications: Notifications) -> None:
         self._cell, self._period, self._notifications = cell, period, notifications
@@ -55,15 +55,15 @@ class UsageAuditor:
         """Audit the hosts that have no record of the last period yet."""
         start, end = self._period.last_before(clock.utcnow())
         with self._cell.read() as connection:
-            known = {record.host: record for record in usage_audits.of_period(connection, start, end)}
+            records = {record.host: record for record in usage_audits.of_period(connection, start, end)}
             hosts = usage_audits.hosts(connection)
-        waiting = [host for host in hosts if host not in known or self._is_abandoned(known[host])]
-        if not waiting:
+        pending = [host for host in hosts if host not in records or self._is_abandoned(records[host])]
+        if not pending:
             return
         sender = self._notifications.open()
         try:
-            for host in waiting:
-                record = known.get(host) or usage_audits.begin(self._cell, host, start, end)
+            for host in pending:
+                record = records.get(host) or usage_audits.begin(self._cell, host, start, end)
                 if record is not None and not self._stop.is_set():
                     self._audit_host(sender, start, end, record)
         finally:
@@ -85,7 +85,7 @@ class UsageAuditor:
 
     def _audit_host(self, sender: Sender, start: datetime, end: datetime, first: UsageAudit) -> None:
         record: UsageAudit | None = first._replace(instances=0, errors=0)
-        known, after = first, 0
+        stored, after = first, 0
         while record is not None and record.state == RUNNING and not self._stop.is_set():
             with self._cell.read() as connection:
                 servers = usage_audits.servers_on(connection, first.host, start, end, after, _BATCH)
@@ -96,16 +96,16 @@ class UsageAuditor:
                 record = record._replace(state=DONE, message=message)
             after = servers[-1].id if servers else after
             with self._cell.write() as connection:
-                record = usage_audits.update(connection, start, end, known, record)
-            known = record or known
+                record = usage_audits.update(connection, start, end, stored, record)
+            stored = record or stored
 
     def _send(self, sender: Sender, server: Server, period: tuple[datetime, datetime]) -> bool:
-        """Send the notification about a server in the wanted formats. Returns whether it was sent."""
-        about = Occasion(server, context.service_context(), period=period)
+        """Send `instance.exists` for a server in the configured formats. Returns whether it was sent."""
+        details = Occasion(server, context.service_context(), period=period)
         try:
             for in_versions in (False, True):
                 if self._notifications.wants(versioned=in_versions):
-                    sender.send(of_servers.made(NOTIFICATIONS["exists"], about, in_versions=in_versions))
+                    sender.send(of_servers.made(NOTIFICATIONS["exists"], details, in_versions=in_versions))
         except Exception as error:
             LOG.warning("instance.exists could not be sent for server %s: %s", server.uuid, error)
             return False

@@ -1,8 +1,8 @@
-"""Sends `volume.usage` for each volume of a running server: how much was read and written since it was attached.
+"""Periodic `volume.usage` notifications: the reads and writes of each running server's volumes since attachment.
 
-Guests count from their start, so the sums are in the cell's database. Of several conductors, the one that updates a
-sum first sends the notification. Hosts that are down are left out, and so are drivers that do not know which disk is
-which volume.
+A guest's counters reset at each start, so the totals are stored in the cell's database. Of several conductors, the
+first to update a total sends the notification. Hosts that are down are skipped, and so are drivers that cannot map
+disks to volumes.
 """
 
 from __future__ import annotations
@@ -28,11 +28,14 @@ from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 
-_KEPT: Final = timedelta(days=30)  # a server that is off for longer begins anew
+_KEPT: Final = timedelta(days=30)  # the totals of a server that is off for longer restart at zero
 
 
 class VolumeUsage:
-    """The thread of a conductor that asks the hosts of its cell. interval: seconds."""
+    """A conductor's thread that polls the hosts of its cell for volume usage.
+
+    interval: seconds between polls.
+    """
 
     def __init__(self, api: ApiContext, cell: Database, notifications: Notifications, interval: int) -> None:
         self._api, self._cell, self._notifications, self._interval = api, cell, notifications, interval
@@ -50,7 +53,7 @@ class VolumeUsage:
             self._thread.join(10.0)
 
     def send(self) -> int:
-        """Ask for all volumes now; returns the number of notifications."""
+        """Poll the usage of all volumes and send the notifications. Returns the number of volumes reported."""
         sender = self._notifications.open()
         try:
             count = sum(self._of_server(sender, server) for server in self._servers())
@@ -86,11 +89,11 @@ class VolumeUsage:
         if agent is None or not agent.up:
             return 0
         try:
-            found = self._api.bus.call(guest_diagnostics, DiagnosticsOf(server.host, server.uuid), to=agent.agent)
+            diagnostics = self._api.bus.call(guest_diagnostics, DiagnosticsOf(server.host, server.uuid), to=agent.agent)
         except KilonovaError as error:
-            LOG.info("Host %s does not say what server %s uses of its volumes: %s", server.host, server.uuid, error)
+            LOG.info("Host %s did not report the volume usage of server %s: %s", server.host, server.uuid, error)
             return 0
-        return sum(self._of_volume(sender, server, disk) for disk in found.disks if disk.volume_id)
+        return sum(self._of_volume(sender, server, disk) for disk in diagnostics.disks if disk.volume_id)
 
     def _of_volume(self, sender: Sender, server: VolumeUser, disk: DiskUse) -> bool:
         counters = {

@@ -1,7 +1,7 @@
 """Workflows `attach_share` and `detach_share`, in the server's cell.
 
-They grant or revoke access to a share while the server is stopped.
- `workflows.power` has its host mount the share when it starts.
+They grant or revoke access to a share while the server is stopped. `workflows.power` has the host mount the share when
+the server starts.
 """
 
 from __future__ import annotations

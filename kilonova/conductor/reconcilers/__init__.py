@@ -1,4 +1,4 @@
-"""Reconcilers: each repairs one kind of leftover.
+"""Reconcilers: periodic checks that each repair one kind of inconsistency or run one kind of overdue task.
 
-They are idempotent, and run at any time on any number of conductors.
+They are idempotent, and can run at any time on any number of conductors.
 """

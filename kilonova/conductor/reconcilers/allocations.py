@@ -1,12 +1,12 @@
-"""Repairs the allocations of servers: deletes those of servers that are gone, and claims missing ones again.
+"""Reconciler of Placement allocations: deletes orphaned allocations, and claims missing allocations again.
 
-Workflows release what they claimed. Allocations are left over when an undo was given up, because Placement did not
-answer for too long, or when databases were restored from different moments. A consumer counts as a server if it holds
-VCPU or MEMORY_MB of a compute node and does not belong to a migration. For a server without allocations on its host,
-the scheduler makes a new claim, because it knows how to compute them from the flavor. To spare Placement, there is a
-pause after the call for each compute node.
+Workflows release what they claim. Allocations leak when an undo was abandoned because Placement was unreachable for too
+long, or when databases were restored from different points in time. A consumer counts as a server if it holds VCPU or
+MEMORY_MB of a compute node and does not belong to a migration. For a server without allocations on its host, the
+scheduler makes a new claim, because it knows how to compute them from the flavor. To limit the load on Placement, there
+is a pause between the calls for the compute nodes.
 
-Allocations of a consumer that no database knows may be another service's, so only an operator may release them.
+Allocations of a consumer that no database knows may belong to another service, so only an operator may release them.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ Held = dict[str, dict[str, Any]]
 """Resources by provider and consumer."""
 
 
-def find(api: ApiContext, memory: Memory) -> Iterator[Finding]:
-    """Allocations without a server, and servers without allocations."""
+def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
+    """Yield findings for allocations without a server, and for servers without allocations."""
     for cell in api.cells:
         after = 0
         while True:
@@ -48,28 +48,28 @@ def find(api: ApiContext, memory: Memory) -> Iterator[Finding]:
             if not batch:
                 break
             after = batch[-1].id
-            held = _allocations(api, memory, [node.uuid for node in batch])
+            held = _allocations(api, state, [node.uuid for node in batch])
             yield from _orphans(api, _servers_in(held))
             with cell.database.read() as connection:
-                there = leftovers.on_hosts(connection, [node.host for node in batch])
-            for server in there:
+                hosted = leftovers.on_hosts(connection, [node.host for node in batch])
+            for server in hosted:
                 if server.compute_id in held and server.uuid not in held[server.compute_id]:
                     text = f"Server {server.uuid} held nothing of its host {server.host} in Placement; it is claimed"
                     yield Finding(f"unclaimed {server.uuid}", text, partial(_claim, api, server.uuid))
-            if memory.pause(0):
+            if state.pause(0):
                 return
 
 
-def _allocations(api: ApiContext, memory: Memory, providers: Iterable[str]) -> Held:
-    found: Held = {}
+def _allocations(api: ApiContext, state: Memory, providers: Iterable[str]) -> Held:
+    allocations: Held = {}
     for provider in providers:
-        if memory.pause(_PAUSE_S):
+        if state.pause(_PAUSE_S):
             break
         try:
-            found[provider] = api.placement.provider_allocations(provider)
+            allocations[provider] = api.placement.provider_allocations(provider)
         except ProviderNotFound:
             continue  # its agent will create it again
-    return found
+    return allocations
 
 
 def _servers_in(held: Held) -> set[str]:
@@ -84,14 +84,16 @@ def _servers_in(held: Held) -> set[str]:
 def _orphans(api: ApiContext, consumers: set[str]) -> Iterator[Finding]:
     orphans = _without_server(api, consumers)
     unknown = _unknown(api, orphans) if orphans else set()
-    for one in orphans:
-        release = partial(_release, api, one)
-        if one in unknown:
-            text = f"Consumer {one} is no server or migration in any cell. Repair: release its allocations"
-            yield Finding(f"unknown {one}", text, release, unproven=True, affects=one)
+    for consumer_id in orphans:
+        release = partial(_release, api, consumer_id)
+        if consumer_id in unknown:
+            text = f"Consumer {consumer_id} is no server or migration in any cell. Repair: release its allocations"
+            yield Finding(f"unknown {consumer_id}", text, release, unproven=True, affects=consumer_id)
         else:
             yield Finding(
-                f"orphan {one}", f"The allocations of {one}, which is no server on a host, are released", release
+                f"orphan {consumer_id}",
+                f"The allocations of {consumer_id}, which is no server on a host, are released",
+                release,
             )
 
 
@@ -109,12 +111,12 @@ def _unknown(api: ApiContext, consumers: list[str]) -> set[str]:
 
 
 def _without_server(api: ApiContext, consumers: set[str]) -> list[str]:
-    left = [uuid for uuid, row in idle_servers(api, consumers).items() if row is None or row.deleted or not row.host]
+    orphans = [uuid for uuid, row in idle_servers(api, consumers).items() if row is None or row.deleted or not row.host]
     for cell in api.cells.every():
         with cell.database.read() as connection:
-            moves = leftovers.moves(connection, left)
-        left = [uuid for uuid in left if uuid not in moves]
-    return left
+            moves = leftovers.moves(connection, orphans)
+        orphans = [uuid for uuid in orphans if uuid not in moves]
+    return orphans
 
 
 def _release(api: ApiContext, consumer: str) -> bool:
@@ -122,13 +124,13 @@ def _release(api: ApiContext, consumer: str) -> bool:
 
 
 def _claim(api: ApiContext, uuid: str) -> bool:
-    """Have the scheduler claim the host that a server is on."""
+    """Have the scheduler claim a server's resources on the host that it is already on."""
     spec = requests.specs(api.cells.api, [uuid]).get(uuid)
-    found = [server for server in lookup.in_cells(api, [uuid]) if server.host and server.node]
-    if spec is None or not found or uuid not in idle_servers(api, [uuid]):
+    placed = [server for server in lookup.in_cells(api, [uuid]) if server.host and server.node]
+    if spec is None or not placed or uuid not in idle_servers(api, [uuid]):
         return False
-    (server,) = found
-    own = replace(
+    (server,) = placed
+    pinned_spec = replace(
         spec,
         num_instances=1,
         force_hosts=(server.host,),
@@ -141,8 +143,8 @@ def _claim(api: ApiContext, uuid: str) -> bool:
     )
     try:
         api.placement.delete_allocations(uuid)  # it may have allocations on another host
-        api.bus.call(select_destinations, SelectDestinations(own, (uuid,), alternates=False))
+        api.bus.call(select_destinations, SelectDestinations(pinned_spec, (uuid,), alternates=False))
     except KilonovaError as error:
-        LOG.warning("Server %s holds nothing of its host %s in Placement: %s", uuid, server.host, error.text)
+        LOG.warning("Server %s has no allocation on its host %s in Placement: %s", uuid, server.host, error.text)
         return False
     return True

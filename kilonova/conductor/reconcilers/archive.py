@@ -1,4 +1,4 @@
-"""Archives deleted servers after `[archive] after_days`, and deletes them there after `purge_after_days`."""
+"""Reconciler that archives deleted servers after `[archive] after_days` and purges them after `purge_after_days`."""
 
 from __future__ import annotations
 
@@ -17,21 +17,21 @@ _PAUSE_S: Final = 0.1  # between transactions, so that requests do not wait
 _MOST: Final = 2000  # servers in one run
 
 
-def find(api: ApiContext, memory: Memory) -> Iterator[Finding]:
-    """Yield the two things that are due, if they are wanted."""
+def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
+    """Yield a routine finding for archiving and another for purging, each only if it is enabled."""
     after, purge_after = api.settings.archive_after_days, api.settings.purge_after_days
     if after:
         text = f"Servers that were deleted {after} days ago are archived"
-        yield Finding("archive", text, partial(_archive, api, memory, after), grace=0, routine=True)
+        yield Finding("archive", text, partial(_archive, api, state, after), grace=0, routine=True)
     if purge_after:
         text = f"Archived servers that were deleted {purge_after} days ago are deleted from the archive"
-        yield Finding("purge", text, partial(_purge, api, memory, purge_after), grace=0, routine=True)
+        yield Finding("purge", text, partial(_purge, api, state, purge_after), grace=0, routine=True)
 
 
-def _archive(api: ApiContext, memory: Memory, days: int) -> bool:
+def _archive(api: ApiContext, state: Memory, days: int) -> bool:
     before = clock.after(-_DAY_S * days)
-    return archive.archive(api.cells, before, _MOST, lambda: memory.pause(_PAUSE_S)) > 0
+    return archive.archive(api.cells, before, _MOST, lambda: state.pause(_PAUSE_S)) > 0
 
 
-def _purge(api: ApiContext, memory: Memory, days: int) -> bool:
-    return archive.purge(api.cells, clock.after(-_DAY_S * days), lambda: memory.pause(_PAUSE_S)) > 0
+def _purge(api: ApiContext, state: Memory, days: int) -> bool:
+    return archive.purge(api.cells, clock.after(-_DAY_S * days), lambda: state.pause(_PAUSE_S)) > 0

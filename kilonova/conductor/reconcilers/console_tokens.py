@@ -11,8 +11,8 @@ from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.memory import Memory
 
 
-def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
-    """Yield all of them in one finding; no fault, because expiring is what tokens are meant to do."""
+def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
+    """Yield a single routine finding that deletes all expired console tokens, if there are any."""
     if remote_consoles.any_expired(api):
         text = "Console tokens that have expired are deleted"
         yield Finding("expired", text, partial(remote_consoles.delete_expired, api), grace=0, routine=True)

@@ -1,4 +1,4 @@
-"""Deletes soft-deleted servers for good when `[DEFAULT] reclaim_instance_interval` seconds have passed."""
+"""Reconciler that permanently deletes soft-deleted servers after `[DEFAULT] reclaim_instance_interval` seconds."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from kilonova.core import clock
 from kilonova.db.queries import leftovers, servers
 
 
-def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
-    """Yield the servers whose time is up."""
-    kept = api.settings.reclaim_instance_interval
-    for cell in api.cells if kept > 0 else ():
+def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
+    """Yield a finding for each soft-deleted server that is due to be reclaimed."""
+    interval = api.settings.reclaim_instance_interval
+    for cell in api.cells if interval > 0 else ():
         with cell.database.read() as connection:
-            found = leftovers.reclaimable(connection, clock.after(-kept))
-        for server in servers.several(cell.database, found):
-            text = f"Server {server.uuid} was deleted more than {kept} seconds ago and is deleted for good"
+            uuids = leftovers.reclaimable(connection, clock.after(-interval))
+        for server in servers.several(cell.database, uuids):
+            text = f"Server {server.uuid} was deleted more than {interval} seconds ago and is deleted for good"
             yield Finding(server.uuid, text, partial(delete.again, api, server, cell.uuid), grace=0, routine=True)

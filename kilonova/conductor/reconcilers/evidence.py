@@ -1,7 +1,7 @@
-"""Looks up Kilonova's own records, which tell a leftover of a workflow from something that a database has lost.
+"""Lookups that show whether a resource was leaked by a workflow, or is only unknown after a database restore.
 
-A database that was restored from a backup lacks all that happened later. So a port, an attachment or a guest that a
-server's row does not name is a leftover only if a workflow or a migration of that server names it.
+A database that was restored from a backup lacks all later changes. So a port, an attachment or a guest that is not in
+its server's row counts as leaked only if a workflow or a migration of that server refers to it.
 """
 
 from __future__ import annotations
@@ -17,27 +17,27 @@ from kilonova.workflows.steps import unreleased
 
 def workflows_of(api: ApiContext, server: str) -> list[JournalEntry]:
     """Return the server's workflows that the journals of the cells still have, oldest first."""
-    found: list[JournalEntry] = []
+    workflows: list[JournalEntry] = []
     for cell in api.cells:
         with cell.database.read() as connection:
-            found += repair_evidence.workflows_of(connection, server)
-    return found
+            workflows += repair_evidence.workflows_of(connection, server)
+    return workflows
 
 
 def is_in_journal(api: ApiContext, server: str, value: str) -> bool:
     """Return whether a step of one of the server's workflows has recorded this id or host name."""
-    return any(f'"{value}"' in one.log for one in workflows_of(api, server))
+    return any(f'"{value}"' in workflow.log for workflow in workflows_of(api, server))
 
 
 def was_never_built(api: ApiContext, server: str) -> bool:
-    """Return whether a workflow of the API database was to give back the volumes of this server."""
-    return any(one.name == "delete_volumes" for one in journal_history.latest(*api.database(API), server, 10))
+    """Return whether the server has a `delete_volumes` workflow, which shows that it was never built."""
+    return any(workflow.name == "delete_volumes" for workflow in journal_history.latest(*api.database(API), server, 10))
 
 
 def is_unreleased(api: ApiContext, server: str, resource: str) -> bool:
-    """Return whether the server has given up this port or attachment, and could not release it."""
-    found = (servers.get(cell.database, server) for cell in api.cells)
-    return any(one is not None and unreleased.is_recorded(one, resource) for one in found)
+    """Return whether this port or attachment was detached from the server but could not be released."""
+    rows = (servers.get(cell.database, server) for cell in api.cells)
+    return any(row is not None and unreleased.is_recorded(row, resource) for row in rows)
 
 
 def forget_unreleased(api: ApiContext, server: str, resource: str) -> None:
@@ -48,7 +48,7 @@ def forget_unreleased(api: ApiContext, server: str, resource: str) -> None:
 
 
 def last_move_involved(api: ApiContext, server: str, host: str) -> bool:
-    """Return whether the host was the source or the destination of the server's last migration, however that ended."""
+    """Return whether the host was the source or destination of the server's last migration, whatever its result."""
     for cell in api.cells:
         with cell.database.read() as connection:
             if host in repair_evidence.hosts_of_last_migration(connection, server):
@@ -57,7 +57,7 @@ def last_move_involved(api: ApiContext, server: str, host: str) -> bool:
 
 
 def mapped(api: ApiContext, servers: Collection[str]) -> set[str]:
-    """Return those of the servers that the API database knows."""
+    """Return the given servers that have an instance mapping in the API database."""
     if not servers:
         return set()
     with api.cells.api.read() as connection:

@@ -1,7 +1,7 @@
-"""What reconcilers find: the difference in a sentence, and a function that repairs it.
+"""The findings of reconcilers: a description of an inconsistency, with a function that repairs it.
 
-Finding and repairing are apart, so that an operator can see what a reconciler would do (`kilonova reconcile NAME
---dry-run`), and so that a difference can be watched for some time before it is repaired.
+Finding and repairing are separate, so that an operator can see what a reconciler would do (`kilonova reconcile NAME
+--dry-run`), and so that an inconsistency can be observed for a grace period before it is repaired.
 """
 
 from __future__ import annotations
@@ -22,16 +22,16 @@ REPORT_ONLY: Final = "report-only mode"
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A difference, or something that is due.
+    """An inconsistency or an overdue task that a reconciler has found.
 
-    key: stays the same from run to run, as long as the repair does. text: what was found, and what the repair does.
-    repair: does it, after it has checked again; returns whether there was something to do. None if Kilonova has no
-    repair. grace: seconds for which every run must find it first; 0 repairs it at once. routine: it is no fault, so it
-    is not counted as a repair.
+    key: identifies the finding from run to run, for as long as its repair is the same. text: describes the finding and
+    the repair. repair: checks again, repairs, and returns whether there was anything to do; None if Kilonova has no
+    repair. grace: seconds for which every run must report the finding before it is repaired; 0 repairs it immediately.
+    routine: it is normal housekeeping, and is not counted as a repair.
 
-    unproven: the repair removes something only because something else is absent, so an operator must apply it.
-    affects: the running server from which the repair removes something, which counts against `max_affected_servers`.
-    None if the repair completes what Kilonova has recorded.
+    unproven: the repair removes something only because something else is absent, so an operator must apply it. affects:
+    the running server from which the repair removes something, which counts against `max_affected_servers`; None if the
+    repair completes an operation that Kilonova has recorded.
     """
 
     key: str
@@ -49,15 +49,21 @@ class Finding:
 
 
 def held_back(findings: Collection[Finding], settings: ComputeSettings) -> dict[str, str]:
-    """Return the findings of a run that are not repaired automatically: the reason, by key."""
-    too_many = exceeds_limit([one for one in findings if not one.unproven], settings)
-    reasons = {one.key: _reason(one, report_only=settings.report_only, too_many=too_many) for one in findings}
+    """Return, by finding key, the reason why each finding is not repaired automatically. Others are omitted."""
+    too_many = exceeds_limit([finding for finding in findings if not finding.unproven], settings)
+    reasons = {
+        finding.key: _reason(finding, report_only=settings.report_only, too_many=too_many) for finding in findings
+    }
     return {key: reason for key, reason in reasons.items() if reason}
 
 
 def exceeds_limit(findings: Collection[Finding], settings: ComputeSettings) -> bool:
     """Return whether the repairs would remove something from more running servers than `max_affected_servers`."""
-    return 0 <= settings.max_affected_servers < len({one.affects for one in findings if one.affects and one.repair})
+    return (
+        0
+        <= settings.max_affected_servers
+        < len({finding.affects for finding in findings if finding.affects and finding.repair})
+    )
 
 
 def _reason(finding: Finding, *, report_only: bool, too_many: bool) -> str:

@@ -1,9 +1,9 @@
-"""Repairs the host records of server groups: members that hold a host on which they are not, or do not hold their own.
+"""Reconciler of server group host records: corrects members whose recorded hosts differ from their actual hosts.
 
-Workflows release the hosts that they took, also after a crash. Records are wrong if a process was suspended while
-another one did its work, or if a process of an older release placed a server without a record. Rows are not read at one
-moment, so only members that were wrong in every run for GRACE_S seconds are corrected. Servers that are being created
-or moved, or that have a workflow, are left alone.
+Workflows release the hosts that they reserve, even after a crash. Records become wrong if a process was suspended while
+another took over its work, or if a process of an older release placed a server without a record. The rows are not read
+in one snapshot, so only members that were wrong in every run for GRACE_S seconds are corrected. Servers that are being
+created or moved, or that have a workflow, are skipped.
 """
 
 from __future__ import annotations
@@ -17,15 +17,17 @@ from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.memory import Memory
 
 
-def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
-    """Yield the members whose records are wrong."""
-    for one in group_hosts.differences(api.cells):
-        held = ", ".join(sorted(one.actual)) or "no host"
-        text = f"Member {one.server} of server group {one.group} did not hold what it is on: {held}"
-        yield Finding(one.server, text, partial(_correct, api, one))
+def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
+    """Yield a finding for each server group member whose recorded hosts are wrong."""
+    for difference in group_hosts.differences(api.cells):
+        actual_hosts = ", ".join(sorted(difference.actual)) or "no host"
+        text = (
+            f"Member {difference.server} of server group {difference.group} did not hold what it is on: {actual_hosts}"
+        )
+        yield Finding(difference.server, text, partial(_correct, api, difference))
 
 
-def _correct(api: ApiContext, found: group_hosts.Difference) -> bool:
-    wrong = group_hosts.compare(api.cells, {found.server: found.group})
+def _correct(api: ApiContext, difference: group_hosts.Difference) -> bool:
+    wrong = group_hosts.compare(api.cells, {difference.server: difference.group})
     group_hosts.apply(api.cells.api, wrong)
     return bool(wrong)

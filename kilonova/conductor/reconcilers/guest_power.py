@@ -1,8 +1,8 @@
-"""Repairs servers whose guest is gone, or in another power state than they say.
+"""Power state synchronization: repairs servers whose guest is missing or has another power state than recorded.
 
-A server follows a guest that was paused, suspended or stopped from outside. A server that its user has stopped or
-deleted stays so: its guest is switched off. If the host was switched off, `[DEFAULT] resume_guests_state_on_host_boot`
-starts the guests that ran there again.
+A server takes on the state of a guest that was paused, suspended or stopped outside the API. A server that its user has
+stopped or soft-deleted stays so, and its guest is powered off. After a host was powered off, `[DEFAULT]
+resume_guests_state_on_host_boot` restarts the guests that were running on it.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from kilonova.db.queries.leftovers import Quiet
 
 _OFF: Final = (states.NOSTATE, states.SHUTDOWN, states.CRASHED)
 _STAY_OFF: Final = (states.STOPPED, states.SOFT_DELETED)
-"""vm_states of servers whose guests are off, because their users want it so."""
+"""The vm_states in which the user has requested that the guest be off."""
 
 Stop = Callable[[Guest], bool]
 
@@ -36,14 +36,17 @@ def is_on(guest: Guest) -> bool:
     return guest.power_state not in _OFF
 
 
-def differences(api: ApiContext, cell: Cell, answer: Guests, stop: Stop) -> Iterator[Finding]:
-    """Compare the servers on some hosts with the guests there. stop: switches a guest off."""
-    there = {(guest.server, guest.host): guest for guest in answer.guests}
+def differences(api: ApiContext, cell: Cell, response: Guests, stop: Stop) -> Iterator[Finding]:
+    """Yield findings for servers whose state differs from the guests that an agent has listed.
+
+    stop: powers a guest off.
+    """
+    by_server = {(guest.server, guest.host): guest for guest in response.guests}
     with cell.database.read() as connection:
-        quiet = leftovers.on_hosts(connection, answer.hosts)
-        moving = leftovers.moving(connection, [server.uuid for server in quiet])
-    for server in quiet:
-        guest = there.get((server.uuid, server.host))
+        idle = leftovers.on_hosts(connection, response.hosts)
+        moving = leftovers.moving(connection, [server.uuid for server in idle])
+    for server in idle:
+        guest = by_server.get((server.uuid, server.host))
         if server.uuid in moving:
             continue
         if guest is None or guest.power_state == states.NOSTATE:  # at most its files are there
@@ -52,8 +55,8 @@ def differences(api: ApiContext, cell: Cell, answer: Guests, stop: Stop) -> Iter
                 running = None if server.power_state in _OFF else server.uuid
                 yield Finding(f"lost {server.uuid}", text, partial(_fail, cell, server), affects=running)
         elif server.vm_state in _STAY_OFF and is_on(guest):
-            what = f"Server {server.uuid} is {server.vm_state} and its guest runs on host {server.host}"
-            text = f"{what}; it is switched off"
+            subject = f"Server {server.uuid} is {server.vm_state} and its guest runs on host {server.host}"
+            text = f"{subject}; it is switched off"
             yield Finding(f"runs {server.uuid}", text, partial(_stop, cell, server, guest, stop), affects=server.uuid)
         elif guest.power_state != server.power_state:
             yield from _changed(api, cell, server, guest.power_state)
@@ -79,18 +82,18 @@ def _adopt(cell: Cell, server: Quiet, values: dict[str, object]) -> bool:
 
 
 def _stop(cell: Cell, server: Quiet, guest: Guest, stop: Stop) -> bool:
-    """Switch the guest off, unless somebody has begun to start the server."""
-    now = servers.get(cell.database, server.uuid)
-    return now is not None and now.version == server.version and stop(guest)
+    """Power the guest off, unless the server has changed meanwhile, for example by a start request."""
+    current = servers.get(cell.database, server.uuid)
+    return current is not None and current.version == server.version and stop(guest)
 
 
 def _start(api: ApiContext, cell: Cell, server: Quiet) -> bool:
-    now = servers.get(cell.database, server.uuid)
-    if now is None or now.version != server.version:
+    current = servers.get(cell.database, server.uuid)
+    if current is None or current.version != server.version:
         return False
-    owner = Context(user_id=now.user_id, project_id=now.project_id, is_admin=True, overwrite=False)
+    owner = Context(user_id=current.user_id, project_id=current.project_id, is_admin=True, overwrite=False)
     try:
-        begin(api, owner, FoundServer(now, cell.uuid), "reboot-hard")
+        begin(api, owner, FoundServer(current, cell.uuid), "reboot-hard")
     except Conflict:
         return False
     return True

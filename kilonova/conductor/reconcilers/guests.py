@@ -1,15 +1,16 @@
-"""Repairs differences between guests and servers.
+"""Reconciler of guests: compares the guests on each host with the servers in the database.
 
-An agent may have guests that nobody needs, because neither a delete nor the undo of a build waits for an agent that is
-down. Each agent that is up is asked for its guests after a restart of it or of this process, after it was down, after a
-run that found differences, and otherwise every `[DEFAULT] sync_power_state_interval` seconds. Guests are listed before
-rows are read, and a row is deleted after its guest, so that no guest is taken for a leftover by mistake.
+A host may have orphaned guests, because neither a delete nor the undo of a build waits for an agent that is down. Each
+agent that is up is asked for its guests after it or this process has restarted, after it was down, after a run that
+found differences, and otherwise every `[DEFAULT] sync_power_state_interval` seconds. Guests are listed before rows are
+read, and a row is deleted after its guest, so that no guest is mistaken for an orphan.
 
-A guest is removed if its server is deleted, or if it is a leftover on another host (see `stray_guests`). Until a resize
-is confirmed, the source keeps its guest. Instead of removing guests of deleted servers, `[DEFAULT]
-running_deleted_instance_action` can switch them off, or only log them. A guest whose server is in no database stays,
-because the databases may be older than it. If its agent created it, an operator can have it removed.
-`guest_power` repairs servers whose guest is gone or in another state.
+A guest is removed if its server is deleted, or if it is a stale copy on another host (see `stray_guests`). Until a
+resize is confirmed, the source keeps its guest. Instead of removing the guests of deleted servers, `[DEFAULT]
+running_deleted_instance_action` can power them off, or only log them. A guest whose server is in no database is kept,
+because the databases may be older than the guest. If its agent created it, an operator can have it removed.
+
+`guest_power` repairs servers whose guest is missing or in another power state.
 """
 
 from __future__ import annotations
@@ -46,41 +47,41 @@ from kilonova.db.queries.leftovers import Agent, Standing
 _BATCH = 500  # hosts in one call
 
 
-def find(api: ApiContext, memory: Memory) -> Iterator[Finding]:
-    """Guests without their server, and servers that are not as their guest."""
+def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
+    """Yield findings for guests without a server, and for servers whose state differs from their guest's."""
     for cell in api.cells:
         with cell.database.read() as connection:
             agents = leftovers.agents(connection)
         for agent in agents:
             up = liveness.is_up(agent.last_seen_up, clock.utcnow(), api.settings.service_down_time)
-            if up and not _due(api, memory, agent):
+            if up and not _due(api, state, agent):
                 continue
-            memory.facts.pop(agent.id, None)
+            state.facts.pop(agent.id, None)
             if not up:
                 continue
             try:
-                found = list(_compare(api, cell, agent))
+                findings = list(_compare(api, cell, agent))
             except KilonovaError as error:
                 text = f"Agent {agent.id} could not be asked for its guests: {error.text}"
                 yield Finding(f"silent {agent.id}", text, None, grace=0, routine=True)
                 continue
-            yield from found
-            if not found:
-                memory.facts[agent.id] = (agent.epoch, clock.monotonic())
+            yield from findings
+            if not findings:
+                state.facts[agent.id] = (agent.epoch, clock.monotonic())
 
 
-def _due(api: ApiContext, memory: Memory, agent: Agent) -> bool:
-    epoch, asked = memory.facts.get(agent.id, (None, 0.0))
-    each = api.settings.sync_power_state_interval
-    return bool(epoch != agent.epoch or (each >= 0 and clock.monotonic() - asked >= each))
+def _due(api: ApiContext, state: Memory, agent: Agent) -> bool:
+    epoch, checked_at = state.facts.get(agent.id, (None, 0.0))
+    interval = api.settings.sync_power_state_interval
+    return bool(epoch != agent.epoch or (interval >= 0 and clock.monotonic() - checked_at >= interval))
 
 
 def _compare(api: ApiContext, cell: Cell, agent: Agent) -> Iterator[Finding]:
     """Compare the guests of an agent with the servers."""
     for hosts in _batches(cell, agent):
-        answer = api.bus.call(list_guests, GuestList(hosts), to=agent.id)
-        yield from _without_server(api, cell, agent, answer)
-        yield from guest_power.differences(api, cell, answer, partial(_stop, api, agent))
+        response = api.bus.call(list_guests, GuestList(hosts), to=agent.id)
+        yield from _without_server(api, cell, agent, response)
+        yield from guest_power.differences(api, cell, response, partial(_stop, api, agent))
 
 
 def _batches(cell: Cell, agent: Agent) -> Iterator[tuple[str, ...]]:
@@ -90,41 +91,41 @@ def _batches(cell: Cell, agent: Agent) -> Iterator[tuple[str, ...]]:
         yield tuple(hosts[start : start + _BATCH])
 
 
-def _without_server(api: ApiContext, cell: Cell, agent: Agent, answer: Guests) -> Iterator[Finding]:
-    uuids = sorted({guest.server for guest in answer.guests})
+def _without_server(api: ApiContext, cell: Cell, agent: Agent, response: Guests) -> Iterator[Finding]:
+    uuids = sorted({guest.server for guest in response.guests})
     with cell.database.read() as connection:
         moving = leftovers.moving(connection, uuids)
         known = leftovers.standing(connection, uuids)
-    strangers = idle_servers(api, {guest.server for guest in answer.guests if guest.server not in known})
-    for other in api.cells if strangers else ():  # a server that was resized to another cell has its original here
+    outside_cell = idle_servers(api, {guest.server for guest in response.guests if guest.server not in known})
+    for other in api.cells if outside_cell else ():  # a server that was resized to another cell has its original here
         with other.database.read() as connection:
-            moving |= leftovers.moving(connection, sorted(strangers))
-    for guest in answer.guests:
+            moving |= leftovers.moving(connection, sorted(outside_cell))
+    for guest in response.guests:
         server = known.get(guest.server)
-        key, what = f"guest {guest.server} {guest.host}", f"Guest {guest.server} on host {guest.host}"
+        key, subject = f"guest {guest.server} {guest.host}", f"Guest {guest.server} on host {guest.host}"
         if server is not None:
             if server.attended or guest.server in moving:
                 continue
             if _arrived_unnoticed(api, cell, guest, server):
-                text = f"{what} is there since a failed live migration; it is kept while its server is in ERROR"
+                text = f"{subject} is there since a failed live migration; it is kept while its server is in ERROR"
                 yield Finding(key, text, None, grace=0)
             else:
-                yield from _of_server(api, agent, guest, server, key, what)
-        elif (row := strangers.get(guest.server)) and not row.deleted and row.host == guest.host:
-            text = f"{what} has its server in another cell; the server changes to cell {cell.name}"
+                yield from _of_server(api, agent, guest, server, key, subject)
+        elif (row := outside_cell.get(guest.server)) and not row.deleted and row.host == guest.host:
+            text = f"{subject} has its server in another cell; the server changes to cell {cell.name}"
             yield Finding(key, text, partial(_fetch_server, api, cell, guest))
-        elif guest.server in moving or guest.server not in strangers:
+        elif guest.server in moving or guest.server not in outside_cell:
             continue
         elif row is not None:
-            yield from (replace(one, grace=GRACE_S) for one in _of_server(api, agent, guest, row, key, what))
+            yield from (replace(finding, grace=GRACE_S) for finding in _of_server(api, agent, guest, row, key, subject))
         elif guest.made:
-            yield _unproven_removal(api, agent, guest, key, f"{what} has no server in any cell")
+            yield _unproven_removal(api, agent, guest, key, f"{subject} has no server in any cell")
         else:
-            yield Finding(key, f"{what} is of no server in cell {cell.name}", None, grace=0)
+            yield Finding(key, f"{subject} is of no server in cell {cell.name}", None, grace=0)
 
 
 def _arrived_unnoticed(api: ApiContext, cell: Cell, guest: Guest, server: Standing) -> bool:
-    """Return whether hypervisors may have completed a live migration while their agents were silent."""
+    """Return whether the hypervisors may have completed a live migration while their agents were unreachable."""
     if server.deleted or server.vm_state != states.ERROR or server.host == guest.host:
         return False
     with cell.database.read() as connection:
@@ -133,31 +134,33 @@ def _arrived_unnoticed(api: ApiContext, cell: Cell, guest: Guest, server: Standi
     return guest.power_state == states.RUNNING or not stray_guests.runs_on(api, server.host, guest.server)
 
 
-def _of_server(api: ApiContext, agent: Agent, guest: Guest, server: Standing, key: str, what: str) -> Iterable[Finding]:
-    """Yield the guest of a server that is deleted or on another host."""
+def _of_server(
+    api: ApiContext, agent: Agent, guest: Guest, server: Standing, key: str, subject: str
+) -> Iterable[Finding]:
+    """Yield the finding, if any, for a guest whose server is deleted or recorded on another host."""
     remove = partial(_remove, api, agent, guest)
     if not server.deleted:
         if server.host == guest.host:
             return
         if stray_guests.is_leftover(api, guest):
-            yield Finding(key, f"{what} has no server there and is removed", remove, grace=0)
+            yield Finding(key, f"{subject} has no server there and is removed", remove, grace=0)
         else:
-            what += f" may have the newest data of its server, whose recorded host is {server.host or 'none'}"
-            yield _unproven_removal(api, agent, guest, key, what)
+            subject += f" may have the newest data of its server, whose recorded host is {server.host or 'none'}"
+            yield _unproven_removal(api, agent, guest, key, subject)
         return
-    action, patience = api.settings.running_deleted_instance_action, api.settings.running_deleted_instance_timeout
-    if action == "noop" or (server.deleted_at is not None and clock.age(server.deleted_at) < patience):
+    action, timeout = api.settings.running_deleted_instance_action, api.settings.running_deleted_instance_timeout
+    if action == "noop" or (server.deleted_at is not None and clock.age(server.deleted_at) < timeout):
         return
     if action == "reap":
-        yield Finding(key, f"{what} has no server there and is removed", remove, grace=0)
+        yield Finding(key, f"{subject} has no server there and is removed", remove, grace=0)
     elif action == "log":
-        yield Finding(key, f"{what} has no server there", None, grace=0)
+        yield Finding(key, f"{subject} has no server there", None, grace=0)
     elif guest_power.is_on(guest):
-        yield Finding(key, f"{what} has no server there and is switched off", partial(_stop, api, agent, guest), 0)
+        yield Finding(key, f"{subject} has no server there and is switched off", partial(_stop, api, agent, guest), 0)
 
 
-def _unproven_removal(api: ApiContext, agent: Agent, guest: Guest, key: str, what: str) -> Finding:
-    text, running = f"{what}. Repair: remove it with its disks", guest.server if guest_power.is_on(guest) else None
+def _unproven_removal(api: ApiContext, agent: Agent, guest: Guest, key: str, subject: str) -> Finding:
+    text, running = f"{subject}. Repair: remove it with its disks", guest.server if guest_power.is_on(guest) else None
     return Finding(key, text, partial(_remove, api, agent, guest), unproven=True, affects=running)
 
 

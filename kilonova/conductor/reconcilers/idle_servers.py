@@ -1,7 +1,7 @@
-"""Finds servers that no request and no workflow works on. Reconcilers repair only these.
+"""Lookup of idle servers, on which no request or workflow is working. Reconcilers repair only idle servers.
 
-The API database is read first: a build request is deleted after the server's row in its cell was created, so that a
-server is always found in one of them.
+The API database is read before the cells. A build request is deleted only after the server's row was created in its
+cell, so a server is always found in one of the two.
 """
 
 from __future__ import annotations
@@ -17,40 +17,40 @@ from kilonova.db.queries.leftovers import Standing
 GRACE_S: Final = 60.0
 """Seconds for which every run must find the same problem before it is repaired.
 
-With one run per minute these are two runs. All repairs are done within five minutes, also those that depend on others.
+At one run per minute, this is two runs. All repairs finish within five minutes, even those that depend on others.
 """
 
 
 def idle_servers(api: ApiContext, uuids: Collection[str]) -> dict[str, Standing | None]:
-    """Return the servers that no request or workflow works on, with their rows.
+    """Return the state rows, by uuid, of the given servers on which no request or workflow is working.
 
-    A server that is in no cell counts as deleted if an archive or its mapping says so, and else has None.
+    A server that is in no cell counts as deleted if an archive or its mapping says so; otherwise its value is None.
     """
     with api.cells.api.read() as connection:
-        waiting = leftovers.pending(connection, sorted(uuids))
-    found: dict[str, Standing | None] = dict.fromkeys(uuid for uuid in uuids if uuid not in waiting)
+        pending = leftovers.pending(connection, sorted(uuids))
+    idle: dict[str, Standing | None] = dict.fromkeys(uuid for uuid in uuids if uuid not in pending)
     for cell in api.cells.every():
         with cell.database.read() as connection:
-            rows = leftovers.standing(connection, sorted(found))
+            rows = leftovers.standing(connection, sorted(idle))
         for uuid, row in rows.items():
             if row.attended:
-                del found[uuid]
-            elif (known := found[uuid]) is None or known.deleted:
-                found[uuid] = row
-    for uuid in _recorded_as_deleted(api, sorted(uuid for uuid, row in found.items() if row is None)):
-        found[uuid] = Standing(uuid, None, True, states.DELETED, False)
-    return found
+                del idle[uuid]
+            elif (previous := idle[uuid]) is None or previous.deleted:
+                idle[uuid] = row
+    for uuid in _recorded_as_deleted(api, sorted(uuid for uuid, row in idle.items() if row is None)):
+        idle[uuid] = Standing(uuid, None, True, states.DELETED, False)
+    return idle
 
 
 def _recorded_as_deleted(api: ApiContext, uuids: list[str]) -> set[str]:
     if not uuids:
         return set()
     with api.cells.api.read() as connection:
-        found = repair_evidence.queued_for_delete(connection, uuids)
+        deleted = repair_evidence.queued_for_delete(connection, uuids)
     for cell in api.cells.every():
         with cell.database.read() as connection:
-            found |= repair_evidence.archived(connection, uuids)
-    return found
+            deleted |= repair_evidence.archived(connection, uuids)
+    return deleted
 
 
 def is_gone(row: Standing | None) -> bool:
@@ -59,8 +59,5 @@ def is_gone(row: Standing | None) -> bool:
 
 
 def has_ended(row: Standing) -> bool:
-    """Return whether the server is deleted, or its build has failed.
-
-    Either way no guest will use its ports and volumes.
-    """
+    """Return whether the server is deleted or its build has failed, so that no guest will use its ports and volumes."""
     return row.deleted or (row.host is None and row.vm_state == states.ERROR)

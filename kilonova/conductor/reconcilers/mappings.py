@@ -1,11 +1,11 @@
-"""Repairs instance mappings, the rows in the API database with the cell and the size of each server.
+"""Reconciler of instance mappings, the rows in the API database with the cell and the size of each server.
 
-They can differ from the cells only if databases were restored from different moments. A server without a mapping, which
-lists show but nobody can use, gets a new one. A server whose mapping is queued for deletion is deleted again. If a
-mapping has another size than the server, quotas count wrong, so the server's size is copied.
+They differ from the cells only if databases were restored from different points in time. A server without a mapping,
+which is listed but cannot be used, gets a new mapping. A server whose mapping is queued for deletion is deleted again.
+A mapping with the wrong size makes quota usage wrong, so the server's size is copied into it.
 
-Only an operator may queue the mapping of a server that is in no cell for deletion: the other reconcilers take that for
-a recorded delete.
+Only an operator may queue the mapping of a server that is in no cell for deletion, because the other reconcilers treat
+that as a recorded delete.
 """
 
 from __future__ import annotations
@@ -27,16 +27,16 @@ from kilonova.workflows.moves.change_cell import delete_unmapped
 _BRING_BACK: Final = ("restore", "resetState")
 
 
-def find(api: ApiContext, memory: Memory) -> Iterator[Finding]:
-    """Mappings that differ from the servers in their cells."""
-    yield from _without_row(api, memory)
+def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
+    """Yield findings for instance mappings that differ from the servers in the cells."""
+    yield from _without_row(api, state)
     for cell in api.cells.every():
-        yield from _wrong_mappings(api, memory, cell)
+        yield from _wrong_mappings(api, state, cell)
 
 
-def _without_row(api: ApiContext, memory: Memory) -> Iterator[Finding]:
+def _without_row(api: ApiContext, state: Memory) -> Iterator[Finding]:
     after = 0
-    while not memory.pause(0):
+    while not state.pause(0):
         with api.cells.api.read() as connection:
             batch = leftovers.mapped(connection, after)
         if not batch:
@@ -57,18 +57,18 @@ def _forget(api: ApiContext, uuid: str) -> bool:
     return True
 
 
-def _wrong_mappings(api: ApiContext, memory: Memory, cell: Cell) -> Iterator[Finding]:
+def _wrong_mappings(api: ApiContext, state: Memory, cell: Cell) -> Iterator[Finding]:
     after: leftovers.Sized | None = None
-    while not memory.pause(0):
+    while not state.pause(0):
         with cell.database.read() as connection:
             batch = leftovers.page(connection, after)
         if not batch:
             break
         after = batch[-1]
         with api.cells.api.read() as connection:
-            known = requests.mappings(connection, [server.uuid for server in batch])
+            mappings = requests.mappings(connection, [server.uuid for server in batch])
         for server in batch:
-            uuid, mapping = server.uuid, known.get(server.uuid)
+            uuid, mapping = server.uuid, mappings.get(server.uuid)
             if mapping is None:
                 text = f"No mapping knew server {uuid} of cell {cell.name}; it has one again"
                 yield Finding(f"unmapped {uuid}", text, partial(_map, api, cell, uuid))
@@ -93,7 +93,7 @@ def _wrong_mappings(api: ApiContext, memory: Memory, cell: Cell) -> Iterator[Fin
 
 
 def _keep_one(api: ApiContext, cell: Cell, mapping: requests.Mapping) -> bool:
-    """Delete a copy that a change of cell has left. If the mapped cell lacks the server, correct the mapping."""
+    """Delete a stale copy left by a move between cells, or correct the mapping if the mapped cell lacks the server."""
     if servers.get(api.cells.database(mapping.cell_uuid or ""), mapping.uuid, deleted=True) is not None:
         return delete_unmapped(api, cell.uuid, mapping.uuid)
     with api.cells.api.write() as connection:

@@ -1,4 +1,4 @@
-"""The memory of a reconciler between its runs in this process. Without it, repairs are only delayed."""
+"""The in-memory state of a reconciler between its runs. Losing it only delays repairs."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ MAX_DELAY_S: Final = 3600.0
 
 
 class Suspect(NamedTuple):
-    """When a finding may be repaired, by the monotonic clock, and the time in seconds until then at its last look."""
+    """The schedule of a finding that is in its grace period.
+
+    due: the monotonic time from which it may be repaired. wait: the length of the current waiting period in seconds.
+    """
 
     due: float
     wait: float
@@ -21,9 +24,11 @@ class Suspect(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Memory:
-    """facts: values that the reconciler stores. pause(seconds): waits; returns True if the process is stopping.
+    """The state that one reconciler retains between its runs.
 
-    suspects: findings by key that wait for their repair. reported: keys of the findings that wait for an operator.
+    facts: values that the reconciler stores for itself. pause(seconds): sleeps, and returns True if the process is
+    stopping. suspects: the findings in their grace period, by key. reported: keys of the findings that wait for an
+    operator.
     """
 
     pause: Callable[[float], bool] = lambda _seconds: False
@@ -32,27 +37,29 @@ class Memory:
     reported: set[str] = field(default_factory=set)
 
 
-def due(memory: Memory, findings: Iterable[Finding]) -> list[Finding]:
-    """Return the findings that every run for their time of grace has reported, and those without one.
+def due(state: Memory, findings: Iterable[Finding]) -> list[Finding]:
+    """Return the findings whose grace period is over or that have none, and update the stored schedules.
 
-    If a finding stays because its repair fails, it is returned again after twice the time, and so on up to MAX_DELAY_S.
+    If a finding persists because its repair fails, it is returned again with exponential back-off, up to MAX_DELAY_S.
     """
     now = clock.monotonic()
-    waiting = {one.key: one for one in findings}
-    known = {key: memory.suspects.get(key, Suspect(now + one.grace, one.grace)) for key, one in waiting.items()}
-    found = [waiting[key] for key, suspect in known.items() if suspect.due <= now]
-    for one in found:
-        if one.grace:
-            wait = min(2 * known[one.key].wait, MAX_DELAY_S)
-            known[one.key] = Suspect(now + wait, wait)
-    memory.suspects.clear()
-    memory.suspects.update({key: suspect for key, suspect in known.items() if waiting[key].grace})
-    return found
+    by_key = {finding.key: finding for finding in findings}
+    schedules = {
+        key: state.suspects.get(key, Suspect(now + finding.grace, finding.grace)) for key, finding in by_key.items()
+    }
+    overdue = [by_key[key] for key, schedule in schedules.items() if schedule.due <= now]
+    for finding in overdue:
+        if finding.grace:
+            wait = min(2 * schedules[finding.key].wait, MAX_DELAY_S)
+            schedules[finding.key] = Suspect(now + wait, wait)
+    state.suspects.clear()
+    state.suspects.update({key: schedule for key, schedule in schedules.items() if by_key[key].grace})
+    return overdue
 
 
-def seconds_left(memory: Memory, finding: Finding) -> float:
-    """Seconds until a finding may be repaired, if every run reports it until then."""
-    if not finding.grace or finding.key in memory.reported:
+def seconds_left(state: Memory, finding: Finding) -> float:
+    """Return the seconds until a finding may be repaired, provided that every run reports it until then."""
+    if not finding.grace or finding.key in state.reported:
         return 0.0
     now = clock.monotonic()
-    return max(0.0, memory.suspects.get(finding.key, Suspect(now + finding.grace, 0.0)).due - now)
+    return max(0.0, state.suspects.get(finding.key, Suspect(now + finding.grace, 0.0)).due - now)

@@ -1,4 +1,4 @@
-"""Ends migrations that no workflow works on.
+"""Reconciler of migrations: finishes unfinished migration records that have no running workflow.
 
 * A resize is confirmed after `[DEFAULT] resize_confirm_window` seconds, or when its server no longer waits for it
   because an administrator has reset the state. While the server is in ERROR, its original guest is kept.
@@ -33,47 +33,54 @@ LOG = logging.getLogger(__name__)
 
 
 def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
-    """Yield the migrations that are due, or have lost their workflow."""
-    agent_of = cache(partial(hosts.agent_now, api))
+    """Yield findings for migrations that are due for confirmation or completion, or have lost their workflow."""
+    find_agent = cache(partial(hosts.agent_now, api))
     for cell in api.cells:
         with cell.database.read() as connection:
-            found = migrations.unfinished(connection)
-        idle = idle_servers(api, {one.instance_uuid for one in found if one.status != "done"})
-        for one in found:
-            if one.status == "done":
-                agent = agent_of(one.source_compute or "")
+            unfinished = migrations.unfinished(connection)
+        idle = idle_servers(api, {migration.instance_uuid for migration in unfinished if migration.status != "done"})
+        for migration in unfinished:
+            if migration.status == "done":
+                agent = find_agent(migration.source_compute or "")
                 if agent is not None and agent.alive:
-                    text = f"Host {one.source_compute} is back; it deletes its guest of server {one.instance_uuid}"
-                    yield Finding(one.uuid, text, partial(_complete, api, cell, one, agent.agent), 0, routine=True)
-            elif one.instance_uuid in idle:
-                yield from _of_idle_server(api, cell, one, idle[one.instance_uuid])
+                    text = f"Host {migration.source_compute} is back; it deletes its guest of server {migration.instance_uuid}"
+                    yield Finding(
+                        migration.uuid, text, partial(_complete, api, cell, migration, agent.agent), 0, routine=True
+                    )
+            elif migration.instance_uuid in idle:
+                yield from _of_idle_server(api, cell, migration, idle[migration.instance_uuid])
 
 
-def _of_idle_server(api: ApiContext, cell: Cell, one: Migration, server: Standing | None) -> Iterator[Finding]:
-    key, what = f"{one.uuid} {one.status}", f"Migration {one.uuid} of server {one.instance_uuid}"
+def _of_idle_server(api: ApiContext, cell: Cell, migration: Migration, server: Standing | None) -> Iterator[Finding]:
+    key, subject = (
+        f"{migration.uuid} {migration.status}",
+        f"Migration {migration.uuid} of server {migration.instance_uuid}",
+    )
     window = api.settings.resize_confirm_window
-    if server is None or is_gone(server) or one.status not in migrations.UNCONFIRMED:
-        yield Finding(key, f"{what} is {one.status} without a workflow; it ends", partial(_set, cell, one, "error"))
-    elif one.status != "finished":
-        text = f"{what} is {one.status} without a workflow; it waits for a confirmation again"
-        yield Finding(key, text, partial(_set, cell, one, "finished"))
+    if server is None or is_gone(server) or migration.status not in migrations.UNCONFIRMED:
+        yield Finding(
+            key, f"{subject} is {migration.status} without a workflow; it ends", partial(_set, cell, migration, "error")
+        )
+    elif migration.status != "finished":
+        text = f"{subject} is {migration.status} without a workflow; it waits for a confirmation again"
+        yield Finding(key, text, partial(_set, cell, migration, "finished"))
     elif server.vm_state not in (states.RESIZED, states.ERROR):
-        text = f"{what} cannot be reverted any more; it is confirmed"
-        yield Finding(key, text, partial(_confirm, api, cell, one, "confirm-after-reset"), 0, routine=True)
-    elif server.vm_state == states.RESIZED and 0 < window <= clock.age(one.updated_at or one.created_at):
-        text = f"{what} has waited for {window} seconds; it is confirmed"
-        yield Finding(key, text, partial(_confirm, api, cell, one, "confirmResize"), 0, routine=True)
+        text = f"{subject} cannot be reverted any more; it is confirmed"
+        yield Finding(key, text, partial(_confirm, api, cell, migration, "confirm-after-reset"), 0, routine=True)
+    elif server.vm_state == states.RESIZED and 0 < window <= clock.age(migration.updated_at or migration.created_at):
+        text = f"{subject} has waited for {window} seconds; it is confirmed"
+        yield Finding(key, text, partial(_confirm, api, cell, migration, "confirmResize"), 0, routine=True)
 
 
-def _set(cell: Cell, one: Migration, status: str) -> bool:
+def _set(cell: Cell, migration: Migration, status: str) -> bool:
     with cell.database.write() as connection:
-        return migrations.change(connection, one.uuid, {"status": status}, statuses=(one.status,))
+        return migrations.change(connection, migration.uuid, {"status": status}, statuses=(migration.status,))
 
 
-def _confirm(api: ApiContext, cell: Cell, one: Migration, action: str) -> bool:
+def _confirm(api: ApiContext, cell: Cell, migration: Migration, action: str) -> bool:
     with cell.database.read() as connection:
-        server = servers.read(connection, one.instance_uuid)
-        if server is None or migrations.unconfirmed(connection, server.uuid) != one:
+        server = servers.read(connection, migration.instance_uuid)
+        if server is None or migrations.unconfirmed(connection, server.uuid) != migration:
             return False
     try:
         resize.confirm_if_healthy(api, owner_of(server), FoundServer(server, cell.uuid), action)
@@ -82,20 +89,28 @@ def _confirm(api: ApiContext, cell: Cell, one: Migration, action: str) -> bool:
     return True
 
 
-def _complete(api: ApiContext, cell: Cell, one: Migration, agent: str) -> bool:
-    """Have the old host delete the guest. No move takes the server there while the evacuation is "done"."""
+def _complete(api: ApiContext, cell: Cell, migration: Migration, agent: str) -> bool:
+    """Have the old host delete its guest of an evacuated server, and mark the evacuation as completed.
 
-    def remains() -> RemoveGuests:
-        there = api.bus.call(list_guests, GuestList((one.source_compute or "",)), to=agent).guests
-        return RemoveGuests(tuple(guest for guest in there if guest.server == one.instance_uuid))
+    No move takes the server back to that host while the evacuation's status is "done".
+    """
+
+    def list_remaining() -> RemoveGuests:
+        host_guests = api.bus.call(list_guests, GuestList((migration.source_compute or "",)), to=agent).guests
+        return RemoveGuests(tuple(guest for guest in host_guests if guest.server == migration.instance_uuid))
 
     try:
-        left = remains()
+        request = list_remaining()
         with cell.database.read() as connection:
-            if migrations.by_uuid(connection, one.uuid) != one:  # another conductor was faster
+            if migrations.by_uuid(connection, migration.uuid) != migration:  # another conductor was faster
                 return False
-        api.bus.call(remove_evacuated, left, to=agent)
-        return not remains().guests and _set(cell, one, "completed")
+        api.bus.call(remove_evacuated, request, to=agent)
+        return not list_remaining().guests and _set(cell, migration, "completed")
     except KilonovaError as error:
-        LOG.warning("Host %s keeps its guest of server %s: %s", one.source_compute, one.instance_uuid, error.text)
+        LOG.warning(
+            "Host %s could not delete its guest of server %s: %s",
+            migration.source_compute,
+            migration.instance_uuid,
+            error.text,
+        )
         return False

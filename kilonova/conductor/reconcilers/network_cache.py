@@ -22,15 +22,15 @@ EVENTS = frozenset(("network-changed", _DELETED))
 
 
 class NetworkCache:
-    """Handles external events of the network service."""
+    """The handler that refreshes servers' cached network information after events from the network service."""
 
     def __init__(self, api: ApiContext) -> None:
         self._api = api
 
     def handle_events(self, events: Sequence[Event]) -> None:
         """Remove the interfaces of deleted ports, and refresh the servers that the events name. Failures are logged."""
-        for database, uuid in dict.fromkeys((one.database, one.server) for one in events if one.name in EVENTS):
-            deleted = {one.key for one in events if (one.name, one.server) == (_DELETED, uuid)}
+        for database, uuid in dict.fromkeys((event.database, event.server) for event in events if event.name in EVENTS):
+            deleted = {event.key for event in events if (event.name, event.server) == (_DELETED, uuid)}
             try:
                 if deleted:
                     network_info.remove_interfaces(self._api, database, uuid, deleted)

@@ -1,12 +1,12 @@
-"""Repairs ports on our hosts that no server has, and servers whose rows name ports that are not theirs.
+"""Reconciler of ports: compares the ports that are bound to this cloud's hosts with the servers' interfaces.
 
-Only ports that are bound to one of our hosts are examined. A port of a deleted server, or one that a workflow has left
-behind, is deleted if Kilonova created it, and else unbound. A port that a move has left on another host is bound to
-that of its server, and one that still names the destination of a live migration loses it.
+A port of a deleted server, or a port that a workflow has leaked, is deleted if Kilonova created it, and otherwise
+unbound. A port that a move has left on another host is rebound to its server's host, and a stale `migrating_to` of a
+live migration is removed.
 
-An operator must apply the other repairs, because they rest on something that is absent: an interface whose port the
-network service does not list, and a port that its server's row does not name. A port without Kilonova's mark whose
-server no database knows may be Nova's, and has no repair.
+An operator must apply the other repairs, because they rely on something being absent: an interface whose port the
+network service does not list, and a port that is not in its server's row. A port without Kilonova's mark whose server
+no database knows may belong to Nova, and has no repair.
 """
 
 from __future__ import annotations
@@ -30,28 +30,28 @@ from kilonova.db.queries import leftovers, servers
 from kilonova.db.queries.leftovers import Quiet, Standing
 from kilonova.workflows.moves.sync_services import bind_ports
 
-_HOSTS = 100  # whose ports are compared at a time
+_HOSTS = 100  # hosts whose ports are compared in one batch
 _FIELDS = ["id", "device_id", "device_owner", "binding:host_id", "binding:profile", "dns_name"]
 
 
-def find(api: ApiContext, memory: Memory) -> Iterator[Finding]:
-    """Ports without their server, and servers without their ports."""
+def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
+    """Yield findings for ports without their server, and for server interfaces without their port."""
     for cell in api.cells:
         for hosts in _hosts(cell):
-            if memory.pause(0):
+            if state.pause(0):
                 return
             ports = api.network.list_ports(**{"binding:host_id": hosts}, fields=_FIELDS)
             with cell.database.read() as connection:
-                quiet = leftovers.on_hosts(connection, hosts)
-            used = {(vif["id"], server.uuid) for server in quiet for vif in server.network_info}
+                idle = leftovers.on_hosts(connection, hosts)
+            used = {(vif["id"], server.uuid) for server in idle for vif in server.network_info}
             yield from _unused_ports(api, [port for port in ports if (port["id"], _server_of(port)) not in used])
             settled = (port for port in ports if MIGRATING_TO not in _profile(port))
-            there = {(port["id"], port["device_id"], port["binding:host_id"]) for port in settled}
-            for server in quiet:
+            bound = {(port["id"], port["device_id"], port["binding:host_id"]) for port in settled}
+            for server in idle:
                 missing = [
-                    vif["id"] for vif in server.network_info if (vif["id"], server.uuid, server.host) not in there
+                    vif["id"] for vif in server.network_info if (vif["id"], server.uuid, server.host) not in bound
                 ]
-                if missing and not memory.pause(0):
+                if missing and not state.pause(0):
                     yield from _missing_ports(api, cell, server, missing)
 
 
@@ -71,7 +71,7 @@ def _hosts(cell: Cell) -> Iterator[list[str]]:
 
 
 def _missing_ports(api: ApiContext, cell: Cell, server: Quiet, missing: list[str]) -> Iterator[Finding]:
-    """Findings for the interfaces of a server whose ports are not listed on its host alone."""
+    """Yield findings for a server's interfaces whose ports are missing, on another host, or still set to migrate."""
     listed = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid, fields=_FIELDS)}
     for port in missing:
         if port not in listed:
@@ -115,22 +115,22 @@ def _profile(port: Port) -> dict[str, Any]:
 
 
 def _server_of(port: Port) -> str:
-    """Return the server that the port was created for, or else that in `device_id`, which its owner can change."""
+    """Return the uuid of the server that the port was created for, else its `device_id`, which users can change."""
     return str(_profile(port).get(MADE_FOR) or port["device_id"])
 
 
 def _unused_ports(api: ApiContext, ports: Sequence[Port]) -> Iterator[Finding]:
-    """Findings for those of the ports whose server is idle and does not have them."""
-    standing = idle_servers(api, {_server_of(port) for port in ports if ids.is_uuid_like(_server_of(port))})
-    rows = [server for cell in api.cells for server in servers.several(cell.database, sorted(standing))]
+    """Yield findings for the ports whose server is idle and has no interface for them."""
+    idle = idle_servers(api, {_server_of(port) for port in ports if ids.is_uuid_like(_server_of(port))})
+    rows = [server for cell in api.cells for server in servers.several(cell.database, sorted(idle))]
     used = {vif["id"] for server in rows if not server.deleted for vif in server.network_info}
-    made = {vif["id"] for server in rows for vif in server.network_info if vif["ours"]}  # release 0.1.0 set no mark
-    mapped = evidence.mapped(api, [uuid for uuid, row in standing.items() if row is None])
+    created = {vif["id"] for server in rows for vif in server.network_info if vif["ours"]}  # release 0.1.0 set no mark
+    mapped = evidence.mapped(api, [uuid for uuid, row in idle.items() if row is None])
     for port in ports:
-        if (uuid := _server_of(port)) in standing and port["id"] not in used:
-            ours = MADE_FOR in _profile(port) or port["id"] in made
-            if ours or standing[uuid] is not None or uuid in mapped:
-                yield _removal(api, port, standing[uuid], ours=ours)
+        if (uuid := _server_of(port)) in idle and port["id"] not in used:
+            ours = MADE_FOR in _profile(port) or port["id"] in created
+            if ours or idle[uuid] is not None or uuid in mapped:
+                yield _removal(api, port, idle[uuid], ours=ours)
             elif port["device_owner"].startswith("compute:"):  # routers and trunks have ports on compute hosts too
                 text = f"Port {port['id']} is bound to host {port['binding:host_id']} for the unknown server {uuid}"
                 yield Finding(f"foreign {port['id']}", text, None)
@@ -140,26 +140,26 @@ def _removal(api: ApiContext, port: Port, server: Standing | None, *, ours: bool
     uuid = _server_of(port)
     proven = server is not None and (has_ended(server) or _is_leftover(api, port, uuid))
     why = "is in no cell" if server is None else "is deleted" if server.deleted else "does not have it"
-    what, then = ("was made", "delete") if ours else ("is bound", "unbind")
-    text = f"Port {port['id']} {what} for server {uuid}, which {why}. Repair: {then} the port"
+    relation, remedy = ("was made", "delete") if ours else ("is bound", "unbind")
+    text = f"Port {port['id']} {relation} for server {uuid}, which {why}. Repair: {remedy} the port"
     repair = partial(_remove, api, port, ours=ours)
     return Finding(f"port {port['id']} {uuid}", text, repair, unproven=not proven, affects=None if proven else uuid)
 
 
 def _is_leftover(api: ApiContext, port: Port, server: str) -> bool:
-    """Return whether a workflow of a server that still exists has left the port behind."""
+    """Return whether the port was leaked by a workflow of a server that still exists."""
     profile = _profile(port)
     if evidence.is_unreleased(api, server, port["id"]):
         return True
     if MADE_BY in profile:  # created by a request to attach an interface
-        attaching = [one for one in evidence.workflows_of(api, server) if one.name == "attach_interface"]
+        attaching = [workflow for workflow in evidence.workflows_of(api, server) if workflow.name == "attach_interface"]
         return bool(attaching) and attaching[-1].state != "done"
-    return MADE_FOR in profile  # created by the server's build, whose result the row has
+    return MADE_FOR in profile  # created by the server's build, whose ports are all in the server's row
 
 
 def _remove(api: ApiContext, port: Port, *, ours: bool) -> bool:
-    now = api.network.list_ports(id=port["id"], fields=_FIELDS)
-    if now != [port] or not any(_unused_ports(api, now)):
+    current = api.network.list_ports(id=port["id"], fields=_FIELDS)
+    if current != [port] or not any(_unused_ports(api, current)):
         return False
     if ours:
         api.network.delete_port(port["id"])

@@ -1,8 +1,8 @@
-"""Repairs the usage of quotas, which the API database keeps in rows of their own beside the mappings of servers.
+"""Reconciler of quota usage: corrects the usage counters in the API database from the instance mappings.
 
 Kilonova changes both in one transaction. They differ if something else has changed the database, or during an upgrade,
-while processes of an older release create and delete servers. One query compares both at one moment, so a difference
-is no request in progress, and is repaired at once.
+while processes of an older release create and delete servers. One query compares both in the same snapshot, so a
+difference cannot be a request in progress, and is repaired immediately.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.db.queries import quota_usage
 
 
-def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
-    """Yield the projects whose usage is wrong."""
+def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
+    """Yield a finding for each project whose recorded quota usage is wrong."""
     with api.cells.api.read() as connection:
         projects = {row.project_id for row in quota_usage.differences(connection)}
     for project in sorted(projects):

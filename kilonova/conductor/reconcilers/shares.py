@@ -1,4 +1,4 @@
-"""Takes back the access of deleted servers to shares. The rows of these shares stay until that is done."""
+"""Reconciler that revokes deleted servers' access to shares, and then deletes the rows of those shares."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from kilonova.sql.engine import Database
 from kilonova.workflows.steps import share_access
 
 
-def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
-    """Access that is left; no fault, because each deletion of a server with shares leaves it to this."""
+def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
+    """Yield a routine finding for each share of a deleted server. Server deletion always leaves this cleanup here."""
     for cell in api.cells:
         for share in rows.of_deleted(cell.database):
             text = f"The access of deleted server {share.instance_uuid} to share {share.share_id} is taken back"

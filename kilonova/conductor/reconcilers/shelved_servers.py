@@ -17,19 +17,23 @@ from kilonova.core.errors import Conflict
 from kilonova.db.queries import leftovers, servers
 
 
-def find(api: ApiContext, memory: Memory) -> Iterator[Finding]:
-    """Yield the servers whose time is up. They are looked for every `shelved_poll_interval` seconds."""
-    kept, each, now = api.settings.shelved_offload_time, api.settings.shelved_poll_interval, clock.monotonic()
-    if kept < 0 or each < 0 or now < memory.facts.get("due", now):
+def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
+    """Yield a finding for each shelved server that is due for offloading. Checks every `shelved_poll_interval` s."""
+    offload_time, interval, now = (
+        api.settings.shelved_offload_time,
+        api.settings.shelved_poll_interval,
+        clock.monotonic(),
+    )
+    if offload_time < 0 or interval < 0 or now < state.facts.get("due", now):
         return
-    memory.facts["due"] = now + each
+    state.facts["due"] = now + interval
     for cell in api.cells:
         with cell.database.read() as connection:
-            found = leftovers.shelved(connection)
-        for server in servers.several(cell.database, found):
+            uuids = leftovers.shelved(connection)
+        for server in servers.several(cell.database, uuids):
             since = server.system_metadata.get(shelve.SHELVED_AT)
-            if since and clock.age(datetime.fromisoformat(since)) >= kept:
-                text = f"Server {server.uuid} was shelved more than {kept} seconds ago and leaves its host"
+            if since and clock.age(datetime.fromisoformat(since)) >= offload_time:
+                text = f"Server {server.uuid} was shelved more than {offload_time} seconds ago and leaves its host"
                 yield Finding(
                     server.uuid, text, partial(_offload, api, FoundServer(server, cell.uuid)), 0, routine=True
                 )

@@ -1,4 +1,4 @@
-"""Decides whether a guest on another host than its server's is a leftover, or may have the server's newest data."""
+"""Checks whether a guest found on the wrong host is a stale copy, or may hold its server's newest data."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from kilonova.db.queries import servers
 
 
 def is_leftover(api: ApiContext, guest: Guest) -> bool:
-    """Return whether the guest can be removed without an operator.
+    """Return whether a guest on the wrong host can be removed without an operator's approval.
 
-    The server must have its data elsewhere, or never have had any. A guest that runs must also be named by a migration
-    or a workflow, because a restored database does not know a later move.
+    The server must have its data elsewhere, or never have been launched. For a running guest, a migration or a workflow
+    must also refer to the host, because a restored database does not know about later moves.
     """
     server = next(filter(None, (servers.get(cell.database, guest.server) for cell in api.cells.every())), None)
     if server is None:
@@ -52,8 +52,8 @@ def runs_on(api: ApiContext, host: str | None, server: str) -> bool:
 
 
 def _power_state(api: ApiContext, host: str | None, server: str) -> int:
-    """Return the state of a server's guest on a host; NOSTATE if it has none there, or the agent is down."""
+    """Return the power state of a server's guest on a host, or NOSTATE if it has none there or the agent is down."""
     if host is None or (agent := hosts.agent_now(api, host)) is None or not agent.alive:
         return states.NOSTATE
-    there = api.bus.call(list_guests, GuestList((host,)), to=agent.agent).guests
-    return next((guest.power_state for guest in there if guest.server == server), states.NOSTATE)
+    host_guests = api.bus.call(list_guests, GuestList((host,)), to=agent.agent).guests
+    return next((guest.power_state for guest in host_guests if guest.server == server), states.NOSTATE)

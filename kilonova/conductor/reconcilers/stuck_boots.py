@@ -1,7 +1,7 @@
 """Repairs servers whose creation stopped before a cell took them over.
 
 A `boot` workflow hands each server over to a cell, and puts servers that find no host into cell0, also when it fails.
-If even that was given up after many attempts, because a database was away, three things can be left:
+If even that was abandoned after many attempts, because a database was unreachable, three things can remain:
 
 - A build on hold in the cell that the server is mapped to: it is released.
 - A build on hold in another cell: it is deleted with the server's row.
@@ -32,16 +32,15 @@ GRACE_S = 60.0
 _FAULT = "The request was lost before a host was found for it."
 
 
-def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
-    """Yield the hand-overs that nobody completes.
+def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
+    """Yield findings for builds on hold and for build requests that no `boot` workflow is handling.
 
-    Old builds and requests are read before `boot` workflows, so that none of them can have lost its workflow in
-    between.
+    Old builds and requests are read before the `boot` workflows, so that none can have lost its workflow in between.
     """
     held: list[tuple[str, str, str]] = []
     for cell in api.cells:
         with cell.database.read() as connection:
-            held += [(cell.uuid, *found) for found in leftovers.held(connection, clock.after(-GRACE_S))]
+            held += [(cell.uuid, *build) for build in leftovers.held(connection, clock.after(-GRACE_S))]
     with api.cells.api.read() as connection:
         old = leftovers.old_requests(connection, clock.after(-GRACE_S))
         booting = leftovers.booting(connection)
@@ -82,7 +81,7 @@ def _put_into_cell0(api: ApiContext, server: str) -> bool:
     new = NewWorkflow(ids.derived_uuid(server, "lost"), "boot", server, params, ctx.to_message())
     database, tables = api.database(API)
     with database.write() as connection:
-        made = journal.insert(connection, tables, new)
-    if made:
+        inserted = journal.insert(connection, tables, new)
+    if inserted:
         wake(api, API, new.id, ctx)
-    return made
+    return inserted

@@ -23,12 +23,12 @@ GRACE_S = 60.0
 _FAULT = "The operation {task} was interrupted and could not be taken up again."
 
 
-def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
-    """Yield the servers whose task nobody does."""
+def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
+    """Yield a finding for each server that has a task_state but no workflow."""
     for cell in api.cells:
         with cell.database.read() as connection:
-            found = leftovers.stuck(connection, clock.after(-GRACE_S))
-        for server in servers.several(cell.database, found):
+            uuids = leftovers.stuck(connection, clock.after(-GRACE_S))
+        for server in servers.several(cell.database, uuids):
             text = f"No workflow works on server {server.uuid}, whose task_state is {server.task_state}"
             if server.task_state == "deleting":
                 yield Finding(server.uuid, f"{text}; it is deleted", partial(delete.again, api, server, cell.uuid), 0)

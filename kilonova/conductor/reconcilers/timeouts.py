@@ -1,6 +1,6 @@
-"""Ends what takes too long, where the options `instance_build_timeout`, `reboot_timeout` and `rescue_timeout` say so.
+"""Reconciler that enforces the options `instance_build_timeout`, `reboot_timeout` and `rescue_timeout`.
 
-A build ends in ERROR with a fault, a soft reboot becomes a hard one, and a rescued server starts from its own disks.
+After its timeout a build ends in ERROR with a fault, a soft reboot becomes a hard reboot, and a rescue is ended.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from kilonova.core.server import Server
 from kilonova.db.queries import leftovers, servers
 
 
-def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
-    """Yield the servers whose time is up."""
+def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
+    """Yield a finding for each server whose build, reboot or rescue has timed out."""
     settings = api.settings
     for cell in api.cells:
         yield from _late(api, cell, settings.instance_build_timeout, leftovers.building_since, "was not built", _fail)
@@ -38,20 +38,22 @@ def _late(
     cell: Cell,
     seconds: int,
     query: leftovers.Since,
-    what: str,
+    description: str,
     end: Callable[[ApiContext, Cell, Server, int], bool],
 ) -> Iterator[Finding]:
     if not seconds:
         return
     with cell.database.read() as connection:
-        found = query(connection, clock.after(-seconds))
-    for server in servers.several(cell.database, found):
-        text = f"Server {server.uuid} {what} for {seconds} seconds; that ends"
-        yield Finding(f"{what} {server.uuid}", text, partial(end, api, cell, server, seconds), grace=0, routine=True)
+        uuids = query(connection, clock.after(-seconds))
+    for server in servers.several(cell.database, uuids):
+        text = f"Server {server.uuid} {description} for {seconds} seconds; that ends"
+        yield Finding(
+            f"{description} {server.uuid}", text, partial(end, api, cell, server, seconds), grace=0, routine=True
+        )
 
 
 def _fail(api: ApiContext, cell: Cell, server: Server, seconds: int) -> bool:
-    """Set the server to ERROR, and cancel its build, which gives back all that it has made."""
+    """Set the server to ERROR and cancel its build, which then releases everything that it has created."""
     database, tables = api.database(cell.uuid)
     values = {"vm_state": states.ERROR, "task_state": None, "power_state": states.NOSTATE}
     with database.write() as connection:
@@ -75,5 +77,5 @@ def _act(action: str, api: ApiContext, cell: Cell, server: Server, _seconds: int
 
 
 def owner_of(server: Server) -> Context:
-    """Return the context of an action that a reconciler begins for the owner of a server, also if it is locked."""
+    """Return an admin context with the server owner's ids, with which a reconciler can act even on a locked server."""
     return Context(user_id=server.user_id, project_id=server.project_id, is_admin=True, overwrite=False)

@@ -1,4 +1,4 @@
-"""Repair functions of the reconciler of volumes. Each checks the fault again, and returns whether it repaired it."""
+"""Repair functions of the `volumes` reconciler. Each rechecks the problem, and returns whether it repaired it."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _FAULT = "Its root volume {volume} is gone, or another server's."
 
 
 def free(api: ApiContext, attachment: Doc) -> bool:
-    """Delete an attachment that its server does not have."""
+    """Delete a volume attachment that none of its server's block devices refers to."""
     uuid = attachment["instance"]
     idle = idle_servers(api, [uuid])
     if uuid not in idle:
@@ -48,7 +48,7 @@ def complete(api: ApiContext, attachment: Doc) -> bool:
         found = lookup.find(api, service_context(overwrite=False), uuid)
     except lookup.ServerNotFound:
         return False
-    devices = [one for one in lookup.devices_of(api, found) if one.attachment_id == attachment["id"]]
+    devices = [candidate for candidate in lookup.devices_of(api, found) if candidate.attachment_id == attachment["id"]]
     if not devices or uuid not in idle_servers(api, [uuid]):
         return False
     disks.connect(api, _owner(found.server), found.server, attachment["id"], devices[0].device_name)
@@ -57,14 +57,14 @@ def complete(api: ApiContext, attachment: Doc) -> bool:
 
 
 def can_roll_back(api: ApiContext, volume: str) -> bool:
-    """Return whether the volume is attached only to servers that are in a cell, and on which no workflow works."""
+    """Return whether all servers that the volume is attached to exist in a cell and are idle."""
     attached = api.volumes.list_attachments(None, all_tenants=True, volume_id=volume)
     uuids = {row["instance"] for row in attached if row.get("instance")}
     return bool(uuids) and {uuid for uuid, row in idle_servers(api, uuids).items() if row is not None} == uuids
 
 
 def roll_back(api: ApiContext, volume: str) -> bool:
-    """Set a volume back from detaching to in-use if no workflow detaches it."""
+    """Reset a volume from "detaching" to "in-use" if no workflow is detaching it."""
     if not can_roll_back(api, volume):
         return False
     api.volumes.roll_detaching(None, volume)
@@ -72,41 +72,46 @@ def roll_back(api: ApiContext, volume: str) -> bool:
 
 
 def restore(api: ApiContext, cell: Cell, row: Attached) -> bool:
-    """Attach a volume of a server again."""
-    found = _idle_device(api, cell, row)
+    """Recreate the missing attachment of a volume that a server still uses."""
+    server_and_device = _idle_device(api, cell, row)
     try:
-        return found is not None and _attach(api, cell, *found)
+        return server_and_device is not None and _attach(api, cell, *server_and_device)
     except (VolumeNotFound, VolumeUnusable) as error:
         LOG.warning("Volume %s could not be attached to server %s again: %s", row.volume, row.server, error.text)
         return False
 
 
 def _idle_device(api: ApiContext, cell: Cell, row: Attached) -> tuple[Server, BlockDevice] | None:
-    """Return the server and its block device, unless that has changed or a workflow works on the server."""
+    """Return the server and its block device, or None if the device has changed or the server is not idle."""
     server = servers.get(cell.database, row.server)
     if server is None or row.server not in idle_servers(api, [row.server]):
         return None
     devices = block_devices.of(cell.database, row.server)
     return next(
-        ((server, one) for one in devices if (one.uuid, one.attachment_id) == (row.device, row.attachment)), None
+        (
+            (server, candidate)
+            for candidate in devices
+            if (candidate.uuid, candidate.attachment_id) == (row.device, row.attachment)
+        ),
+        None,
     )
 
 
 def _attach(api: ApiContext, cell: Cell, server: Server, device: BlockDevice) -> bool:
-    made = disks.attach(api, _owner(server), server, device.volume_id or "", device.device_name, may_exist=True)
-    api.volumes.complete_attachment(None, made["id"])
+    attachment = disks.attach(api, _owner(server), server, device.volume_id or "", device.device_name, may_exist=True)
+    api.volumes.complete_attachment(None, attachment["id"])
     with cell.database.write() as connection:
         block_devices.change(
-            connection, device.uuid, attachment_id=made["id"], connection_info=disks.connection_text(made)
+            connection, device.uuid, attachment_id=attachment["id"], connection_info=disks.connection_text(attachment)
         )
     return True
 
 
 def remove_lost(api: ApiContext, cell: Cell, row: Attached) -> bool:
-    """Remove a lost volume: a server that booted from it gets the state ERROR, any other disk is detached."""
-    if (found := _idle_device(api, cell, row)) is None:
+    """Handle a server's lost volume: set the server to ERROR if it is the root volume, else detach the volume."""
+    if (server_and_device := _idle_device(api, cell, row)) is None:
         return False
-    server, device = found
+    server, device = server_and_device
     if device.boot_index == 0:
         with cell.database.write() as connection:
             if not servers.change(connection, server.uuid, {"vm_state": states.ERROR}, version=server.version):

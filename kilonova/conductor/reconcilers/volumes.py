@@ -1,11 +1,11 @@
-"""Repairs attachments that no server has, and servers whose rows name attachments that do not exist.
+"""Reconciler of volumes: compares the volume service's attachments with the servers' block devices.
 
-Attachments of deleted servers, and those that a workflow has left behind, are deleted, which frees the volume. If a
-guest has a volume that is free according to the volume service, it is attached again, so that nobody else can take it.
-Unfinished attachments and detachments without a workflow are completed or undone. Volumes are never deleted.
+Attachments of deleted servers, and attachments that a workflow has leaked, are deleted, which frees the volume. If a
+guest uses a volume that the volume service shows as available, it is attached again, so that no other server can take
+it. Unfinished attaches and detaches without a workflow are completed or rolled back. Volumes are never deleted.
 
-An operator must apply the other repairs, because they rest on something that is absent: a volume that the volume
-service does not show, or shows as another server's, and an attachment that its server's row does not name.
+An operator must apply the other repairs, because they rely on something being absent: a volume that the volume service
+does not show, or shows as another server's, and an attachment that is not in its server's block devices.
 """
 
 from __future__ import annotations
@@ -31,14 +31,17 @@ _HALF_DONE = ("reserved", "attaching")
 _HINT = "Does the service user have the admin role, and is this the right endpoint?"
 
 
-def find(api: ApiContext, memory: Memory) -> Iterator[Finding]:
-    """Attachments that differ from the servers. Finds nothing in a cloud without a volume service."""
-    there: set[str] = set()
+def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
+    """Yield findings for volume attachments that differ from the servers' block devices.
+
+    Yields nothing in a cloud without a volume service.
+    """
+    listed_ids: set[str] = set()
     try:
         for page in api.volumes.attachment_pages(None, all_tenants=True):
-            there |= {row["id"] for row in page}
-            yield from _of_volume_service(api, memory, page)
-            if memory.pause(0):
+            listed_ids |= {row["id"] for row in page}
+            yield from _of_volume_service(api, state, page)
+            if state.pause(0):
                 return
         for volume in api.volumes.list_volumes(None, all_tenants=True, status="detaching"):
             if repairs.can_roll_back(api, volume["id"]):
@@ -46,28 +49,28 @@ def find(api: ApiContext, memory: Memory) -> Iterator[Finding]:
                 yield Finding(f"detaching {volume['id']}", text, partial(repairs.roll_back, api, volume["id"]))
     except EndpointNotFound:
         return
-    for attachment in memory.facts.keys() - there:
-        del memory.facts[attachment]
-    yield from _of_servers(api, memory, there)
+    for attachment in state.facts.keys() - listed_ids:
+        del state.facts[attachment]
+    yield from _of_servers(api, state, listed_ids)
 
 
-def _of_volume_service(api: ApiContext, memory: Memory, page: list[Doc]) -> Iterator[Finding]:
-    """Repairs of attachments in a page of the volume service's list."""
-    mine = [row for row in page if row.get("instance")]
-    standing = idle_servers(api, {row["instance"] for row in mine})
-    mapped = evidence.mapped(api, [uuid for uuid, row in standing.items() if row is None])
+def _of_volume_service(api: ApiContext, state: Memory, page: list[Doc]) -> Iterator[Finding]:
+    """Yield findings for one page of the volume service's attachments."""
+    with_server = [row for row in page if row.get("instance")]
+    idle = idle_servers(api, {row["instance"] for row in with_server})
+    mapped = evidence.mapped(api, [uuid for uuid, row in idle.items() if row is None])
     known: set[tuple[str, str]] = set()
     for cell in api.cells:
         with cell.database.read() as connection:
-            known |= leftovers.attachments_of(connection, [uuid for uuid, row in standing.items() if not is_gone(row)])
-    for row in mine:
-        if row["instance"] not in standing:
+            known |= leftovers.attachments_of(connection, [uuid for uuid, row in idle.items() if not is_gone(row)])
+    for row in with_server:
+        if row["instance"] not in idle:
             continue
-        server = standing[row["instance"]]
+        server = idle[row["instance"]]
         if server is None and row["status"] == "reserved" and evidence.was_never_built(api, row["instance"]):
             server = Standing(row["instance"], None, True, states.DELETED, False)
         if server is None and row["instance"] not in mapped and not api.settings.only_compute_service:
-            yield from _of_unknown_server(api, memory, row)
+            yield from _of_unknown_server(api, state, row)
         elif (row["instance"], row["id"]) not in known:
             yield _removal(api, row, server)
         elif row["status"] in _HALF_DONE and server is not None and server.host is not None and _is_usable(api, row):
@@ -78,7 +81,7 @@ def _of_volume_service(api: ApiContext, memory: Memory, page: list[Doc]) -> Iter
 
 
 def _is_usable(api: ApiContext, attachment: Doc) -> bool:
-    """Return whether the volume service is not writing an image to the volume, and has not failed to."""
+    """Return whether the attachment's volume exists and is neither being reimaged nor in error."""
     try:
         return api.volumes.show(None, attachment["volume_id"])["status"] not in ("downloading", "error")
     except VolumeNotFound:
@@ -91,28 +94,30 @@ def _removal(api: ApiContext, attachment: Doc, server: Standing | None) -> Findi
         has_ended(server) or _is_leftover(api, attachment) or _is_replaced(api, attachment)
     )
     why = "is in no cell" if server is None else "is deleted" if server.deleted else "does not have it"
-    what = f"Volume {attachment['volume_id']} is attached to server {uuid}, which {why}"
-    text = f"{what}. Repair: delete attachment {attachment['id']}"
+    subject = f"Volume {attachment['volume_id']} is attached to server {uuid}, which {why}"
+    text = f"{subject}. Repair: delete attachment {attachment['id']}"
     repair = partial(repairs.free, api, attachment)
     return Finding(f"stray {attachment['id']}", text, repair, unproven=not proven, affects=None if proven else uuid)
 
 
 def _is_leftover(api: ApiContext, attachment: Doc) -> bool:
-    """Return whether a workflow of a server that still exists has left the attachment behind.
+    """Return whether the attachment was leaked by a workflow of a server that still exists.
 
     A workflow that was interrupted before it could record the id has not completed the attachment either.
     """
     server = attachment["instance"]
-    if attachment["status"] in _HALF_DONE and any(one.state != "done" for one in evidence.workflows_of(api, server)):
+    if attachment["status"] in _HALF_DONE and any(
+        entry.state != "done" for entry in evidence.workflows_of(api, server)
+    ):
         return True
     named = attachment["volume_id"] if attachment["status"] in _HALF_DONE else attachment["id"]
     return evidence.is_unreleased(api, server, attachment["id"]) or evidence.is_in_journal(api, server, named)
 
 
 def _is_replaced(api: ApiContext, attachment: Doc) -> bool:
-    """Return whether a server that has moved has the volume by another attachment, which still exists.
+    """Return whether a migrated server uses the same volume through another attachment that still exists.
 
-    A later move would have deleted that one, so the server's row is not out of date.
+    A later move would have deleted that other attachment, so the server's row cannot be out of date.
     """
     server, own = attachment["instance"], set[tuple[str, str]]()
     for cell in api.cells:
@@ -120,25 +125,26 @@ def _is_replaced(api: ApiContext, attachment: Doc) -> bool:
             if repair_evidence.hosts_of_last_migration(connection, server):
                 own |= leftovers.attachments_of(connection, [server])
     listed = api.volumes.list_attachments(None, all_tenants=True, volume_id=attachment["volume_id"]) if own else []
-    return any((server, one["id"]) in own and one["status"] == "attached" for one in listed)
+    return any((server, entry["id"]) in own and entry["status"] == "attached" for entry in listed)
 
 
-def _of_unknown_server(api: ApiContext, memory: Memory, attachment: Doc) -> Iterator[Finding]:
-    """Yield an attachment of a server that no database knows. Another compute service may use the same volume service.
+def _of_unknown_server(api: ApiContext, state: Memory, attachment: Doc) -> Iterator[Finding]:
+    """Yield the finding, if any, for an attachment whose server is in no database.
 
-    It is reported if it is connected to one of our hosts, and has a repair if Kilonova also created the volume.
+    Another compute service may share the volume service. So the attachment is reported only if it is connected to one
+    of this cloud's hosts, and has a repair only if Kilonova also created the volume.
     """
-    if memory.facts.get(attachment["id"]) == attachment["status"]:  # an earlier run has seen it on another host
+    if state.facts.get(attachment["id"]) == attachment["status"]:  # an earlier run has seen it on another host
         return
     try:
         volume = api.volumes.show(None, attachment["volume_id"])
     except VolumeNotFound:
         return
-    shown = [row for row in volume["attachments"] if row["attachment_id"] == attachment["id"]]
+    matches = [row for row in volume["attachments"] if row["attachment_id"] == attachment["id"]]
     with api.cells.api.read() as connection:
-        ours = hosts.cells_of(connection, [row["host_name"] for row in shown if row.get("host_name")])
+        ours = hosts.cells_of(connection, [row["host_name"] for row in matches if row.get("host_name")])
     if not ours:
-        memory.facts[attachment["id"]] = attachment["status"]
+        state.facts[attachment["id"]] = attachment["status"]
     elif OUR_KEY in (volume.get("metadata") or {}):
         yield _removal(api, attachment, None)
     else:
@@ -146,44 +152,48 @@ def _of_unknown_server(api: ApiContext, memory: Memory, attachment: Doc) -> Iter
         yield Finding(f"foreign {attachment['id']}", text, None)
 
 
-def _of_servers(api: ApiContext, memory: Memory, there: set[str]) -> Iterator[Finding]:
-    """Repairs of servers whose attachments the volume service does not list."""
+def _of_servers(api: ApiContext, state: Memory, listed_ids: set[str]) -> Iterator[Finding]:
+    """Yield findings for block devices whose attachments the volume service does not list."""
     for cell in api.cells:
         after = 0
-        while not memory.pause(0):
+        while not state.pause(0):
             with cell.database.read() as connection:
                 batch = leftovers.attached(connection, after)
             if not batch:
                 break
             after = batch[-1].id
             for row in batch:
-                if row.attachment not in there and not memory.pause(0):
+                if row.attachment not in listed_ids and not state.pause(0):
                     yield from _without_attachment(api, cell, row)
 
 
 def _without_attachment(api: ApiContext, cell: Cell, row: Attached) -> Iterator[Finding]:
-    what = f"Server {row.server} has volume {row.volume}"
+    subject = f"Server {row.server} has volume {row.volume}"
     try:
         volume = api.volumes.show(None, row.volume)
     except (VolumeNotFound, RemoteForbidden):
-        yield _loss(api, cell, row, f"{what}, which the volume service does not show")
+        yield _loss(api, cell, row, f"{subject}, which the volume service does not show")
         return
     listed = api.volumes.list_attachments(None, all_tenants=True, volume_id=row.volume)
-    if any(one["id"] == row.attachment for one in listed):  # it is newer than the list of all
+    if any(entry["id"] == row.attachment for entry in listed):  # it was created after the full listing
         return
-    users = {one["instance"] for one in listed}
-    if any(one["attachment_id"] == row.attachment for one in volume["attachments"]):
-        text = f"{what}, whose attachment the volume service shows but does not list. {_HINT}"
+    users = {entry["instance"] for entry in listed}
+    if any(entry["attachment_id"] == row.attachment for entry in volume["attachments"]):
+        text = f"{subject}, whose attachment the volume service shows but does not list. {_HINT}"
         yield Finding(f"unlisted {row.device}", text, None)
     elif volume["status"] == "available" or users == {row.server} or (volume.get("multiattach") and users):
-        text = f"{what} without an attachment; it gets one"
+        text = f"{subject} without an attachment; it gets one"
         yield Finding(f"unattached {row.device} {row.attachment}", text, partial(repairs.restore, api, cell, row))
     else:
-        yield _loss(api, cell, row, f"{what}, which is {volume['status']} and not attached to it")
+        yield _loss(api, cell, row, f"{subject}, which is {volume['status']} and not attached to it")
 
 
-def _loss(api: ApiContext, cell: Cell, row: Attached, what: str) -> Finding:
-    is_root = any(one.uuid == row.device and one.boot_index == 0 for one in block_devices.of(cell.database, row.server))
-    text = f"{what}. Repair: {'set the server to ERROR, as this is its root disk' if is_root else 'detach the volume'}"
+def _loss(api: ApiContext, cell: Cell, row: Attached, subject: str) -> Finding:
+    is_root = any(
+        entry.uuid == row.device and entry.boot_index == 0 for entry in block_devices.of(cell.database, row.server)
+    )
+    text = (
+        f"{subject}. Repair: {'set the server to ERROR, as this is its root disk' if is_root else 'detach the volume'}"
+    )
     repair = partial(repairs.remove_lost, api, cell, row)
     return Finding(f"lost {row.device} {row.attachment}", text, repair, unproven=True, affects=row.server)

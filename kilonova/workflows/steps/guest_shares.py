@@ -1,4 +1,4 @@
-"""The shares of a guest that starts or stops: the host mounts them before, and unmounts them afterwards."""
+"""Helpers for a guest's shares, which its host mounts before a start and unmounts after a stop."""
 
 from __future__ import annotations
 
