@@ -100,7 +100,7 @@ class RepairChoiceInvalid(Invalid):
 class Reconciler:
     """A periodic check for one kind of inconsistency or overdue task.
 
-    find(api, memory): returns its findings. interval: seconds between runs, at least 60. purpose: a short description.
+    find(api, state): returns its findings. interval: seconds between runs, at least 60. purpose: a short description.
     """
 
     name: str

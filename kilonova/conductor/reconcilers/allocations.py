@@ -98,7 +98,10 @@ def _orphans(api: ApiContext, consumers: set[str]) -> Iterator[Finding]:
 
 
 def _unknown(api: ApiContext, consumers: list[str]) -> set[str]:
-    """The consumers that are no server in a cell, no migration, and no server that was deleted before it had a cell."""
+    """Return the consumers that are neither a server nor a migration in any cell.
+
+    Servers that were deleted before they had a cell are not returned.
+    """
     unknown = {uuid for uuid, row in idle_servers(api, consumers).items() if row is None}
     for cell in api.cells.every():
         with cell.database.read() as connection:

@@ -38,17 +38,15 @@ def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
     for cell in api.cells:
         with cell.database.read() as connection:
             unfinished = migrations.unfinished(connection)
-        idle = idle_servers(api, {migration.instance_uuid for migration in unfinished if migration.status != "done"})
-        for migration in unfinished:
-            if migration.status == "done":
-                agent = find_agent(migration.source_compute or "")
+        idle = idle_servers(api, {row.instance_uuid for row in unfinished if row.status != "done"})
+        for row in unfinished:
+            if row.status == "done":
+                agent = find_agent(row.source_compute or "")
                 if agent is not None and agent.alive:
-                    text = f"Host {migration.source_compute} is back; it deletes its guest of server {migration.instance_uuid}"
-                    yield Finding(
-                        migration.uuid, text, partial(_complete, api, cell, migration, agent.agent), 0, routine=True
-                    )
-            elif migration.instance_uuid in idle:
-                yield from _of_idle_server(api, cell, migration, idle[migration.instance_uuid])
+                    text = f"Host {row.source_compute} is back; it deletes its guest of server {row.instance_uuid}"
+                    yield Finding(row.uuid, text, partial(_complete, api, cell, row, agent.agent), 0, routine=True)
+            elif row.instance_uuid in idle:
+                yield from _of_idle_server(api, cell, row, idle[row.instance_uuid])
 
 
 def _of_idle_server(api: ApiContext, cell: Cell, migration: Migration, server: Standing | None) -> Iterator[Finding]:
