@@ -1,0 +1,1 @@
+"""The compute agent, Kilonova's nova-compute: it runs commands through a driver and reports its hosts."""

@@ -1,7 +1,7 @@
-"""Which host CPUs, memory pages and devices each guest has; a claim that does not fit sends the build elsewhere.
+"""Claims dedicated host CPUs, memory pages and PCI devices for guests. A failed claim reschedules the build.
 
-The driver's guests are the only memory: what they hold is what is claimed, so nothing can be left over, and a restart
-changes nothing. Between a claim and its guest's being there it is kept here, for builds at the same time.
+The driver's guests are the only persistent record of claims, so no claim can leak and a restart changes nothing. Until
+its guest exists, a claim is held in memory, so that concurrent builds see it.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ from kilonova.virt.host import Held
 
 
 class ClaimRefused(KilonovaError):
-    """The host has no place for the guest's NUMA cells or devices any more; another host may."""
+    """The host no longer has room for the guest's NUMA cells or PCI devices; another host may."""
 
     code, message = "claim_refused", "The chosen host has no place for the server: {reason}."
 
 
 @dataclass(frozen=True, slots=True)
 class _Hardware:
-    """What a host has when it has no guest."""
+    """The NUMA topology and PCI devices that a host offers when it has no guests."""
 
     topology: HostTopology | None
     devices: tuple[Offered, ...]
@@ -46,7 +46,7 @@ class _Hardware:
 
 @dataclass(frozen=True, slots=True)
 class Left:
-    """What a host has left, as it is reported: texts of `core.numa.wire` and `core.pci.pools`."""
+    """A host's free NUMA resources and PCI pools, serialized by `core.numa.wire` and `core.pci.pools`."""
 
     numa_topology: str | None = None
     pci_stats: str | None = None
@@ -56,7 +56,7 @@ NOTHING = Left()
 
 
 class Claims:
-    """Safe from any thread."""
+    """Thread-safe claims of pinned CPUs, huge pages and PCI devices on an agent's hosts."""
 
     def __init__(self, driver: Driver, settings: AgentSettings) -> None:
         self._driver, self._settings = driver, settings
@@ -67,9 +67,9 @@ class Claims:
         self._known: dict[tuple[object, ...], _Hardware] = {}
 
     def matters(self, host: str) -> bool:
-        """Return whether guests can have something of the host for themselves."""
-        known = self._hardware(host)
-        return known.topology is not None or bool(known.devices)
+        """Return whether the host has a NUMA topology or PCI devices that it can dedicate to guests."""
+        offered_hardware = self._hardware(host)
+        return offered_hardware.topology is not None or bool(offered_hardware.devices)
 
     @contextmanager
     def made(
@@ -81,17 +81,17 @@ class Claims:
         *,
         beside: bool = False,
     ) -> Iterator[GuestSpec]:
-        """The guest with what it gets for itself, kept for it until the block has made it. ClaimRefused.
+        """Claim a guest's dedicated resources, and yield its spec with them while the block creates the guest.
 
-        A guest that is on the host already keeps what it has, unless this one comes `beside` it, as in a resize.
-        limits and providers: as in `Spawn`.
+        A guest that is already on the host keeps its resources, unless `beside` is set for a second copy, as in a
+        resize. limits, providers: as in `Spawn`. Raises ClaimRefused.
         """
-        wishes = _wanted(guest)
-        if not wishes:
+        request = _wanted(guest)
+        if not request:
             yield guest
             return
         with self._lock:
-            held = self._claimed(host, guest.uuid, wishes, limits, providers, beside)
+            held = self._claimed(host, guest.uuid, request, limits, providers, beside)
             self._under_way.setdefault(host, {})[guest.uuid] = held
         try:
             yield msgspec.structs.replace(guest, numa_topology=held.numa_topology, pci_devices=held.pci_devices)
@@ -101,69 +101,71 @@ class Claims:
                     del self._under_way[host][guest.uuid]
 
     def left(self, hosts: Sequence[str]) -> dict[str, Left]:
-        """What hosts have left; those of which nothing can be had are left out."""
-        asked = [host for host in hosts if self.matters(host)]
-        if not asked:
+        """Return the free NUMA and PCI resources by host. Omits hosts that have none to dedicate."""
+        relevant = [host for host in hosts if self.matters(host)]
+        if not relevant:
             return {}
-        held = need(self._driver, Pinning).held(asked)
-        return {host: self._left(self._hardware(host), held.get(host, ())) for host in asked}
+        held = need(self._driver, Pinning).held(relevant)
+        return {host: self._left(self._hardware(host), held.get(host, ())) for host in relevant}
 
     def _claimed(
         self,
         host: str,
         server: str,
-        wishes: HardwareRequest,
+        request: HardwareRequest,
         limits: Mapping[str, float],
         providers: Mapping[str, Sequence[str]],
         beside: bool,
     ) -> Held:
-        there = {row.server: row for row in need(self._driver, Pinning).held([host]).get(host, ())}
-        if server in there and not beside:  # the command is repeated, and its guest is there
-            return there[server]
-        coming = [row for row in self._under_way.get(host, {}).values() if row.server != server]
-        others = list(dict.fromkeys((*there.values(), *coming)))
-        known = self._hardware(host)
+        existing = {row.server: row for row in need(self._driver, Pinning).held([host]).get(host, ())}
+        if server in existing and not beside:  # the command is repeated, and its guest exists
+            return existing[server]
+        pending = [row for row in self._under_way.get(host, {}).values() if row.server != server]
+        others = list(dict.fromkeys((*existing.values(), *pending)))
+        offered_hardware = self._hardware(host)
         ratios = Limits(**limits) if limits else None
         pack = self._settings.packing_host_numa_cells_allocation_strategy
-        room = self._room(known, others)
-        cards = addresses_of(self._inventory.identity(host).uuid, providers, room.pools) if providers else None
-        found = fit(room, wishes, ratios, providers=cards, pack=pack)
-        if not isinstance(found, Fitted):
-            raise ClaimRefused(host=host, reason=str(found))
-        topology = "" if found.topology is None else guest_text(found.topology)
-        return Held(server, topology, self._chosen(known.devices, found, others))
+        available = self._room(offered_hardware, others)
+        cards = addresses_of(self._inventory.identity(host).uuid, providers, available.pools) if providers else None
+        fitted = fit(available, request, ratios, providers=cards, pack=pack)
+        if not isinstance(fitted, Fitted):
+            raise ClaimRefused(host=host, reason=str(fitted))
+        topology = "" if fitted.topology is None else guest_text(fitted.topology)
+        return Held(server, topology, self._chosen(offered_hardware.devices, fitted, others))
 
     def _hardware(self, host: str) -> _Hardware:
-        """Hosts of one process are mostly of one kind, so what was computed for one is kept for all alike."""
+        """Return the hardware that a host offers, cached across identical hosts, which most in a process are."""
         state = self._inventory.state(host)
         kind = (state.vcpus, state.cells, state.devices)
-        known = self._known.get(kind)
-        if known is None:
-            known = _Hardware(hardware.topology(state, self._settings), hardware.devices(state, self._settings))
-            self._known[kind] = known
-        return known
+        offered_hardware = self._known.get(kind)
+        if offered_hardware is None:
+            offered_hardware = _Hardware(
+                hardware.topology(state, self._settings), hardware.devices(state, self._settings)
+            )
+            self._known[kind] = offered_hardware
+        return offered_hardware
 
-    def _room(self, known: _Hardware, held: Sequence[Held]) -> Room:
-        topology = known.topology
+    def _room(self, offered_hardware: _Hardware, held: Sequence[Held]) -> Room:
+        topology = offered_hardware.topology
         if topology is not None:
             topology = used_by(topology, (read_guest(row.numa_topology) for row in held if row.numa_topology))
         providers = self._settings.report_in_placement
-        return Room(topology, pci.pools_of(known.devices, _taken(held), providers=providers))
+        return Room(topology, pci.pools_of(offered_hardware.devices, _taken(held), providers=providers))
 
-    def _left(self, known: _Hardware, held: Sequence[Held]) -> Left:
-        room = self._room(known, held)
-        topology = None if room.topology is None else host_text(room.topology)
-        return Left(topology, pci.to_text(room.pools) if known.devices else None)
+    def _left(self, offered_hardware: _Hardware, held: Sequence[Held]) -> Left:
+        available = self._room(offered_hardware, held)
+        topology = None if available.topology is None else host_text(available.topology)
+        return Left(topology, pci.to_text(available.pools) if offered_hardware.devices else None)
 
-    def _chosen(self, devices: Sequence[Offered], found: Fitted, others: Sequence[Held]) -> tuple[str, ...]:
-        """Addresses of devices of the kinds that were picked, lowest first."""
+    def _chosen(self, devices: Sequence[Offered], fitted: Fitted, others: Sequence[Held]) -> tuple[str, ...]:
+        """Choose the addresses of free devices from the selected PCI pools, lowest first."""
         families, providers = pci.families_of(devices), self._settings.report_in_placement
         chosen: list[str] = []
-        for picks in found.devices:
+        for picks in fitted.devices:
             for kind, count in picks:
                 free = pci.free(devices, [*_taken(others), *chosen])
-                alike = [row for row in free if pci.kind_of(row, families, providers=providers) == kind]
-                chosen += [row.device.address for row in alike[:count]]
+                matching = [row for row in free if pci.kind_of(row, families, providers=providers) == kind]
+                chosen += [row.device.address for row in matching[:count]]
         return tuple(chosen)
 
 

@@ -1,7 +1,7 @@
-"""The functions that carry out commands: one per command row of `bus.guest_commands`, each a few lines over the driver.
+"""The agent's handlers for the commands in `bus.guest_commands`, each a thin layer over the driver.
 
-A function answers the result of the command's report, small and serialisable. It must not know tickets beyond host and
-server, nor how reports travel.
+A handler returns the small, serializable result for the command's report. It must use only the host and server of the
+command id, and must not know how reports are sent.
 """
 
 from __future__ import annotations
@@ -49,24 +49,24 @@ Result = dict[str, Any]
 
 
 class Unfinished(TryAgain):
-    """The hypervisor goes on with the command by itself. Its function is called again in a moment."""
+    """The command is still running in the hypervisor. The agent calls its handler again shortly."""
 
     code, message = "command_unfinished", "The command is still running."
 
 
 class DiskKept(KilonovaError):
-    """The hypervisor could not remove the guest that was to get another root disk."""
+    """A rebuild failed to remove the old guest, which therefore still has its root disk."""
 
     code, message = DISK_KEPT, "The guest still has its old disk: {reason}"
 
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """A row and its function, which gets the driver, what guests have for themselves, and the request.
+    """A command's RPC declaration and its handler, which takes the driver, the claims and the request.
 
     build: it may take long, and counts against `max_concurrent_builds`. moves_usage: the host's usage must be reported
-    afterwards. removes: it is done again when a command that it has passed ends later, which may have made a guest.
-    upload: it counts against `max_concurrent_snapshots`.
+    afterwards. removes: it is repeated when a command that it overtook ends later, because that may have created a
+    guest. upload: it counts against `max_concurrent_snapshots`.
     """
 
     row: Call[Any, Any]
@@ -77,18 +77,18 @@ class Command:
     upload: bool = False
 
 
-def spawn(driver: Driver, claims: Claims, asked: guest_commands.Spawn) -> Result:
-    """`{power_state}` of the new guest, and `{numa_topology, pci_devices}` as far as it has something for itself."""
-    host = asked.ticket.host
-    if asked.replace and _exists(driver, host, asked.guest.uuid):
-        need(driver, Lifecycle).remove(host, asked.guest.uuid, ())
+def spawn(driver: Driver, claims: Claims, request: guest_commands.Spawn) -> Result:
+    """Create and start a guest. Return `power_state`, and `numa_topology` and `pci_devices` if it has any."""
+    host = request.ticket.host
+    if request.replace and _exists(driver, host, request.guest.uuid):
+        need(driver, Lifecycle).remove(host, request.guest.uuid, ())
     with (
-        claims.memory.made(host, asked.guest),
-        claims.made(host, asked.guest, asked.limits, asked.devices_from) as guest,
+        claims.memory.made(host, request.guest),
+        claims.made(host, request.guest, request.limits, request.devices_from) as guest,
     ):
         _mount_shares(driver, host, guest)
-        made = need(driver, Lifecycle).start(host, guest, paused=asked.paused)
-    return _made(made, guest)
+        started = need(driver, Lifecycle).start(host, guest, paused=request.paused)
+    return _made(started, guest)
 
 
 def _exists(driver: Driver, host: str, server: str) -> bool:
@@ -99,8 +99,8 @@ def _exists(driver: Driver, host: str, server: str) -> bool:
     return True
 
 
-def _made(made: GuestState, guest: GuestSpec) -> Result:
-    result = _state(made)
+def _made(started: GuestState, guest: GuestSpec) -> Result:
+    result = _state(started)
     if guest.numa_topology:
         result["numa_topology"] = guest.numa_topology
     if guest.pci_devices:
@@ -108,38 +108,38 @@ def _made(made: GuestState, guest: GuestSpec) -> Result:
     return result
 
 
-def destroy(driver: Driver, _claims: Claims, asked: guest_commands.Destroy) -> Result:
-    """Nothing."""
-    need(driver, Lifecycle).remove(asked.ticket.host, asked.ticket.server, asked.disks)
+def destroy(driver: Driver, _claims: Claims, request: guest_commands.Destroy) -> Result:
+    """Remove a guest and its local disks."""
+    need(driver, Lifecycle).remove(request.ticket.host, request.ticket.server, request.disks)
     return {}
 
 
-def power(driver: Driver, claims: Claims, asked: guest_commands.Power) -> Result:
-    """`{power_state}` that the guest has now."""
-    lifecycle, host, server = need(driver, Lifecycle), asked.ticket.host, asked.ticket.server
-    if asked.if_there and not _exists(driver, host, server):
+def power(driver: Driver, claims: Claims, request: guest_commands.Power) -> Result:
+    """Change a guest's power state, and return the resulting `power_state`."""
+    lifecycle, host, server = need(driver, Lifecycle), request.ticket.host, request.ticket.server
+    if request.if_there and not _exists(driver, host, server):
         return {}
-    if asked.state == "reboot-hard":  # of a conductor of release 0.1.0
+    if request.state == "reboot-hard":  # sent by conductors of release 0.1.0
         lifecycle.power(host, server, "shutdown", 0)
-        return _state(lifecycle.power(host, server, "running", asked.timeout))
-    if asked.state == "running" and asked.guest is not None:
+        return _state(lifecycle.power(host, server, "running", request.timeout))
+    if request.state == "running" and request.guest is not None:
         lifecycle.guest(host, server)  # a guest that is lost must not come back with an empty disk
-        with claims.made(host, asked.guest) as guest:
+        with claims.made(host, request.guest) as guest:
             _mount_shares(driver, host, guest)
             return _state(lifecycle.start(host, guest))
-    reached = lifecycle.power(host, server, asked.state, asked.timeout)
-    for share in asked.shares:
+    reached = lifecycle.power(host, server, request.state, request.timeout)
+    for share in request.shares:
         need(driver, Shares).unmount(host, server, share)
-    for disk in asked.disks:
-        need(driver, Devices).detach(host, server, disk, asked.timeout)
+    for disk in request.disks:
+        need(driver, Devices).detach(host, server, disk, request.timeout)
     return _state(reached)
 
 
-def reboot(driver: Driver, claims: Claims, asked: guest_commands.Reboot) -> Result:
-    """`{power_state}`. The disks stay; all else of the guest is made anew."""
-    lifecycle, host = need(driver, Lifecycle), asked.ticket.host
-    with claims.made(host, asked.guest) as guest:
-        lifecycle.remove(host, guest.uuid, asked.disks, keep="all")
+def reboot(driver: Driver, claims: Claims, request: guest_commands.Reboot) -> Result:
+    """Hard-reboot a guest by recreating all but its disks, and return its `power_state`."""
+    lifecycle, host = need(driver, Lifecycle), request.ticket.host
+    with claims.made(host, request.guest) as guest:
+        lifecycle.remove(host, guest.uuid, request.disks, keep="all")
         _mount_shares(driver, host, guest)
         return _state(lifecycle.start(host, _existing(guest)))
 
@@ -148,132 +148,145 @@ def _existing(guest: GuestSpec) -> GuestSpec:
     return msgspec.structs.replace(guest, existing=True)
 
 
-def rebuild(driver: Driver, claims: Claims, asked: guest_commands.Rebuild) -> Result:
-    """As `spawn`. A guest that was there keeps its CPUs and devices. Raises DiskKept."""
-    lifecycle, host = need(driver, Lifecycle), asked.ticket.host
-    with claims.made(host, asked.guest) as guest:
+def rebuild(driver: Driver, claims: Claims, request: guest_commands.Rebuild) -> Result:
+    """Recreate a guest with a new root disk, and return the same fields as `spawn`.
+
+    An existing guest keeps its CPUs and devices. Raises DiskRemovalFailed if the old guest cannot be removed.
+    """
+    lifecycle, host = need(driver, Lifecycle), request.ticket.host
+    with claims.made(host, request.guest) as guest:
         try:
             with suppress(GuestNotFound):
-                lifecycle.power(host, guest.uuid, "shutdown", asked.timeout)
-            lifecycle.remove(host, guest.uuid, asked.disks, keep="ephemeral" if asked.keep_ephemeral else "nothing")
+                lifecycle.power(host, guest.uuid, "shutdown", request.timeout)
+            lifecycle.remove(host, guest.uuid, request.disks, keep="ephemeral" if request.keep_ephemeral else "nothing")
         except (GuestFailed, GuestAborted) as error:
             raise DiskKept(reason=error.text) from error
         try:
-            made = lifecycle.start(host, guest, paused=asked.paused)
+            started = lifecycle.start(host, guest, paused=request.paused)
         except GuestUnharmed as error:  # it has lost its disk all the same
             raise GuestFailed(reason=error.text) from error
-    return _made(made, guest)
+    return _made(started, guest)
 
 
-def rescue(driver: Driver, claims: Claims, asked: guest_commands.Rescue) -> Result:
-    """`{power_state}` of the rescue system."""
-    with claims.made(asked.ticket.host, asked.guest) as guest:
-        _mount_shares(driver, asked.ticket.host, guest)
-        return _state(need(driver, Rescue).rescue(asked.ticket.host, guest, asked.image, asked.device, asked.bus))
+def rescue(driver: Driver, claims: Claims, request: guest_commands.Rescue) -> Result:
+    """Boot a guest from a rescue image, and return its `power_state`."""
+    with claims.made(request.ticket.host, request.guest) as guest:
+        _mount_shares(driver, request.ticket.host, guest)
+        return _state(
+            need(driver, Rescue).rescue(request.ticket.host, guest, request.image, request.device, request.bus)
+        )
 
 
-def unrescue(driver: Driver, claims: Claims, asked: guest_commands.Unrescue) -> Result:
-    """`{power_state}` of the guest."""
-    with claims.made(asked.ticket.host, asked.guest) as guest:
-        _mount_shares(driver, asked.ticket.host, guest)
-        return _state(need(driver, Rescue).unrescue(asked.ticket.host, guest))
+def unrescue(driver: Driver, claims: Claims, request: guest_commands.Unrescue) -> Result:
+    """Boot a rescued guest from its own disks, and return its `power_state`."""
+    with claims.made(request.ticket.host, request.guest) as guest:
+        _mount_shares(driver, request.ticket.host, guest)
+        return _state(need(driver, Rescue).unrescue(request.ticket.host, guest))
 
 
-def snapshot(driver: Driver, _claims: Claims, asked: guest_commands.Snapshot) -> Result:
-    """Nothing."""
+def snapshot(driver: Driver, _claims: Claims, request: guest_commands.Snapshot) -> Result:
+    """Upload a guest's root disk to an image, with the requesting user's token."""
     with context.preserved():  # `AgentSources.upload` finds the token in the thread's context
-        (context.current() or context.Context()).with_token(asked.token).update_store()
-        need(driver, Snapshots).snapshot(asked.ticket.host, asked.ticket.server, asked.image)
+        (context.current() or context.Context()).with_token(request.token).update_store()
+        need(driver, Snapshots).snapshot(request.ticket.host, request.ticket.server, request.image)
     return {}
 
 
-def pack(driver: Driver, claims: Claims, asked: guest_commands.Pack) -> Result:
-    """What the destination's driver needs to copy the guest."""
-    moving = need(driver, Moving)
-    power(driver, claims, asked.shutdown)
-    return dict(moving.pack(asked.ticket.host, asked.ticket.server, asked.migration))
+def pack(driver: Driver, claims: Claims, request: guest_commands.Pack) -> Result:
+    """Shut a guest down for a resize, and return the data that the destination needs to copy it."""
+    migrator = need(driver, Moving)
+    power(driver, claims, request.shutdown)
+    return dict(migrator.pack(request.ticket.host, request.ticket.server, request.migration))
 
 
-def unpack(driver: Driver, claims: Claims, asked: guest_commands.Unpack) -> Result:
-    """As `spawn`. The copy gets CPUs and devices of its own, also on the host of its original."""
-    moving, lifecycle, host = need(driver, Moving), need(driver, Lifecycle), asked.ticket.host
-    moving.discard(host, asked.guest.uuid, asked.migration, "copy", asked.guest.disks)  # of a try that was interrupted
-    with claims.made(host, asked.guest, asked.limits, asked.devices_from, beside=True) as guest:
-        moving.unpack(host, guest, asked.migration, asked.packed)
-        if asked.start:
+def unpack(driver: Driver, claims: Claims, request: guest_commands.Unpack) -> Result:
+    """Create the resized copy of a guest on the destination, and return the same fields as `spawn`.
+
+    The copy claims its own CPUs and devices, even on the same host as the original.
+    """
+    migrator, lifecycle, host = need(driver, Moving), need(driver, Lifecycle), request.ticket.host
+    migrator.discard(
+        host, request.guest.uuid, request.migration, "copy", request.guest.disks
+    )  # from an interrupted attempt
+    with claims.made(host, request.guest, request.limits, request.devices_from, beside=True) as guest:
+        migrator.unpack(host, guest, request.migration, request.packed)
+        if request.start:
             _mount_shares(driver, host, guest)
             lifecycle.start(host, guest, paused=True)
     return _made(lifecycle.guest(host, guest.uuid), guest)
 
 
-def activate(driver: Driver, claims: Claims, asked: guest_commands.Activate) -> Result:
-    """Nothing. Raises GuestNotFound."""
-    lifecycle, host, server = need(driver, Lifecycle), asked.ticket.host, asked.ticket.server
+def activate(driver: Driver, claims: Claims, request: guest_commands.Activate) -> Result:
+    """Make a resized guest's original or copy the current version, and optionally start it.
+
+    Raises GuestNotFound.
+    """
+    lifecycle, host, server = need(driver, Lifecycle), request.ticket.host, request.ticket.server
     try:
-        need(driver, Moving).activate(host, server, asked.migration, asked.version)
+        need(driver, Moving).activate(host, server, request.migration, request.version)
     except (GuestNotFound, NotInDriver):
-        if not (asked.if_packed and _exists(driver, host, server)):
+        if not (request.if_packed and _exists(driver, host, server)):
             raise
-    if asked.guest is not None:
-        with claims.made(host, asked.guest) as guest:
+    if request.guest is not None:
+        with claims.made(host, request.guest) as guest:
             _mount_shares(driver, host, guest)
-            lifecycle.start(host, _existing(guest), paused=asked.paused)
+            lifecycle.start(host, _existing(guest), paused=request.paused)
     return {}
 
 
-def discard(driver: Driver, _claims: Claims, asked: guest_commands.Discard) -> Result:
-    """Nothing."""
+def discard(driver: Driver, _claims: Claims, request: guest_commands.Discard) -> Result:
+    """Delete a resized guest's original or copy."""
     if offers(driver, Moving):  # else the host has no version
         need(driver, Moving).discard(
-            asked.ticket.host, asked.ticket.server, asked.migration, asked.version, asked.disks
+            request.ticket.host, request.ticket.server, request.migration, request.version, request.disks
         )
     return {}
 
 
-def crash_dump(driver: Driver, _claims: Claims, asked: guest_commands.CrashDump) -> Result:
-    """Nothing."""
-    need(driver, CrashDumps).crash_dump(asked.ticket.host, asked.ticket.server)
+def crash_dump(driver: Driver, _claims: Claims, request: guest_commands.CrashDump) -> Result:
+    """Trigger a crash dump in a guest."""
+    need(driver, CrashDumps).crash_dump(request.ticket.host, request.ticket.server)
     return {}
 
 
-def device(driver: Driver, _claims: Claims, asked: guest_commands.DeviceChange) -> Result:
-    """Nothing."""
-    devices, ticket = need(driver, Devices), asked.ticket
-    changed = [one for one in (asked.disk, asked.vif) if one is not None]
-    for one in changed:
-        if asked.attach:
-            devices.attach(ticket.host, ticket.server, one)
+def device(driver: Driver, _claims: Claims, request: guest_commands.DeviceChange) -> Result:
+    """Attach a volume or interface to a guest, or detach it."""
+    devices, ticket = need(driver, Devices), request.ticket
+    changed = [item for item in (request.disk, request.vif) if item is not None]
+    for item in changed:
+        if request.attach:
+            devices.attach(ticket.host, ticket.server, item)
         else:
-            devices.detach(ticket.host, ticket.server, one, asked.timeout)
+            devices.detach(ticket.host, ticket.server, item, request.timeout)
     return {}
 
 
-def grow_disk(driver: Driver, _claims: Claims, asked: guest_commands.GrowDisk) -> Result:
-    """Nothing."""
-    need(driver, Growing).grow(asked.ticket.host, asked.ticket.server, asked.disk)
+def grow_disk(driver: Driver, _claims: Claims, request: guest_commands.GrowDisk) -> Result:
+    """Notify a guest that an attached volume was extended."""
+    need(driver, Growing).grow(request.ticket.host, request.ticket.server, request.disk)
     return {}
 
 
-def swap_disk(driver: Driver, _claims: Claims, asked: guest_commands.SwapDisk) -> Result:
-    """Nothing."""
-    need(driver, Swapping).swap(asked.ticket.host, asked.ticket.server, asked.old, asked.new)
+def swap_disk(driver: Driver, _claims: Claims, request: guest_commands.SwapDisk) -> Result:
+    """Replace an attached volume with another, copying its data."""
+    need(driver, Swapping).swap(request.ticket.host, request.ticket.server, request.old, request.new)
     return {}
 
 
-def volume_snapshot(driver: Driver, _claims: Claims, asked: guest_commands.VolumeSnapshot) -> Result:
-    """Nothing."""
-    snapshots, ticket = need(driver, VolumeSnapshots), asked.ticket
-    if asked.take is not None:
-        snapshots.take_snapshot(ticket.host, ticket.server, asked.volume, asked.take)
+def volume_snapshot(driver: Driver, _claims: Claims, request: guest_commands.VolumeSnapshot) -> Result:
+    """Create or delete an assisted snapshot of an attached volume."""
+    snapshots, ticket = need(driver, VolumeSnapshots), request.ticket
+    if request.take is not None:
+        snapshots.take_snapshot(ticket.host, ticket.server, request.volume, request.take)
     else:
-        snapshots.merge_snapshot(ticket.host, ticket.server, asked.volume, asked.merge, asked.into)
+        snapshots.merge_snapshot(ticket.host, ticket.server, request.volume, request.merge, request.into)
     return {}
 
 
-def unmount(driver: Driver, _claims: Claims, asked: guest_commands.Unmount) -> Result:
-    """Nothing."""
-    for share in asked.shares:
-        need(driver, Shares).unmount(asked.ticket.host, asked.ticket.server, share)
+def unmount(driver: Driver, _claims: Claims, request: guest_commands.Unmount) -> Result:
+    """Unmount a guest's shares from its host."""
+    for share in request.shares:
+        need(driver, Shares).unmount(request.ticket.host, request.ticket.server, share)
     return {}
 
 
@@ -318,31 +331,33 @@ def check_complete(rows: Iterable[str], commands: Iterable[Command]) -> None:
         )
 
 
-# -- calls that are answered at once ---------------------------------------------------------------------------------
+# -- synchronous calls -----------------------------------------------------------------------------------------------
 
 
-def console_output(driver: Driver, asked: ConsoleOutput) -> ConsoleText:
+def console_output(driver: Driver, request: ConsoleOutput) -> ConsoleText:
     """Return the last lines of a guest's console. The text after the last line break counts as a line, as in Nova.
 
     Raises GuestNotFound, HostUnknown and NotInDriver.
     """
-    text = need(driver, Console).console_output(asked.host, asked.server)
-    if asked.length is None or asked.length < 0:
+    text = need(driver, Console).console_output(request.host, request.server)
+    if request.length is None or request.length < 0:
         return ConsoleText(text)
-    return ConsoleText("\n".join(text.split("\n")[-asked.length :]) if asked.length else "")
+    return ConsoleText("\n".join(text.split("\n")[-request.length :]) if request.length else "")
 
 
-def list_guests(driver: Driver, asked: GuestList, handled: Callable[[Collection[str]], dict[str, int]]) -> Guests:
-    """Return the guests of those hosts that are served here.
+def list_guests(driver: Driver, request: GuestList, handled: Callable[[Collection[str]], dict[str, int]]) -> Guests:
+    """List the guests on those of the requested hosts that this agent serves and can reach.
 
-    handled: those of some servers for which it has had commands.
+    handled: maps each of the given servers that has had a command to the number of its last workflow.
     """
-    known, lifecycle = set(need(driver, Inventory).hosts()) - silent_hosts(driver), need(driver, Lifecycle)
-    hosts = tuple(host for host in asked.hosts if host in known)
-    found = [(host, guest) for host in hosts for guest in lifecycle.guests(host)]
-    ours = handled([guest.server for _, guest in found])
+    reachable, lifecycle = set(need(driver, Inventory).hosts()) - silent_hosts(driver), need(driver, Lifecycle)
+    hosts = tuple(host for host in request.hosts if host in reachable)
+    listed = [(host, guest) for host in hosts for guest in lifecycle.guests(host)]
+    last_workflows = handled([guest.server for _, guest in listed])
     guests = tuple(
-        Guest(guest.server, host, guest.power_state, guest.server in ours, ours.get(guest.server, 0))
-        for host, guest in found
+        Guest(
+            guest.server, host, guest.power_state, guest.server in last_workflows, last_workflows.get(guest.server, 0)
+        )
+        for host, guest in listed
     )
     return Guests(guests, hosts)

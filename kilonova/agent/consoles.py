@@ -1,4 +1,4 @@
-"""Where the consoles of guests are, for users who may open them."""
+"""Looks up the address of a guest's remote console and the URL of its proxy."""
 
 from __future__ import annotations
 
@@ -10,10 +10,7 @@ from kilonova.virt.driver import ConsoleUnavailable, Driver, RemoteConsoles, nee
 
 
 def proxies_of(conf: Any) -> dict[str, str]:
-    """Return the addresses of the proxies that users reach, by console type.
-
-    Types that are switched off are left out.
-    """
+    """Return the public proxy URL of each enabled console type."""
     types = {
         "novnc": (conf.vnc.enabled, conf.vnc.novncproxy_base_url),
         "spice-html5": (conf.spice.enabled, conf.spice.html5proxy_base_url),
@@ -24,12 +21,12 @@ def proxies_of(conf: Any) -> dict[str, str]:
     return {name: url for name, (enabled, url) in types.items() if enabled}
 
 
-def open_console(driver: Driver, proxies: Mapping[str, str], asked: ConsoleOf) -> ConsoleAccess:
-    """The address of a guest's console and of its proxy. proxies: addresses by console type, of enabled types only.
+def open_console(driver: Driver, proxies: Mapping[str, str], request: ConsoleOf) -> ConsoleAccess:
+    """Return the address of a guest's console and the URL of its proxy.
 
-    Raises ConsoleUnavailable, and the errors of the driver.
+    proxies: the proxy URL of each enabled console type. Raises ConsoleUnavailable and the driver's errors.
     """
-    if asked.type not in proxies:
-        raise ConsoleUnavailable(type=asked.type)
-    address = need(driver, RemoteConsoles).console_address(asked.host, asked.server, CONSOLE_TYPES[asked.type])
-    return ConsoleAccess(address, proxies[asked.type])
+    if request.type not in proxies:
+        raise ConsoleUnavailable(type=request.type)
+    address = need(driver, RemoteConsoles).console_address(request.host, request.server, CONSOLE_TYPES[request.type])
+    return ConsoleAccess(address, proxies[request.type])

@@ -1,10 +1,11 @@
-"""From a command's message to its report: fencing, repeats, one command at a time per server, how many at once.
+"""Dispatches commands to their handlers, with fencing, deduplication, per-server ordering and limits.
 
-An urgent command does not wait for the one that is running for its server, and those behind follow it.
-A command that is sent twice is done once and reported twice. A ticket older than one already seen is dropped without a
-report: its sender has lost the workflow, and a report would only confuse its successor. A command of an overridden
-workflow is reported as failed. What a fault of the machine stands in the way of (`errors.TryAgain`) is not reported,
-but done a moment later. Knows no command by name.
+Commands for one server run one at a time. An urgent command overtakes the running one, and the queued commands move
+behind it. A duplicate command runs once and is reported twice.
+
+A command with an older epoch than one already seen is dropped without a report: its sender no longer owns the workflow,
+and a report would confuse the new owner. A command of an overridden workflow is reported as failed. After a transient
+error (`errors.TryAgain`), a command is retried instead of reported. This module knows no command by name.
 """
 
 from __future__ import annotations
@@ -34,9 +35,9 @@ from kilonova.virt.driver import Driver, GuestAborted, GuestUnharmed, NotInDrive
 
 LOG = logging.getLogger(__name__)
 
-_UNBOUNDED_BUILDS = 128  # threads when a `max_concurrent_…` is 0, Nova's word for no bound
+_UNBOUNDED_BUILDS = 128  # threads when a `max_concurrent_…` is 0, which means unlimited in Nova
 _OTHER_THREADS = 1024  # started on demand; one for each guest, because a guest can take minutes to shut down
-_URGENT_THREADS = 16  # never behind commands that hang
+_URGENT_THREADS = 16  # a separate pool, so that hung commands cannot block urgent ones
 _STOP_SECONDS = 10.0
 
 
@@ -49,8 +50,10 @@ class _Job:
 
 @dataclass(slots=True, eq=False)
 class _Line:
-    """The commands for one server in their order. running: the first has begun. passed: an urgent command has begun a
-    line of its own, and this one ends with what is running.
+    """The queue of commands for one server.
+
+    running: the first job has started. passed: an urgent command has overtaken it with a new queue, so this queue ends
+    after its running job.
     """
 
     jobs: deque[_Job] = field(default_factory=deque)
@@ -59,9 +62,10 @@ class _Line:
 
 
 class Dispatch:
-    """`moved(host)` is called after a command that changes what a host's guests hold.
+    """Queues incoming commands per server, runs them, and reports their results to the conductor.
 
-    put_off: called when something waits for the machine; `resume` is to be called a moment later.
+    moved: called with the host after a command that changes its resource usage. put_off: called when a command is
+    deferred; the caller must then call `resume` shortly afterwards.
     """
 
     def __init__(
@@ -79,7 +83,7 @@ class Dispatch:
         self._lock = threading.Lock()
         self._in_hand: dict[str, Ticket] = {}
         self._lines: dict[str, _Line] = {}
-        self._removals: dict[tuple[str, str], _Job] = {}  # by server and host: the last one that has passed a command
+        self._removals: dict[tuple[str, str], _Job] = {}  # by server and host: the last one that overtook a command
         self._pools: dict[str, Pool] = {}
         if not driver.quick:
             self._pools = {
@@ -92,27 +96,27 @@ class Dispatch:
         self._put_off, self._waiting = put_off, deque[Callable[[], None]]()
 
     def handlers(self, commands: Iterable[Command] = COMMANDS) -> dict[str, Callable[[Context, Any], None]]:
-        """Return a handler per row, for `Bus.serve`."""
+        """Return an RPC handler for each command, by name, for `Bus.serve`."""
         return {command.row.name: self._handler(command) for command in commands}
 
     def _handler(self, command: Command) -> Callable[[Context, Any], None]:
-        def handle(ctx: Context, asked: Any) -> None:
-            self._receive(_Job(command, asked, ctx))
+        def handle(ctx: Context, request: Any) -> None:
+            self._receive(_Job(command, request, ctx))
 
         return handle
 
     def in_hand(self) -> tuple[str, ...]:
-        """Ids of the commands accepted and not finished."""
+        """Return the ids of the commands that were accepted and have not finished."""
         with self._lock:
             return tuple(self._in_hand)
 
     def resume(self) -> None:
-        """Go on with what was put off."""
+        """Retry the deferred commands."""
         for _ in range(len(self._waiting)):
             self._waiting.popleft()()
 
     def stop(self) -> None:
-        """Let running commands end; what waits is dropped, and will be sent again."""
+        """Wait for running commands to end, and drop the queued ones, which the conductor will resend."""
         self._stopping = True
         for pool in self._pools.values():
             pool.close(_STOP_SECONDS)
@@ -131,22 +135,25 @@ class Dispatch:
             self._refuse_overridden(job)
             return
         if not admitted:
-            LOG.warning("Command %s for server %s is of the past epoch %s", ticket.id, ticket.server, ticket.epoch)
+            LOG.warning("Command %s for server %s has the stale epoch %s", ticket.id, ticket.server, ticket.epoch)
             return
         with self._lock:
             repeated = ticket.id in self._in_hand
             self._in_hand[ticket.id] = ticket  # the report goes out under the newest epoch
             if repeated:
                 return
-            line = self._lines.get(ticket.server)
-            if line is not None and not job.command.row.urgent:
-                line.jobs.append(job)
+            queue = self._lines.get(ticket.server)
+            if queue is not None and not job.command.row.urgent:
+                queue.jobs.append(job)
                 return
-            line = self._lines[ticket.server] = self._line_of(job, line)
-        self._run_line(line)
+            queue = self._lines[ticket.server] = self._line_of(job, queue)
+        self._run_line(queue)
 
     def _refuse_overridden(self, job: _Job) -> None:
-        """Usually the command is a late duplicate. But a workflow in a restored database waits for this report."""
+        """Report a command of an overridden workflow as failed.
+
+        Usually it is a late duplicate, but a workflow in a restored database waits for this report.
+        """
         ticket: Ticket = job.asked.ticket
         LOG.warning("Command %s for server %s belongs to an overridden workflow", ticket.id, ticket.server)
         text = "The host has already carried out a later action on this server. The database may have been restored."
@@ -154,12 +161,13 @@ class Dispatch:
         self._report(report, job.ctx)
 
     def _line_of(self, job: _Job, passed: _Line | None) -> _Line:
-        """Under the lock: a line that begins with the job. Commands waiting in the line that it passes come behind it,
-        but for those of its own workflow, which has given them up.
+        """Create a queue that starts with `job` and overtakes the queue `passed`. The caller holds the lock.
+
+        Waiting commands move behind the job, except those of its own workflow, which has abandoned them.
         """
-        line = _Line(deque([job]))
+        queue = _Line(deque([job]))
         if passed is None:
-            return line
+            return queue
         passed.passed = True
         if passed.running and job.command.removes and not passed.jobs[0].command.removes:
             self._removals[job.asked.ticket.server, job.asked.ticket.host] = job
@@ -168,55 +176,55 @@ class Dispatch:
             if waiting.asked.ticket.workflow == job.asked.ticket.workflow:
                 del self._in_hand[waiting.asked.ticket.id]
             else:
-                line.jobs.append(waiting)
-        return line
+                queue.jobs.append(waiting)
+        return queue
 
-    def _run_line(self, line: _Line) -> None:
-        """Work off a server's line: on this thread when the driver is quick, else each job in its pool."""
+    def _run_line(self, queue: _Line) -> None:
+        """Process a server's queue: on this thread if the driver is `quick`, else each job in its thread pool."""
         if not self._pools:
-            while self._run_first(line):
+            while self._run_first(queue):
                 pass
             return
         with self._lock:
-            if not line.jobs:
+            if not queue.jobs:
                 return
-            command = line.jobs[0].command
+            command = queue.jobs[0].command
         kind = "urgent" if command.row.urgent else "build" if command.build else "upload" if command.upload else "other"
-        self._pools[kind].submit(self._run_in_pool, line)
+        self._pools[kind].submit(self._run_in_pool, queue)
 
-    def _run_in_pool(self, line: _Line) -> None:
-        if self._run_first(line) and not self._stopping:
-            self._run_line(line)
+    def _run_in_pool(self, queue: _Line) -> None:
+        if self._run_first(queue) and not self._stopping:
+            self._run_line(queue)
 
-    def _run_first(self, line: _Line) -> bool:
-        """Do the first command of a line; whether another one is to be done after it."""
+    def _run_first(self, queue: _Line) -> bool:
+        """Run the first command of a queue, and return whether the next one should run."""
         with self._lock:
-            if not line.jobs:  # an urgent command has taken them with it
+            if not queue.jobs:  # an urgent command has moved them to its queue
                 return False
-            job = line.jobs[0]
-            line.running = True
+            job = queue.jobs[0]
+            queue.running = True
             if not job.command.removes:
                 self._removals.pop((job.asked.ticket.server, job.asked.ticket.host), None)
         if self._pools:
             job.ctx.update_store()
-        trouble = self._run(job)
+        transient_error = self._run(job)
         with self._lock:
-            line.running = False
-            if trouble is None or line.passed:
-                line.jobs.popleft()
-            if trouble is not None and line.passed:
+            queue.running = False
+            if transient_error is None or queue.passed:
+                queue.jobs.popleft()
+            if transient_error is not None and queue.passed:
                 self._in_hand.pop(job.asked.ticket.id, None)
-            if not line.jobs and self._lines.get(job.asked.ticket.server) is line:
+            if not queue.jobs and self._lines.get(job.asked.ticket.server) is queue:
                 del self._lines[job.asked.ticket.server]
-        if line.passed:
+        if queue.passed:
             self._remove_again(job)
-        elif trouble is not None:
-            self._wait(trouble, partial(self._run_line, line))
+        elif transient_error is not None:
+            self._wait(transient_error, partial(self._run_line, queue))
             return False
-        return bool(line.jobs)
+        return bool(queue.jobs)
 
     def _remove_again(self, job: _Job) -> None:
-        """A command that was passed has ended. Its guest was removed in the meantime: it may have made another one."""
+        """Repeat a removal that overtook this finished job, which may have recreated the guest."""
         ticket = job.asked.ticket
         with self._lock:
             removal = None if job.command.removes else self._removals.pop((ticket.server, ticket.host), None)
@@ -227,16 +235,16 @@ class Dispatch:
                 LOG.error("A guest of server %s may be left on %s: %s", ticket.server, ticket.host, error)
             self._moved(ticket.host)
 
-    def _wait(self, error: TryAgain, again: Callable[[], None]) -> None:
+    def _wait(self, error: TryAgain, retry: Callable[[], None]) -> None:
         if not isinstance(error, Unfinished):
-            LOG.warning("A command waits for the machine: %s", error.text)
-        self._waiting.append(again)
+            LOG.warning("Command deferred after a transient error: %s", error.text)
+        self._waiting.append(retry)
         self._put_off()
 
     def _run(self, job: _Job) -> TryAgain | None:
-        """Do it and report. Answers the fault of the machine that stands in the way, if there is one."""
+        """Run a job and report its result. Return the transient error instead if the job must be retried."""
         with self._lock:
-            ticket = self._in_hand[job.asked.ticket.id]  # sent again under a new epoch, it is as new as that
+            ticket = self._in_hand[job.asked.ticket.id]  # a resent command has the newer epoch
         report: CommandReport | None = None
         try:
             if not self._stopping and not self._state.stale(ticket):
@@ -278,4 +286,4 @@ class Dispatch:
         try:
             self._bus.cast(calls.command_report, report, ctx=ctx)
         except Unavailable as error:
-            LOG.warning("The report of command %s waits until it is asked for again: %s", report.ticket.id, error.text)
+            LOG.warning("Failed to report command %s; will report when it is resent: %s", report.ticket.id, error.text)

@@ -1,7 +1,7 @@
-"""Tells the conductor of guests that changed by themselves, until their servers have followed.
+"""Reports unrequested power state changes of guests to the conductor, until their servers are updated.
 
-The conductor first answers with the version of the server's row. The guest is read again after that, and the row is
-written only if it still has this version. So a report that is late never overwrites what a workflow has done since.
+The conductor first responds with the version of the server's row. The agent then reads the guest again, and the row is
+written only if it still has that version. So a late report never overwrites a workflow's newer change.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _AGAIN_AFTER: Final = 1.0  # seconds
 
 
 class GuestChanges:
-    """Safe from any thread. wake: has `send` called soon."""
+    """A thread-safe queue of guest power state changes to report. wake: schedules a call of `send`."""
 
     def __init__(self, bus: Bus, driver: Driver, wake: Callable[[], object]) -> None:
         self._bus, self._driver, self._wake = bus, driver, wake
@@ -31,14 +31,17 @@ class GuestChanges:
         self._reasons: dict[tuple[str, str], str] = {}  # by host and server
 
     def changed(self, host: str, guest: GuestState, reason: str) -> None:
-        """For `Watch.watch`."""
+        """Queue a guest's power state change. This is the callback for `Watch.watch`."""
         LOG.info("Guest %s on %s has changed by itself: %s", guest.server, host, reason)
         with self._lock:
             self._reasons[host, guest.server] = reason
         self._wake()
 
     def send(self) -> float | None:
-        """Tell of all changes. Returns the seconds until the next try if a server is busy or nobody answers."""
+        """Report all queued changes. Return the seconds until a retry if any remain, else None.
+
+        A change remains queued if its server is busy, or the conductor or hypervisor is unreachable.
+        """
         with self._lock:
             waiting, self._reasons = self._reasons, {}
         try:
@@ -46,20 +49,20 @@ class GuestChanges:
                 if self._settle(host, server, reason):
                     del waiting[host, server]
         except KilonovaError as error:
-            LOG.warning("The changes of %s guests are told later: %s", len(waiting), error.text)
+            LOG.warning("Failed to report the changes of %s guests; will retry: %s", len(waiting), error.text)
         finally:
             with self._lock:
                 self._reasons = waiting | self._reasons
         return _AGAIN_AFTER if waiting else None
 
     def _settle(self, host: str, server: str, reason: str) -> bool:
-        def tell(version: int | None) -> calls.Followed:
+        def report(version: int | None) -> calls.Followed:
             now = need(self._driver, Lifecycle).guest(host, server).power_state
             return self._bus.call(calls.follow_guest, GuestChanged(server, host, now, reason, version))
 
         try:
-            answer = tell(None)
-            return (answer if answer.version is None else tell(answer.version)).settled
+            response = report(None)
+            return (response if response.version is None else report(response.version)).settled
         except GuestNotFound:
             return True
         except HypervisorSilent:

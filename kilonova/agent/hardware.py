@@ -13,32 +13,34 @@ from kilonova.virt.host import CellFacts, HostState
 
 
 class CpuSetsInvalid(Invalid):
-    """`[compute]cpu_shared_set` and `cpu_dedicated_set` do not go together, or not with the host."""
+    """`[compute]cpu_shared_set` and `cpu_dedicated_set` overlap, or name CPUs that the host lacks."""
 
     code, message = "cpu_sets_invalid", "[compute]cpu_shared_set and cpu_dedicated_set cannot be used: {why}."
 
 
 def cpu_sets(state: HostState, settings: AgentSettings) -> tuple[int, int]:
-    """The CPUs (masks) that guest CPUs share, and those that pinned ones get; for a host without cells all are shared.
+    """Return the bit masks of the host's shared and dedicated CPUs. Raises CpuSetsInvalid.
 
-    With a dedicated set alone, no CPU is shared. CpuSetsInvalid.
+    On a host without NUMA cells, all CPUs are shared. If only the dedicated set is configured, none is shared.
     """
-    every = 0
+    all_cpus = 0
     for cell in state.cells:
-        every |= cell.cpus
-    if not every:
+        all_cpus |= cell.cpus
+    if not all_cpus:
         return (1 << state.vcpus) - 1, 0
-    dedicated = parse(settings.cpu_dedicated_set, every=every) if settings.cpu_dedicated_set else 0
-    shared = parse(settings.cpu_shared_set, every=every) if settings.cpu_shared_set else (0 if dedicated else every)
+    dedicated = parse(settings.cpu_dedicated_set, every=all_cpus) if settings.cpu_dedicated_set else 0
+    shared = (
+        parse(settings.cpu_shared_set, every=all_cpus) if settings.cpu_shared_set else (0 if dedicated else all_cpus)
+    )
     if shared & dedicated:
         raise CpuSetsInvalid(why="they have CPUs in common")
-    if (shared | dedicated) & ~every:
-        raise CpuSetsInvalid(why=f"the host has only {every.bit_count()} CPUs")
+    if (shared | dedicated) & ~all_cpus:
+        raise CpuSetsInvalid(why=f"the host has only {all_cpus.bit_count()} CPUs")
     return shared, dedicated
 
 
 def topology(state: HostState, settings: AgentSettings) -> HostTopology | None:
-    """Return the host's cells without any guest; None where the driver tells of none."""
+    """Return the host's NUMA topology without any usage, or None if the driver reports no cells."""
     if not state.cells:
         return None
     shared, dedicated = cpu_sets(state, settings)
@@ -46,7 +48,7 @@ def topology(state: HostState, settings: AgentSettings) -> HostTopology | None:
 
 
 def devices(state: HostState, settings: AgentSettings) -> tuple[Offered, ...]:
-    """Return the devices that guests may get."""
+    """Return the host's PCI devices that match `[pci]device_spec`, and so may be assigned to guests."""
     return offered(state.devices, settings.device_spec) if settings.device_spec else ()
 
 
@@ -67,7 +69,7 @@ def _cell(cell: CellFacts, shared: int, dedicated: int, reserved: Sequence[Mappi
 
 
 def _kept(cell: int, size_kb: int, reserved: Sequence[Mapping[str, str]]) -> int:
-    """Pages of `[DEFAULT]reserved_huge_pages` for this cell and size."""
+    """Return the number of pages that `[DEFAULT]reserved_huge_pages` reserves for a cell and page size."""
     return sum(
         int(row.get("count", 0))
         for row in reserved

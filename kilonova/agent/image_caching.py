@@ -1,6 +1,6 @@
-"""Has the driver load images into the caches of its hosts, one after the other, besides its other work.
+"""Pre-caches images on the agent's hosts, one at a time in the background.
 
-The images only save time later, so what is asked for while the agent stops, or beyond a limit, is not loaded.
+Caching is only an optimization, so requests are dropped while the agent stops or the queue is full.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _MAX_QUEUED = 10_000  # images, counted for each host
 
 
 class ImageCaching:
-    """Safe from any thread. The thread that loads images starts with the first request."""
+    """A thread-safe queue of images to pre-cache. Its worker thread starts with the first request."""
 
     def __init__(self, driver: Driver) -> None:
         self._driver, self._lock = driver, threading.Lock()
@@ -32,8 +32,8 @@ class ImageCaching:
             drop_warning="%d images were not cached on hosts",
         )
 
-    def load(self, asked: CacheImages) -> None:
-        """Begin to load the images that the hosts do not have."""
+    def load(self, request: CacheImages) -> None:
+        """Queue each requested image for download to each requested host."""
         if not offers(self._driver, ImageCache):
             LOG.warning("The %s driver cannot cache images, which an administrator has asked for", self._driver.name)
             return
@@ -43,12 +43,12 @@ class ImageCaching:
             if not self._started:
                 self._queue.start()
                 self._started = True
-        for image in asked.images:
-            for host in asked.hosts:
+        for image in request.images:
+            for host in request.hosts:
                 self._queue.add((host, image))
 
     def stop(self) -> None:
-        """Load no further images."""
+        """Stop the worker and drop the queued downloads."""
         with self._lock:
             self._stopping = True
         self._queue.stop()

@@ -1,7 +1,4 @@
-"""What a host offers, in the words of placement and of the compute node record: pure functions of a driver's answers.
-
-It asks nobody and sends nothing.
-"""
+"""Pure functions that build a host's Placement providers and compute node record from driver data."""
 
 from __future__ import annotations
 
@@ -32,7 +29,7 @@ _encode = msgspec.msgpack.Encoder(order="deterministic").encode
 
 
 class CardDivided(Invalid):
-    """A card is offered as a whole and in virtual functions, which Placement cannot tell from each other."""
+    """A PCI card is offered both whole and as virtual functions, which Placement cannot represent."""
 
     code = "card_divided"
     message = "[pci]device_spec offers the card {address} of {host} and its virtual functions; offer one of them."
@@ -40,10 +37,10 @@ class CardDivided(Invalid):
 
 @dataclass(frozen=True, slots=True)
 class Provider:
-    """A resource provider as it should be. A class whose allocation_ratio is None keeps the one that placement has.
+    """The desired state of a resource provider.
 
-    children: the providers of PCI cards below it. absent: standard traits that the host does not have, and that its
-    provider loses.
+    A resource class whose allocation_ratio is None keeps its ratio in Placement. children: the providers of its PCI
+    cards. absent: standard traits that the host lacks, which are removed from its provider.
     """
 
     uuid: str
@@ -56,7 +53,7 @@ class Provider:
 
     @property
     def fingerprint(self) -> bytes:
-        """Equal for equal wishes, over restarts."""
+        """A hash of the desired state, which is stable across restarts."""
         document = [self.uuid, self.name, self.inventory, self.initial_ratios, sorted(self.traits)]
         document += [child.fingerprint.hex() for child in self.children]
         document += sorted(self.absent)
@@ -66,7 +63,7 @@ class Provider:
 def provider(
     identity: HostIdentity, state: HostState, settings: AgentSettings, capabilities: frozenset[str], *, disabled: bool
 ) -> Provider:
-    """Return the provider of a host: its node's uuid and name, its resource classes, the traits the agent owns."""
+    """Build a host's desired resource provider: its node's UUID and name, inventory and agent-managed traits."""
     disk_reserved = state.local_gb if state.full else -(-settings.reserved_host_disk_mb // 1024)
     memory_reserved = state.memory_mb if state.full else settings.reserved_host_memory_mb + state.overhead_mb
     shared, dedicated = cpu_sets(state, settings)
@@ -94,19 +91,24 @@ def provider(
 
 
 def card_providers(identity: HostIdentity, state: HostState, settings: AgentSettings) -> tuple[Provider, ...]:
-    """Return a provider for each PCI card of which guests may get devices, named after its address. CardDivided."""
+    """Build a child provider for each PCI card with assignable devices, named after the card's address.
+
+    Raises CardSpecInvalid if a card is offered both whole and as virtual functions.
+    """
     cards: dict[str, list[Offered]] = {}
-    for one in hardware.devices(state, settings):
-        cards.setdefault(one.device.parent or one.device.address, []).append(one)
-    return tuple(_card(identity, address, found) for address, found in cards.items())
+    for item in hardware.devices(state, settings):
+        cards.setdefault(item.device.parent or item.device.address, []).append(item)
+    return tuple(_card(identity, address, card_devices) for address, card_devices in cards.items())
 
 
-def _card(identity: HostIdentity, address: str, found: Sequence[Offered]) -> Provider:
-    if len({one.device.dev_type for one in found}) > 1:
+def _card(identity: HostIdentity, address: str, card_devices: Sequence[Offered]) -> Provider:
+    if len({item.device.dev_type for item in card_devices}) > 1:
         raise CardDivided(host=identity.host, address=address)
-    names = [resource_class(one.tags, one.device.vendor_id, one.device.product_id) for one in found]
+    names = [resource_class(item.tags, item.device.vendor_id, item.device.product_id) for item in card_devices]
     inventory = {name: _inventory(names.count(name), 0, 1.0) for name in names}
-    traits = frozenset({"OWNER_NOVA", "COMPUTE_MANAGED_PCI_DEVICE"}).union(*(traits_of(one.tags) for one in found))
+    traits = frozenset({"OWNER_NOVA", "COMPUTE_MANAGED_PCI_DEVICE"}).union(
+        *(traits_of(item.tags) for item in card_devices)
+    )
     uuid, name = provider_uuid(identity.uuid, address), f"{identity.node}_{address.upper()}"
     return Provider(uuid, name, inventory, dict.fromkeys(inventory, 1.0), traits)
 
@@ -122,23 +124,24 @@ def _inventory(total: int, reserved: int, ratio: float | None) -> dict[str, Any]
     }
 
 
-def with_ratios(wanted: Provider, existing: Mapping[str, Mapping[str, Any]]) -> dict[str, dict[str, Any]]:
-    """Return the inventory to send: a configured ratio, else the one that placement has, else the initial one.
+def with_ratios(desired: Provider, existing: Mapping[str, Mapping[str, Any]]) -> dict[str, dict[str, Any]]:
+    """Merge a provider's desired inventory with its existing inventory in Placement.
 
-    Classes that are not ours (set from outside) stay.
+    Each allocation ratio is the configured one, else the existing one, else the initial one. Resource classes that the
+    agent does not manage are preserved.
     """
-    sent = {name: dict(row) for name, row in existing.items() if name not in wanted.initial_ratios}
-    for name, row in wanted.inventory.items():
+    merged = {name: dict(row) for name, row in existing.items() if name not in desired.initial_ratios}
+    for name, row in desired.inventory.items():
         ratio = row["allocation_ratio"]
         if ratio is None:
-            ratio = existing.get(name, {}).get("allocation_ratio", wanted.initial_ratios[name])
-        sent[name] = {**row, "allocation_ratio": ratio}
-    return sent
+            ratio = existing.get(name, {}).get("allocation_ratio", desired.initial_ratios[name])
+        merged[name] = {**row, "allocation_ratio": ratio}
+    return merged
 
 
-def with_traits(wanted: Provider, existing: Iterable[str]) -> frozenset[str]:
-    """Return the traits to send: ours as they should be, those set from outside as they are."""
-    return wanted.traits | {name for name in existing if not _owned(name) and name not in wanted.absent}
+def with_traits(desired: Provider, existing: Iterable[str]) -> frozenset[str]:
+    """Merge a provider's desired traits with those existing traits that the agent does not manage."""
+    return desired.traits | {name for name in existing if not _owned(name) and name not in desired.absent}
 
 
 def _owned(trait: str) -> bool:
@@ -148,9 +151,9 @@ def _owned(trait: str) -> bool:
 def host_report(
     identity: HostIdentity, state: HostState, usage: Usage, settings: AgentSettings, left: Left = NOTHING
 ) -> HostReport:
-    """Return the compute node record of a host. Usage begins at what is reserved for the host itself.
+    """Build a host's compute node record. Its usage includes the resources reserved for the host.
 
-    left: what it has left of NUMA cells and devices.
+    left: the host's free NUMA and PCI resources.
     """
     disk_reserved = -(-settings.reserved_host_disk_mb // 1024)
     return HostReport(
@@ -180,7 +183,7 @@ def host_report(
 
 
 def report_print(report: HostReport) -> bytes:
-    """Equal for equal reports, over restarts."""
+    """Return a hash of a host report, which is stable across restarts."""
     return _digest(_encode(report))
 
 

@@ -1,7 +1,7 @@
-"""The agent's part in live migrations: their commands, each host's queue, steering, the time limit, progress reports.
+"""The agent's side of live migrations: commands, per-host queues, aborts, timeouts and progress reports.
 
-No thread waits for a migration. Its command looks at it and raises `Unfinished`, and is then called again every second.
-The queues are in memory only: after a restart conductors repeat commands and steering, and the driver knows the rest.
+No thread waits for a migration. Its handler polls it, raises `CommandUnfinished`, and is called again every second. The
+queues are only in memory: after a restart, conductors resend their commands and the driver has the remaining state.
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ from kilonova.virt.live_migration import Intervention, LiveMigration, MigrationA
 
 _REPORT_EACH_S: Final = 5.0
 _ABANDONED_S: Final = 120.0
-"""A migration loses its place when no command has asked for it for so long. Conductors repeat theirs sooner."""
+"""Seconds without a poll after which a migration is dropped from its queue. Conductors resend commands sooner."""
 _GIB: Final = 2**30
 
 
 @dataclass(slots=True)
 class _Place:
-    """A migration in its host's queue. Monotonic times; phase: the one that was reported last."""
+    """A migration's entry in its host's queue. Times are monotonic. phase: the last reported phase."""
 
     asked_at: float
     steering: Steering | None = None
@@ -44,7 +44,10 @@ class _Place:
 
 
 class LiveMigrations:
-    """Safe from any thread. resume: has unfinished commands called again at once."""
+    """The thread-safe queues and command handlers of an agent's live migrations.
+
+    resume: makes the agent poll its unfinished commands at once.
+    """
 
     def __init__(self, bus: Bus, settings: AgentSettings, resume: Callable[[], object]) -> None:
         self._bus, self._settings, self._resume = bus, settings, resume
@@ -52,7 +55,7 @@ class LiveMigrations:
         self._queues: dict[str, dict[str, _Place]] = {}  # by host and migration, in the order of arrival
 
     def commands(self) -> tuple[Command, ...]:
-        """Return the commands of `bus.live_migration`."""
+        """Return the handlers of the commands in `bus.live_migration`."""
         return (
             Command(live.guest_describe, _describe),
             Command(live.guest_offer, _offer, moves_usage=True),
@@ -62,59 +65,65 @@ class LiveMigrations:
             Command(live.guest_withdraw, _withdraw, moves_usage=True),
         )
 
-    def steer(self, _ctx: Context, asked: live.Steer) -> None:
-        """The handler of `steer_migration`. Its sender repeats it, so one for an unknown migration is dropped."""
+    def steer(self, _ctx: Context, request: live.Steer) -> None:
+        """Handle a request to abort or force-complete a live migration.
+
+        A request for an unknown migration is dropped, because its sender repeats it.
+        """
         with self._lock:
-            place = self._queues.get(asked.host, {}).get(asked.migration)
-            if place is not None and place.steering != "abort":
-                place.steering = asked.how
+            entry = self._queues.get(request.host, {}).get(request.migration)
+            if entry is not None and entry.steering != "abort":
+                entry.steering = request.how
         self._resume()
 
-    def _migrate(self, driver: Driver, _claims: Claims, asked: live.Migrate) -> Result:
-        """Return the last `Progress`."""
+    def _migrate(self, driver: Driver, _claims: Claims, request: live.Migrate) -> Result:
+        """Poll a live migration, and return its final `Progress` once the guest has left the source."""
         try:
-            progress = self._look(need(driver, LiveMigration), asked)
+            progress = self._look(need(driver, LiveMigration), request)
         except TryAgain:
             raise
         except Exception:
-            self._leave_queue(asked)
+            self._leave_queue(request)
             raise
-        self._leave_queue(asked)
+        self._leave_queue(request)
         return dict(msgspec.to_builtins(progress))
 
-    def _look(self, driver: LiveMigration, asked: live.Migrate) -> Progress:
-        """Begin, steer and report a migration. Raises Unfinished until the guest has left."""
-        host, server, plan = asked.ticket.host, asked.ticket.server, asked.plan
+    def _look(self, driver: LiveMigration, request: live.Migrate) -> Progress:
+        """Start or poll a migration, apply any abort or force-complete, and report its progress.
+
+        Raises CommandUnfinished until the guest has left the source.
+        """
+        host, server, plan = request.ticket.host, request.ticket.server, request.plan
         begun = driver.outgoing(host)
-        place, its_turn = self._place(host, plan.migration, begun)
-        place.steering = place.steering or asked.steering
-        if plan.migration not in begun and place.steering == "abort":
+        entry, may_start = self._place(host, plan.migration, begun)
+        entry.steering = entry.steering or request.steering
+        if plan.migration not in begun and entry.steering == "abort":
             raise MigrationAborted
-        if place.steering is not None:
-            driver.steer(host, server, plan.migration, self._intervention(place.steering))
-        progress = driver.migrate(host, server, plan) if its_turn or plan.migration in begun else Progress("queued")
+        if entry.steering is not None:
+            driver.steer(host, server, plan.migration, self._intervention(entry.steering))
+        progress = driver.migrate(host, server, plan) if may_start or plan.migration in begun else Progress("queued")
         if progress.phase == "left":
             return progress
-        if place.steering is None and 0 < self._time_limit(plan) < progress.seconds:
-            place.steering = self._settings.live_migration_timeout_action
-        self._report(asked, place, progress)
+        if entry.steering is None and 0 < self._time_limit(plan) < progress.seconds:
+            entry.steering = self._settings.live_migration_timeout_action
+        self._report(request, entry, progress)
         raise Unfinished
 
     def _place(self, host: str, migration: str, begun: Mapping[str, Phase]) -> tuple[_Place, bool]:
-        """Return the migration's place, and whether it may begin. Those from before a restart come first."""
+        """Return a migration's queue entry, and whether it may start. Migrations from before a restart go first."""
         now, limit = clock.monotonic(), self._settings.max_concurrent_live_migrations
         with self._lock:
             queue = self._queues.setdefault(host, {key: _Place(now) for key in begun if begun[key] != "left"})
-            place = queue.setdefault(migration, _Place(now))
-            place.asked_at = now
+            entry = queue.setdefault(migration, _Place(now))
+            entry.asked_at = now
             for key in [key for key, other in queue.items() if now - other.asked_at > _ABANDONED_S]:
                 del queue[key]
-            return place, not limit or list(queue).index(migration) < limit
+            return entry, not limit or list(queue).index(migration) < limit
 
-    def _leave_queue(self, asked: live.Migrate) -> None:
+    def _leave_queue(self, request: live.Migrate) -> None:
         with self._lock:
-            queue = self._queues.get(asked.ticket.host, {})
-            queue.pop(asked.plan.migration, None)
+            queue = self._queues.get(request.ticket.host, {})
+            queue.pop(request.plan.migration, None)
         if queue:
             self._resume()
 
@@ -124,15 +133,15 @@ class LiveMigrations:
         return "post-copy" if self._settings.live_migration_permit_post_copy else "pause"
 
     def _time_limit(self, plan: Plan) -> float:
-        """Seconds, 0 for none. The memory and each disk count as at least 2 GiB."""
-        size = sum(max(2.0, one / _GIB) for one in (plan.memory, *plan.disks))
+        """Return the completion timeout in seconds, or 0 for none. Memory and each disk count as at least 2 GiB."""
+        size = sum(max(2.0, size_bytes / _GIB) for size_bytes in (plan.memory, *plan.disks))
         return self._settings.live_migration_completion_timeout * size
 
-    def _report(self, asked: live.Migrate, place: _Place, progress: Progress) -> None:
-        if progress.phase == place.phase and clock.monotonic() - place.reported_at < _REPORT_EACH_S:
+    def _report(self, request: live.Migrate, entry: _Place, progress: Progress) -> None:
+        if progress.phase == entry.phase and clock.monotonic() - entry.reported_at < _REPORT_EACH_S:
             return
-        place.phase, place.reported_at = progress.phase, clock.monotonic()
-        ticket, migration = asked.ticket, asked.plan.migration
+        entry.phase, entry.reported_at = progress.phase, clock.monotonic()
+        ticket, migration = request.ticket, request.plan.migration
         with suppress(Unavailable):  # the next report replaces it
             if progress.phase == "post-copy":
                 event = Event(ticket.database, ticket.server, live.POST_COPY, migration)
@@ -140,34 +149,40 @@ class LiveMigrations:
             self._bus.cast(live.migration_progress, live.ProgressReport(migration, progress))
 
 
-def _describe(driver: Driver, _claims: Claims, asked: live.Describe) -> Result:
-    """What the destination's driver needs for its offer."""
-    return need(driver, LiveMigration).describe(asked.ticket.host, asked.ticket.server)
+def _describe(driver: Driver, _claims: Claims, request: live.Describe) -> Result:
+    """Return the source's description of the guest, from which the destination prepares the migration."""
+    return need(driver, LiveMigration).describe(request.ticket.host, request.ticket.server)
 
 
-def _offer(driver: Driver, claims: Claims, asked: live.Offer) -> Result:
-    """`{offer}`, and `{numa_topology, pci_devices}`, which the guest gets for itself on this host."""
-    with claims.made(asked.ticket.host, asked.guest, asked.limits, asked.devices_from) as guest:
-        offer = need(driver, LiveMigration).offer(asked.ticket.host, asked.migration, guest, asked.description)
+def _offer(driver: Driver, claims: Claims, request: live.Offer) -> Result:
+    """Claim resources and prepare the destination. Return its `offer`, `numa_topology` and `pci_devices`."""
+    with claims.made(request.ticket.host, request.guest, request.limits, request.devices_from) as guest:
+        offer = need(driver, LiveMigration).offer(request.ticket.host, request.migration, guest, request.description)
     return {"offer": offer, "numa_topology": guest.numa_topology, "pci_devices": list(guest.pci_devices)}
 
 
-def _check(driver: Driver, _claims: Claims, asked: live.Check) -> Result:
-    """Return the `Plan`."""
-    ticket = asked.ticket
-    plan = need(driver, LiveMigration).check(ticket.host, ticket.server, asked.migration, asked.offer, asked.block)
+def _check(driver: Driver, _claims: Claims, request: live.Check) -> Result:
+    """Check the destination's offer on the source, and return the migration `Plan`."""
+    ticket = request.ticket
+    plan = need(driver, LiveMigration).check(
+        ticket.host, ticket.server, request.migration, request.offer, request.block
+    )
     return dict(msgspec.to_builtins(plan))
 
 
-def _land(driver: Driver, _claims: Claims, asked: live.Land) -> Result:
-    """`{power_state}`."""
-    guest = need(driver, LiveMigration).land(asked.ticket.host, asked.ticket.server, asked.migration, asked.handover)
+def _land(driver: Driver, _claims: Claims, request: live.Land) -> Result:
+    """Complete the migration on the destination, and return the guest's `power_state`."""
+    guest = need(driver, LiveMigration).land(
+        request.ticket.host, request.ticket.server, request.migration, request.handover
+    )
     return {"power_state": guest.power_state}
 
 
-def _withdraw(driver: Driver, _claims: Claims, asked: live.Withdraw) -> Result:
-    """`{withdrawn}`: false if the guest is on this host."""
-    ticket = asked.ticket
+def _withdraw(driver: Driver, _claims: Claims, request: live.Withdraw) -> Result:
+    """Clean up a migration on this host. Return `withdrawn`, which is false if the guest runs here."""
+    ticket = request.ticket
     if not offers(driver, LiveMigration):  # its offer has failed for the same reason
         return {"withdrawn": True}
-    return {"withdrawn": need(driver, LiveMigration).withdraw(ticket.host, ticket.server, asked.migration, asked.disks)}
+    return {
+        "withdrawn": need(driver, LiveMigration).withdraw(ticket.host, ticket.server, request.migration, request.disks)
+    }

@@ -1,7 +1,6 @@
-"""Refuses new guests for which a host has no memory once the hypervisor's own overhead is counted.
+"""Rejects a new guest if the host lacks memory for it once the hypervisor's overhead is counted.
 
-Placement reserves that overhead for the present guests and one more. So it lets too many through when they come at
-the same time.
+Placement reserves that overhead only for the present guests plus one, so it admits too many concurrent builds.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from kilonova.virt.host import HostState, Usage
 
 
 class MemoryClaims:
-    """Safe from any thread."""
+    """Thread-safe claims of host memory, including emulator overhead, for guests that are being created."""
 
     def __init__(self, driver: Driver, settings: AgentSettings) -> None:
         self._driver, self._inventory, self._settings = driver, need(driver, Inventory), settings
@@ -27,7 +26,10 @@ class MemoryClaims:
 
     @contextmanager
     def made(self, host: str, guest: GuestSpec) -> Iterator[None]:
-        """Keep the guest's memory for it until the block has made it. Raises GuestFailed, so another host is tried."""
+        """Reserve a guest's memory while the block creates the guest.
+
+        Raises GuestFailed if the host lacks the memory, so that another host is tried.
+        """
         state = self._inventory.state(host)
         if not state.guest_overhead_mb:
             yield
@@ -41,12 +43,14 @@ class MemoryClaims:
                 self._coming[host].pop(guest.uuid, None)
 
     def _claim(self, host: str, state: HostState, server: str, needed: int) -> None:
-        settings, coming = self._settings, self._coming.setdefault(host, {})
-        there = {one.server for one in need(self._driver, Lifecycle).guests(host) if one.power_state != states.NOSTATE}
+        settings, pending = self._settings, self._coming.setdefault(host, {})
+        existing = {
+            guest.server for guest in need(self._driver, Lifecycle).guests(host) if guest.power_state != states.NOSTATE
+        }
         used = self._inventory.usage([host]).get(host, Usage()).memory_mb
-        used += sum(coming[other] for other in coming.keys() - there - {server})
+        used += sum(pending[other] for other in pending.keys() - existing - {server})
         ratio = settings.ram_allocation_ratio or settings.initial_ram_allocation_ratio
         free = int((state.memory_mb - settings.reserved_host_memory_mb) * ratio) - used
-        if server not in there and needed > free:
+        if server not in existing and needed > free:
             raise GuestFailed(reason=f"the guest and its emulator need {needed} MiB of memory, and {free} are free")
-        coming[server] = needed
+        pending[server] = needed

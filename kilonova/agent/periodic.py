@@ -1,4 +1,4 @@
-"""Everything an agent does by the clock, in one thread whatever the number of hosts and tasks."""
+"""Runs all periodic tasks of an agent in one thread, regardless of the number of hosts."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ LOG = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """Runs each `spacing` seconds, at the start too on request; a number that `run` answers is the next wait."""
+    """A periodic task that runs every `spacing` seconds, and also at startup if `at_start` is set.
+
+    If `run` returns a number, the next run is after that many seconds instead.
+    """
 
     name: str
     spacing: float
@@ -25,7 +28,7 @@ class Task:
 
 
 class Timetable:
-    """The tasks of a process and the thread that runs them. A task that fails is logged and comes again."""
+    """An agent's periodic tasks and the thread that runs them. A failed task is logged and stays scheduled."""
 
     def __init__(self, tasks: Sequence[Task]) -> None:
         self._tasks = tuple(tasks)
@@ -36,32 +39,32 @@ class Timetable:
         self._thread: threading.Thread | None = None
 
     def start(self) -> None:
-        """Begin."""
+        """Start the thread that runs the tasks."""
         self._thread = threads.start("agent-timetable", self._loop)
 
     def hasten(self, name: str, seconds: float = 0.0) -> None:
-        """Run a task so soon, if its time is later."""
+        """Schedule the named task to run within `seconds`, unless it is due sooner."""
         for number, task in enumerate(self._tasks):
             if task.name == name:
                 self._due[number] = min(self._due[number], clock.monotonic() + seconds)
         self._wake.set()
 
     def stop(self) -> None:
-        """End when the running task has ended."""
+        """Stop the thread, waiting up to 10 seconds for the running task."""
         self._stopping = True
         self._wake.set()
         if self._thread is not None and self._thread is not threading.current_thread():
             self._thread.join(timeout=10)
 
     def run_due(self) -> float:
-        """Run what is due; seconds until the next task is."""
+        """Run the tasks that are due, and return the seconds until the next task is due."""
         for number, task in enumerate(self._tasks):
             if not self._stopping and self._due[number] <= clock.monotonic():
-                self._due[number] = float("inf")  # so that hastening while it runs is not lost below
+                self._due[number] = float("inf")  # so that `run_soon` during the run is not lost
                 wait = task.spacing
                 try:
                     wait = _run(task)
-                finally:  # also if the thread ends here, so that the next one goes on with the task
+                finally:  # also if the thread ends here, so that its replacement still runs the task
                     self._due[number] = min(self._due[number], clock.monotonic() + wait)
         return max(0.0, min(self._due) - clock.monotonic())
 

@@ -1,7 +1,8 @@
-"""One agent process: one address on the bus, one clock, one file of memory, one driver with one or thousands of hosts.
+"""The agent service: one bus address, one state file, and one driver with one or thousands of hosts.
 
-It wires the rooms of `agent` together and decides their order at start: beat, the first hosts to the conductor and to
-placement, ready, the others. It reaches the control plane only by call rows and placement's API.
+It connects the modules of `agent` and orders their startup: send a heartbeat, register the first hosts with the
+conductor and Placement, become ready, then register the other hosts. It reaches the control plane only through RPC and
+the Placement API.
 """
 
 from __future__ import annotations
@@ -67,16 +68,19 @@ LOG = logging.getLogger(__name__)
 
 _RETRY: Final = (0.1, 0.2, 0.5, 1.0, 2.0, 5.0)  # seconds between tries to reach a conductor at start
 _ASK_EACH: Final = 60.0  # seconds: how long a lost `refresh_hosts` may leave a disabled trait wrong
-_COMPARE_EACH: Final = 600.0  # seconds: how long a provider deleted by hand stays away
+_COMPARE_EACH: Final = 600.0  # seconds: how long until a manually deleted provider is recreated
 _RESOURCES_EACH: Final = 60.0  # seconds, when `update_resources_interval` is 0
 _PRUNE_EACH: Final = 300.0
-_RESUME_AFTER: Final = 1.0  # seconds until commands are tried again that a full disk, say, stood in the way of
+_RESUME_AFTER: Final = 1.0  # seconds until a command is retried after a transient error such as a full disk
 _FIRST_WAIT: Final = 5.0  # seconds that the other hosts wait for the first ones
 _FULL_WAIT: Final = 3.0  # seconds that `set_full` waits for placement
 
 
 class Agent:
-    """`start()` returns at once; `wait_ready` when conductor and placement know the first hosts."""
+    """The compute agent, which runs commands on its driver's hosts and reports their state.
+
+    `start` returns at once; `wait_ready` waits until the hosts are registered.
+    """
 
     def __init__(
         self,
@@ -118,14 +122,14 @@ class Agent:
         self._stop_serving: Callable[[], None] | None = None
 
     def start(self) -> None:
-        """Take commands and begin to report, in the background."""
+        """Start accepting commands and sending reports, in the background."""
         self._stop_serving = self._bus.serve("agent", self.handlers(), address=self.id)
         self._timetable.start()
         if offers(self._driver, Watch):
             need(self._driver, Watch).watch(self._changes.changed)
 
     def handlers(self) -> dict[str, Handler]:
-        """What it answers, for `Bus.serve`."""
+        """Return the agent's RPC handlers by method name, for `Bus.serve`."""
         commands = (*COMMANDS, *self._migrations.commands())
         check_complete(calls.COMMANDS, commands)
         return {
@@ -146,17 +150,17 @@ class Agent:
         }
 
     def wait_ready(self, timeout: float) -> bool:
-        """Return whether within `timeout` seconds the conductor knows all hosts and placement the first ones."""
+        """Wait until the conductor knows all hosts and Placement the first batch. Return False on a timeout."""
         begun = clock.monotonic()
         return self._known.wait(timeout) and self._tracker.first_done.wait(timeout - (clock.monotonic() - begun))
 
     @property
     def settled(self) -> bool:
-        """Whether placement has everything of all hosts."""
+        """Whether the resource providers of all hosts are up to date in Placement."""
         return self._all_queued and self._tracker.idle
 
     def stop(self) -> None:
-        """Finish what runs, then stop. Guests stay as they are."""
+        """Stop the agent after its running commands have finished. Guests are not affected."""
         self._retire()
         self._image_caching.stop()
         self._dispatch.stop()
@@ -168,31 +172,32 @@ class Agent:
             self._stop_serving()
         self._timetable.stop()
 
-    # -- faults on demand
+    # -- fault injection
 
     @property
     def hosts(self) -> Sequence[str]:
-        """The names of its hosts."""
+        """The names of the agent's hosts."""
         return self._hosts
 
     def intercept(self, before: Callable[[str, Any], float]) -> None:
-        """Call `before(name, request)` for each command that is about to reach the driver.
+        """Install a fault injection hook, called as `before(name, request)` before each command runs.
 
-        It may raise the command's error, or return seconds to wait, within which it is called again.
+        The hook may raise the command's error, or return seconds to defer the command; it is then called again within
+        that time.
         """
         self._before = before
 
     def resume(self) -> None:
-        """Try the commands that wait again now."""
+        """Retry the deferred commands now."""
         self._timetable.hasten("resume")
 
     def set_full(self, hosts: Collection[str]) -> None:
-        """Report that exactly these hosts are full, whatever the driver says of them."""
+        """Report exactly these hosts as full, regardless of their capacity, for fault injection."""
         self._tracker.set_full(hosts, _FULL_WAIT)
         self._note(self._reporter.tell(sorted(self._reporter.set_full(hosts))))
 
     def set_silent(self, hosts: Collection[str]) -> None:
-        """Stop reporting exactly these hosts. Those that were silent until now are reported at once."""
+        """Stop reporting exactly these hosts, for fault injection. Hosts that are unmuted are reported at once."""
         returned = self._reporter.set_silent(hosts)
         if returned:
             self._note(self._reporter.tell(sorted(returned), always=True))
@@ -201,42 +206,42 @@ class Agent:
 
     # -- handlers
 
-    def _run(self, command: Command, driver: Driver, claims: Claims, asked: Any) -> Result:
-        if seconds := self._before(command.row.name, asked):
+    def _run(self, command: Command, driver: Driver, claims: Claims, request: Any) -> Result:
+        if seconds := self._before(command.row.name, request):
             self._timetable.hasten("resume", seconds)
             raise Unfinished
-        return command.run(driver, claims, asked)
+        return command.run(driver, claims, request)
 
-    def _console_output(self, _ctx: Context, asked: ConsoleOutput) -> ConsoleText:
-        return console_output(self._driver, asked)
+    def _console_output(self, _ctx: Context, request: ConsoleOutput) -> ConsoleText:
+        return console_output(self._driver, request)
 
-    def _console_address(self, _ctx: Context, asked: ConsoleOf) -> ConsoleAccess:
-        return open_console(self._driver, self._settings.console_proxies, asked)
+    def _console_address(self, _ctx: Context, request: ConsoleOf) -> ConsoleAccess:
+        return open_console(self._driver, self._settings.console_proxies, request)
 
-    def _diagnostics(self, _ctx: Context, asked: DiagnosticsOf) -> Diagnostics:
-        return need(self._driver, Insight).diagnostics(asked.host, asked.server)
+    def _diagnostics(self, _ctx: Context, request: DiagnosticsOf) -> Diagnostics:
+        return need(self._driver, Insight).diagnostics(request.host, request.server)
 
-    def _quiesce(self, _ctx: Context, asked: calls.Quiesce) -> None:
-        need(self._driver, Quiescing).quiesce(asked.host, asked.server, asked.on)
+    def _quiesce(self, _ctx: Context, request: calls.Quiesce) -> None:
+        need(self._driver, Quiescing).quiesce(request.host, request.server, request.on)
 
-    def _set_password(self, _ctx: Context, asked: NewPassword) -> None:
-        need(self._driver, Passwords).set_password(asked.host, asked.server, asked.password)
+    def _set_password(self, _ctx: Context, request: NewPassword) -> None:
+        need(self._driver, Passwords).set_password(request.host, request.server, request.password)
 
-    def _host_connector(self, _ctx: Context, asked: ConnectorOf) -> Connector:
-        connector = need(self._driver, Inventory).connector(asked.host)
+    def _host_connector(self, _ctx: Context, request: ConnectorOf) -> Connector:
+        connector = need(self._driver, Inventory).connector(request.host)
         return Connector(dict(connector), self._settings.my_shared_fs_storage_ip)
 
-    def _list_guests(self, _ctx: Context, asked: GuestList) -> Guests:
-        return list_guests(self._driver, asked, self._state.handled)
+    def _list_guests(self, _ctx: Context, request: GuestList) -> Guests:
+        return list_guests(self._driver, request, self._state.handled)
 
-    def _remove_guests(self, _ctx: Context, asked: RemoveGuests) -> None:
-        for guest in self._unchanged(asked.guests):
-            LOG.warning("Guest %s on host %s is removed: its server is not there", guest.server, guest.host)
+    def _remove_guests(self, _ctx: Context, request: RemoveGuests) -> None:
+        for guest in self._unchanged(request.guests):
+            LOG.warning("Guest %s on host %s is removed: its server is not on this host", guest.server, guest.host)
             need(self._driver, Lifecycle).remove(guest.host, guest.server, ())
             self._moved(guest.host)
 
-    def _stop_guests(self, _ctx: Context, asked: StopGuests) -> None:
-        for guest in self._unchanged(asked.guests):
+    def _stop_guests(self, _ctx: Context, request: StopGuests) -> None:
+        for guest in self._unchanged(request.guests):
             LOG.warning("Guest %s on host %s is switched off: its server is not running", guest.server, guest.host)
             need(self._driver, Lifecycle).power(guest.host, guest.server, "shutdown", 0)
 
@@ -246,7 +251,7 @@ class Agent:
         return [guest for guest in guests if guest.last_workflow in (None, now.get(guest.server, 0))]
 
     def _stop_evacuated(self, guests: Iterable[tuple[str, str]]) -> None:
-        """Switch off guests whose servers run elsewhere. A reconciler has them deleted."""
+        """Force off the guests of evacuated servers, given as (server, host). A reconciler deletes them later."""
         for server, host in guests:
             try:
                 need(self._driver, Lifecycle).power(host, server, "shutdown", 0)
@@ -255,18 +260,19 @@ class Agent:
             except KilonovaError as error:
                 LOG.error("The guest of evacuated server %s may still run on host %s: %s", server, host, error.text)
 
-    def _cache_images(self, _ctx: Context, asked: CacheImages) -> None:
-        self._image_caching.load(asked)
+    def _cache_images(self, _ctx: Context, request: CacheImages) -> None:
+        self._image_caching.load(request)
 
-    def _refresh_hosts(self, _ctx: Context, asked: Refresh) -> None:
+    def _refresh_hosts(self, _ctx: Context, request: Refresh) -> None:
         with self._lock:
-            self._refresh.update(asked.hosts or self._hosts)
+            self._refresh.update(request.hosts or self._hosts)
         self._timetable.hasten("refresh")
 
     def _moved(self, host: str) -> None:
-        """What guests hold of the host has changed: told with the next beat, and at once where guests have CPUs or
-        devices for themselves, of which the scheduler knows only what it is told. With a seed always at once, so that
-        the time of the beat does not decide where the next server lands.
+        """Schedule a report of a host's changed usage for the next heartbeat.
+
+        It is sent at once if the host has dedicated CPUs or devices, which the scheduler knows only from reports. With
+        a random seed it is always sent at once, so that heartbeat timing cannot affect scheduling.
         """
         self._reporter.mark(host)
         if self._known.is_set() and (self._claims.matters(host) or seeds.in_use()):
@@ -274,9 +280,9 @@ class Agent:
                 self._tracker.update([host])  # each guest adds to `HostState.overhead_mb`
                 self._note(self._reporter.tell_marked())
             except KilonovaError as error:
-                LOG.debug("What %s has left is told with the next beat: %s", host, error.text)
+                LOG.debug("Failed to report the usage of %s; will retry at the next heartbeat: %s", host, error.text)
 
-    # -- by the clock
+    # -- periodic tasks
 
     def _tasks(self) -> tuple[Task, ...]:
         resources = self._settings.update_resources_interval
@@ -293,7 +299,10 @@ class Agent:
         return tuple(tasks)
 
     def _beat(self) -> float | None:
-        """Beat, report, and on the first success introduce all hosts. Answers a short wait while nobody answers."""
+        """Send a heartbeat and pending reports, and register all hosts after the first success.
+
+        Returns a short retry delay while the conductor is unreachable at startup.
+        """
         first = not self._known.is_set()
         ask = first or self._failures > 0 or clock.monotonic() >= self._ask_at
         try:
@@ -339,26 +348,26 @@ class Agent:
 
     def _send_refresh(self) -> float | None:
         with self._lock:
-            asked, self._refresh = self._refresh, set()
-        if not asked:
+            requested, self._refresh = self._refresh, set()
+        if not requested:
             return None
-        hosts = [host for host in self._hosts if host in asked]
+        hosts = [host for host in self._hosts if host in requested]
         try:
             self._note(self._reporter.tell(hosts, always=True))
         except Unavailable:
             with self._lock:
-                self._refresh |= asked
+                self._refresh |= requested
             return self._settings.report_interval
         return None
 
-    def _note(self, answers: Iterable[Told]) -> None:
-        for told in answers:
-            self._tracker.set_disabled(told.hosts, told.disabled)
-            for host in sorted(told.refused):
-                LOG.error("Host %s is not ours: it has another node uuid on record, or another agent serves it", host)
+    def _note(self, results: Iterable[Told]) -> None:
+        for result in results:
+            self._tracker.set_disabled(result.hosts, result.disabled)
+            for host in sorted(result.refused):
+                LOG.error("Host %s was refused: it has another node uuid on record, or another agent serves it", host)
 
     def _resources(self) -> float | None:
-        """Report and track what changed about the hosts themselves."""
+        """Send any changes in the hosts' resources to the conductor and to Placement."""
         if self._known.is_set():
             self._note(self._reporter.tell(self._hosts))
             self._tracker.update(self._hosts)

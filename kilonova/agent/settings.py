@@ -1,4 +1,4 @@
-"""What an agent reads from the configuration: Nova's option names, so that an operator's file means the same."""
+"""The agent's configuration. Options have Nova's names and meanings, so existing files work unchanged."""
 
 from __future__ import annotations
 
@@ -16,9 +16,10 @@ _RATIOS: Final = ("cpu_allocation_ratio", "ram_allocation_ratio", "disk_allocati
 
 @dataclass(frozen=True, slots=True)
 class AgentSettings:
-    """Intervals in seconds; memory and disk in MiB. A ratio of None leaves it to placement or the initial one.
+    """The configuration options that an agent uses. Intervals are in seconds, memory and disk in MiB.
 
-    console_proxies: for each type of console that is enabled, the address of its proxy for users.
+    An allocation ratio of None means the existing ratio in Placement, else the initial ratio. console_proxies: the
+    public proxy URL of each enabled console type.
     """
 
     report_interval: float = option("DEFAULT.report_interval")
@@ -53,8 +54,9 @@ class AgentSettings:
 
     @classmethod
     def from_conf(cls, conf: Any) -> AgentSettings:
-        """From the options of the same names in `[DEFAULT]`, `[compute]`, `[libvirt]`, `[pci]` and `[reconcilers]`.
-        A ratio of 0 means unset, as in Nova. DeviceSpecInvalid.
+        """Read the settings from the configuration. Raises DeviceSpecInvalid.
+
+        An allocation ratio of 0 means unset, as in Nova.
         """
         ratios = {name: getattr(conf, name) or None for name in _RATIOS}
         devices, proxies = parse_specs(conf.pci.device_spec), proxies_of(conf)

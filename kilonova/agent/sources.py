@@ -1,4 +1,4 @@
-"""What a driver may ask for: images, by the image service's API, and config drives."""
+"""Provides drivers with image downloads and uploads through Glance, and with config drive contents."""
 
 from __future__ import annotations
 
@@ -14,20 +14,26 @@ from kilonova.virt.driver import ImageData
 
 
 class AgentSources:
-    """`virt.driver.Sources` of one agent process. images: with the service's own user, who may read every image."""
+    """The agent's implementation of `virt.driver.Sources`.
+
+    images: an image service client with the service user's credentials, which may read every image.
+    """
 
     def __init__(self, bus: Bus, images: Images) -> None:
         self._bus, self._images = bus, images
 
     def image(self, image: str) -> ImageData:
-        """Return the record is read first, so that an image that cannot be read is refused before any bytes come."""
+        """Start the download of an image. Its metadata is read first, so an unreadable image fails early."""
         record = self._images.show(image)
         with phases.timed(phases.IMAGE_DOWNLOAD):
             pieces = _timed(self._images.download(image))
         return ImageData.of(record, pieces)
 
     def upload(self, image: str, data: ImageData) -> None:
-        """Upload as the user who has ordered it, if known. The image service takes no bytes without their formats."""
+        """Upload an image's data as the requesting user, if known. Does nothing if the image is already active.
+
+        The formats are set first, because the image service accepts no data without them.
+        """
         images = self._images.as_user(context.current())
         if images.show(image)["status"] != "active":
             images.update(image, {"disk_format": data.disk_format, "container_format": data.container_format})
@@ -35,9 +41,9 @@ class AgentSources:
                 images.upload(image, data.pieces)
 
     def config_drive(self, guest: GuestSpec) -> Mapping[str, bytes]:
-        """Rendered by a conductor, which has the server's data."""
-        asked = ConfigDriveOf(guest.uuid, guest.admin_password, guest.addresses)
-        return self._bus.call(calls.config_drive, asked).files
+        """Fetch the files of a guest's config drive from a conductor, which has the server's data."""
+        request = ConfigDriveOf(guest.uuid, guest.admin_password, guest.addresses)
+        return self._bus.call(calls.config_drive, request).files
 
 
 def _timed(pieces: Iterator[bytes]) -> Iterator[bytes]:

@@ -1,6 +1,7 @@
-"""What an agent must know after a restart: its epoch, the fencing epochs, finished commands, what it has told others.
+"""The agent's persistent state: its epoch, fencing epochs, command results and report fingerprints.
 
-One SQLite file in the state directory. It knows no driver and no bus; guests are the hypervisor's own business.
+It is one SQLite file in the state directory. This module knows neither driver nor bus; the hypervisor stores the
+guests.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from kilonova.bus.guest_commands import Ticket
 from kilonova.core import clock, ids
 from kilonova.sql.local_store import OwnFile
 
-KEPT_COMMANDS = 20_000  # results and fencing epochs kept; a workflow that may still ask is far younger than the oldest
+KEPT_COMMANDS = 20_000  # results and fencing epochs to retain; far more than active workflows can need
 
 FORMAT = 1  # of agent.db; raise it with a change that earlier releases would misread
 _SCHEMA = """
@@ -35,7 +36,7 @@ _FENCE = (
     "ON CONFLICT (server, workflow) DO UPDATE SET epoch = excluded.epoch"
 )
 _OVER = 2**31 - 1
-"""In the place of an epoch: above every one that a workflow can reach."""
+"""The epoch that marks an overridden workflow. It is higher than any real epoch."""
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(CommandReport).decode
 
@@ -43,7 +44,7 @@ Kind = Literal["report", "provider"]
 
 
 class AgentState:
-    """The file `agent.db` in a directory. Raises what `sql.local_store.OwnFile` raises."""
+    """The agent's SQLite state file, `agent.db`. Methods raise the errors of `sql.local_store`."""
 
     def __init__(self, directory: str | Path, synchronous: str = "normal") -> None:
         path = Path(directory) / "agent.db"
@@ -51,13 +52,13 @@ class AgentState:
         self._file = OwnFile(path, _SCHEMA, synchronous, version=FORMAT)
 
     def begin(self) -> int:
-        """Return the epoch of this start: higher than that of every start before, also when the file was lost."""
+        """Store and return a new agent epoch, higher than all earlier ones even if the state file was lost."""
         epoch = max(int(self.fact("epoch") or 0) + 1, int(clock.utcnow().replace(tzinfo=UTC).timestamp()))
         self.keep_fact("epoch", str(epoch))
         return epoch
 
     def identity(self, prefix: str) -> str:
-        """Return the agent's id, made once: the prefix and eight random hex digits."""
+        """Return the agent's id, generating it on first use from `prefix` and eight random hex digits."""
         known = self.fact("agent_id")
         if known is None:
             known = f"{prefix}-{ids.new_hex()[:8]}"
@@ -65,22 +66,22 @@ class AgentState:
         return known
 
     def fact(self, name: str) -> str | None:
-        """Return a remembered value."""
+        """Return the value stored under a name in the key-value table, or None."""
         with self._file.connection() as db:
             row = db.execute("SELECT value FROM facts WHERE name = ?", (name,)).fetchone()
         return None if row is None else str(row[0])
 
     def keep_fact(self, name: str, value: str) -> None:
-        """Remember a value."""
+        """Store a value under a name in the key-value table."""
         with self._file.connection() as db:
             db.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", (name, value))
 
     # -- fencing and finished commands
 
     def admit(self, ticket: Ticket) -> bool:
-        """Return whether the ticket is as new as any seen for its server and workflow.
+        """Return whether a command's epoch is at least the newest seen for its server and workflow.
 
-        A newer epoch is remembered; with the first one, that the workflows which this one overrides are over.
+        A newer epoch is stored, and the workflows that this workflow overrides are then fenced off.
         """
         with self._file.connection() as db:
             newest = _newest(db, ticket)
@@ -91,54 +92,57 @@ class AgentState:
         return ticket.epoch >= newest
 
     def stale(self, ticket: Ticket) -> bool:
-        """Return whether a newer epoch has been seen since the ticket was admitted."""
+        """Return whether a newer epoch of the command's workflow has been seen since it was admitted."""
         with self._file.connection() as db:
             return ticket.epoch < _newest(db, ticket)
 
     def overridden(self, ticket: Ticket) -> bool:
-        """Return whether a later workflow has ended the ticket's, so that no epoch of it is admitted."""
+        """Return whether a later workflow has overridden the command's workflow, which fences off all its epochs."""
         with self._file.connection() as db:
             return _newest(db, ticket) == _OVER
 
     def handled(self, servers: Collection[str]) -> dict[str, int]:
-        """Those of the servers for which a ticket was admitted and is not forgotten, with `Guest.last_workflow`."""
+        """Return the sequence number of each server's last workflow, for `Guest.last_workflow`.
+
+        Omits servers that have had no command, or whose entries were pruned.
+        """
         with self._file.connection() as db:
             known = dict(db.execute("SELECT server, max(number) FROM fences GROUP BY server").fetchall())
         return {server: known[server] for server in servers if server in known}
 
     def result(self, command_id: str) -> CommandReport | None:
-        """How a command ended, if it did and is not forgotten."""
+        """Return the stored report of a finished command, or None if it is unknown or was pruned."""
         with self._file.connection() as db:
             row = db.execute("SELECT report FROM verbs WHERE id = ?", (command_id,)).fetchone()
         return None if row is None else _decode(row[0])
 
     def keep_result(self, report: CommandReport) -> None:
-        """Remember how a command ended."""
+        """Store the report of a finished command, so that a duplicate is not run again."""
         with self._file.connection() as db:
             sql = "INSERT OR REPLACE INTO verbs (id, report) VALUES (?, ?)"
             db.execute(sql, (report.ticket.id, _encode(report)))
 
     def prune(self, keep: int = KEPT_COMMANDS) -> None:
-        """Forget all but the newest `keep` results and fencing epochs."""
+        """Delete all but the newest `keep` command results and fencing epochs."""
         with self._file.connection() as db:
             for table in ("verbs", "fences"):
                 db.execute(f"DELETE FROM {table} WHERE number <= (SELECT max(number) FROM {table}) - ?", (keep,))
 
-    # -- what others have been told
+    # -- fingerprints of host reports and resource providers
 
     def prints(self, kind: Kind) -> dict[str, bytes]:
-        """Per host the fingerprint of what was last told and taken."""
+        """Return the fingerprint of each host's last accepted report or resource provider."""
         with self._file.connection() as db:
             return dict(db.execute("SELECT host, print FROM prints WHERE kind = ?", (kind,)).fetchall())
 
     def keep_prints(self, kind: Kind, prints: Mapping[str, bytes]) -> None:
-        """Remember fingerprints."""
+        """Store the fingerprints of accepted host reports or resource providers, by host."""
         with self._file.transaction() as db:
             rows = [(kind, host, value) for host, value in prints.items()]
             db.executemany("INSERT OR REPLACE INTO prints VALUES (?, ?, ?)", rows)
 
     def forget_prints(self, kind: Kind, hosts: Iterable[str]) -> None:
-        """Forget fingerprints, so that these hosts are told again."""
+        """Delete the fingerprints of these hosts, so that their reports or providers are sent again."""
         with self._file.transaction() as db:
             db.executemany("DELETE FROM prints WHERE kind = ? AND host = ?", [(kind, host) for host in hosts])
 
@@ -155,7 +159,7 @@ def _newest(db: sqlite3.Connection, ticket: Ticket) -> int:
 
 
 def agent_identity(directory: str | Path, prefix: str, synchronous: str = "normal") -> str:
-    """Return the id of the agent of a state directory, the same at every start; give it to `service.Agent`."""
+    """Return the persistent agent id of a state directory, generating it on first use."""
     state = AgentState(directory, synchronous)
     try:
         return state.identity(prefix)

@@ -1,7 +1,8 @@
-"""Keeps placement's providers as the hosts are: inventory and traits, in the background, only what differs.
+"""Syncs the hosts' inventories and traits to Placement in the background, sending only differences.
 
-Generations are read from answers, never assumed. What placement took is remembered over restarts as a fingerprint per
-host; one list call then shows whether it still has the providers. It must not know the conductor.
+Provider generations are read from responses, never assumed. A fingerprint of each host's last accepted provider is
+stored across restarts; one list request then shows whether Placement still has the providers. This module must not
+depend on the conductor.
 """
 
 from __future__ import annotations
@@ -29,12 +30,12 @@ LOG = logging.getLogger(__name__)
 FIRST: Final = 40  # hosts whose providers make the agent ready; the others follow in the background
 _WORKERS: Final = 2
 _TRIES: Final = 4  # generation conflicts per host
-_LIST_ALL: Final = 20  # hosts from which on one list of everything is cheaper than a look-up each
-_BACKOFF: Final = (0.2, 0.5, 1.0, 2.0, 5.0, 10.0)  # seconds, while placement does not answer
+_LIST_ALL: Final = 20  # from this many hosts, listing all providers is cheaper than a request for each
+_BACKOFF: Final = (0.2, 0.5, 1.0, 2.0, 5.0, 10.0)  # seconds, while Placement is unreachable
 
 
 class Providers(Protocol):
-    """What the tracker needs of placement (`clients.placement.Placement`)."""
+    """The part of the Placement client that the resource tracker uses."""
 
     def ensure_provider(self, uuid: str, name: str, parent: str | None = None) -> int: ...
 
@@ -56,14 +57,14 @@ class Providers(Protocol):
 
 
 class Tracker:
-    """A queue of hosts to bring up to date and a few threads that exist only while it is not empty."""
+    """A queue of hosts to sync to Placement, with worker threads that run only while it is not empty."""
 
     def __init__(self, placement: Providers, driver: Driver, state: AgentState, settings: AgentSettings) -> None:
-        """CardDivided, CpuSetsInvalid."""
+        """Create the tracker, and validate the first host's provider. Raises CardSpecInvalid or CpuSetsInvalid."""
         self._placement, self._state, self._settings = placement, state, settings
         self._inventory, self._capabilities = need(driver, Inventory), driver.capabilities()
         self._prints = state.prints("provider")
-        self._computed: dict[str, tuple[tuple[HostState, bool], bytes]] = {}  # fingerprints, and what they depend on
+        self._computed: dict[str, tuple[tuple[HostState, bool], bytes]] = {}  # inputs and their fingerprint
         self._disabled: set[str] = set()
         self._full = frozenset[str]()
         self._lock = threading.Lock()
@@ -74,10 +75,13 @@ class Tracker:
         self._stopping = threading.Event()
         self.first_done = threading.Event()
         for host in self._inventory.hosts()[:1]:
-            self._wanted(host)  # what cannot be offered at all is said at the start
+            self._wanted(host)  # fail at startup if the configuration is invalid
 
     def start(self, hosts: Sequence[str]) -> None:
-        """Compare with placement and begin; `first_done` is set when the first of them are done. May be retried."""
+        """Check the stored fingerprints against Placement, and queue the first batch of hosts.
+
+        `first_done` is set when that batch is synced. Safe to retry.
+        """
         first = hosts[:FIRST]
         self._check(hosts if self._prints else ())
         with self._lock:
@@ -87,31 +91,34 @@ class Tracker:
         self.update(first)
 
     def update(self, hosts: Iterable[str]) -> None:
-        """Bring these hosts' providers up to date, as far as they differ from what placement took last."""
+        """Queue each of these hosts whose desired provider differs from the last one that Placement accepted."""
         with self._lock:
             for host in hosts:
                 if host not in self._queued and self._differs(host):
                     self._queue.append(host)
                     self._queued.add(host)
-            wanted = min(1 if run_token.enabled() or seeds.in_use() else _WORKERS, len(self._queue))
-            while not self._stopping.is_set() and len(self._threads) < wanted:
+            worker_count = min(1 if run_token.enabled() or seeds.in_use() else _WORKERS, len(self._queue))
+            while not self._stopping.is_set() and len(self._threads) < worker_count:
                 self._threads.add(threads.start("agent-tracker", self._work))
 
     def compare(self, hosts: Sequence[str]) -> None:
-        """Look whether placement still has the providers, and make again what is missing. RemoteUnavailable."""
+        """Check that Placement still has the hosts' providers, and recreate missing ones.
+
+        Raises RemoteUnavailable.
+        """
         self._check(hosts)
         self.update(hosts)
 
     def set_disabled(self, hosts: Iterable[str], disabled: Iterable[str]) -> None:
-        """Of `hosts`, these are disabled and the others are not; changes are queued."""
-        asked, off = frozenset(hosts), frozenset(disabled)
+        """Record which of `hosts` are disabled, and queue a sync for each host whose status changed."""
+        considered, off = frozenset(hosts), frozenset(disabled)
         with self._lock:
-            changed = (self._disabled & asked) ^ (off & asked)
+            changed = (self._disabled & considered) ^ (off & considered)
             self._disabled ^= changed
         self.update(sorted(changed))
 
     def set_full(self, hosts: Iterable[str], timeout: float) -> None:
-        """Count exactly these hosts as full, and wait up to `timeout` seconds until placement knows it."""
+        """Mark exactly these hosts as full, and wait up to `timeout` seconds until Placement is updated."""
         before, self._full = self._full, frozenset(hosts)
         changed, deadline = before ^ self._full, clock.monotonic() + timeout
         self.update(sorted(changed))
@@ -126,7 +133,7 @@ class Tracker:
             return not self._queued
 
     def stop(self) -> None:
-        """End after the requests under way."""
+        """Stop the worker threads after their current requests."""
         self._stopping.set()
         with self._lock:
             threads = list(self._threads)
@@ -159,13 +166,13 @@ class Tracker:
         if not known:
             return
         if len(known) >= _LIST_ALL:
-            found = self._placement.list_providers()
+            providers = self._placement.list_providers()
         else:
-            found = [row for _, identity in known for row in self._placement.list_providers(uuid=identity.uuid)]
-        names = {row["uuid"]: row["name"] for row in found}
+            providers = [row for _, identity in known for row in self._placement.list_providers(uuid=identity.uuid)]
+        names = {row["uuid"]: row["name"] for row in providers}
         gone = [host for host, identity in known if names.get(identity.uuid) != identity.node]
         if gone:
-            LOG.warning("%s of %s providers are not in placement and are made again", len(gone), len(known))
+            LOG.warning("%s of %s providers are not in placement and will be recreated", len(gone), len(known))
         for host in gone:
             del self._prints[host]
         self._state.forget_prints("provider", gone)
@@ -183,9 +190,9 @@ class Tracker:
                 with run_token.turn():
                     self._bring(host)
                 failures = 0
-            except (Conflict, Invalid) as error:  # this host's own trouble
+            except (Conflict, Invalid) as error:  # affects only this host
                 LOG.error("The provider of %s could not be brought up to date: %s", host, error.text)
-            except KilonovaError as error:  # not answering, or not letting us in: everybody's
+            except KilonovaError as error:  # unreachable or unauthorized: affects all hosts
                 if failures == 0:
                     LOG.warning("Placement cannot be used, trying again: %s", error.text)
                 self._finish(host, again=True)
@@ -214,34 +221,34 @@ class Tracker:
                 self.first_done.set()
 
     def _bring(self, host: str) -> None:
-        wanted = self._wanted(host)
+        desired = self._wanted(host)
         for attempt in range(_TRIES):
             try:
-                self._send(wanted)
-                self._send_cards(wanted)
+                self._send(desired)
+                self._send_cards(desired)
                 break
             except Conflict:
                 if attempt == _TRIES - 1:
                     raise
-        self._prints[host] = wanted.fingerprint
+        self._prints[host] = desired.fingerprint
         self._state.keep_prints("provider", {host: self._prints[host]})
         if self._differs(host):  # disabled or enabled while it was being sent
             self._bring(host)
 
-    def _send_cards(self, wanted: Provider) -> None:
-        """The providers below it, and those of cards that are offered no more away."""
+    def _send_cards(self, desired: Provider) -> None:
+        """Sync a host's PCI child providers, and delete those of cards that are no longer offered."""
         if not self._settings.report_in_placement:
             return
-        for card in wanted.children:
+        for card in desired.children:
             for name in filter(_is_custom, card.inventory):
                 self._placement.ensure_resource_class(name)
             for name in filter(_is_custom, card.traits):
                 self._placement.ensure_trait(name)
-            self._send(card, wanted.uuid)
-        known = {card.uuid for card in wanted.children}
-        for row in self._placement.list_providers(in_tree=wanted.uuid):
-            address = row["name"].removeprefix(f"{wanted.name}_")
-            ours = row["uuid"] in (provider_uuid(wanted.uuid, address), provider_uuid(wanted.uuid, address.lower()))
+            self._send(card, desired.uuid)
+        known = {card.uuid for card in desired.children}
+        for row in self._placement.list_providers(in_tree=desired.uuid):
+            address = row["name"].removeprefix(f"{desired.name}_")
+            ours = row["uuid"] in (provider_uuid(desired.uuid, address), provider_uuid(desired.uuid, address.lower()))
             if row["uuid"] in known or not ours:
                 continue
             if self._settings.report_only:
@@ -250,21 +257,21 @@ class Tracker:
             try:
                 self._placement.delete_provider(row["uuid"])
             except Conflict as error:
-                LOG.error("The card %s is offered no more and still in use: %s", row["name"], error.text)
+                LOG.error("The card %s is no longer offered but still in use: %s", row["name"], error.text)
 
-    def _send(self, wanted: Provider, parent: str | None = None) -> None:
-        generation = self._placement.ensure_provider(wanted.uuid, wanted.name, parent)
+    def _send(self, desired: Provider, parent: str | None = None) -> None:
+        generation = self._placement.ensure_provider(desired.uuid, desired.name, parent)
         existing: dict[str, Any] = {}
         traits: list[str] = []
         if generation:  # a provider that was never changed has nothing to keep
-            existing, _ = self._placement.inventory(wanted.uuid)
-            traits, generation = self._placement.traits(wanted.uuid)
-        sent = inventory.with_ratios(wanted, existing)
+            existing, _ = self._placement.inventory(desired.uuid)
+            traits, generation = self._placement.traits(desired.uuid)
+        sent = inventory.with_ratios(desired, existing)
         if not _same(sent, existing):
-            generation = self._placement.set_inventory(wanted.uuid, sent, generation)
-        names = inventory.with_traits(wanted, traits)
+            generation = self._placement.set_inventory(desired.uuid, sent, generation)
+        names = inventory.with_traits(desired, traits)
         if names != frozenset(traits):
-            self._placement.set_traits(wanted.uuid, names, generation)
+            self._placement.set_traits(desired.uuid, names, generation)
 
 
 def _is_custom(name: str) -> bool:
@@ -272,7 +279,7 @@ def _is_custom(name: str) -> bool:
 
 
 def _same(sent: dict[str, dict[str, Any]], existing: dict[str, Any]) -> bool:
-    """Return whether placement has this inventory already; other keys it may answer do not count."""
+    """Return whether Placement already has this inventory, ignoring extra fields in its response."""
     if sent.keys() != existing.keys():
         return False
     return all(existing[name].get(key) == value for name, row in sent.items() for key, value in row.items())

@@ -1,0 +1,1 @@
+"""Downloads, validates and converts disk image files, for the libvirt driver and the embedded services."""

@@ -1,7 +1,7 @@
-"""Checks an image from a user before a guest gets it.
+"""Validates a user's disk image before a guest gets it.
 
-An image can name other files, which QEMU would open and show to the guest. So Python code reads the header first, and
-qemu-img sees only images that have their declared format and name no other file.
+An image can reference other files, which QEMU would open and expose to the guest. So Python code inspects the header
+first, and qemu-img sees only images that match their declared format and reference no other file.
 """
 
 from __future__ import annotations
@@ -42,30 +42,33 @@ _MBR_PARTITIONS: Final = slice(446, 510)
 
 
 class ImageRefused(Invalid):
-    """No host will accept the image."""
+    """The image is unsafe, damaged or unsuitable, so no host will accept it."""
 
     code, message = "image_data_refused", "The image cannot be used, because {why}."
 
 
 def detect_format(path: Path) -> str:
-    """Return the disk format that a file's content has, by the image service's name."""
+    """Detect a file's disk format from its content, and return the image service's name for it."""
     return _format_of(_inspect(path))
 
 
 def check(path: Path, disk_format: str, *, limit: int | None = None) -> int:
-    """Return the size of the disk in an image, in bytes. limit: the largest size allowed. Raises ImageRefused."""
-    format, found = qemu_format(disk_format), _inspect(path)
+    """Validate an image file against its declared format, and return its virtual size in bytes.
+
+    limit: the maximum virtual size. Raises ImageRefused.
+    """
+    format, inspectors = qemu_format(disk_format), _inspect(path)
     if _is_descriptor(_header(path)):
         raise ImageRefused(why=_UNSAFE["descriptor"])
-    if found.keys() - _RAW_CONTENTS != (set() if format == "raw" else {disk_format}):
-        raise ImageRefused(why=f"its disk format is {disk_format}, but its content is {_format_of(found)}")
+    if inspectors.keys() - _RAW_CONTENTS != (set() if format == "raw" else {disk_format}):
+        raise ImageRefused(why=f"its disk format is {disk_format}, but its content is {_format_of(inspectors)}")
     if format == "raw":
         size = path.stat().st_size
         check_fits(size, limit)
-        if size < _least_raw_size(path, found):
+        if size < _least_raw_size(path, inspectors):
             raise ImageRefused(why=_DAMAGED)
         return size
-    _check_names_no_file(path, found[disk_format])
+    _check_names_no_file(path, inspectors[disk_format])
     try:
         return _check_tables(path, format, limit)
     except qemu_img.ProgramFailed as error:
@@ -74,7 +77,7 @@ def check(path: Path, disk_format: str, *, limit: int | None = None) -> int:
 
 
 def qemu_format(disk_format: str) -> str:
-    """QEMU's name for a disk format. Raises ImageRefused."""
+    """Return QEMU's name for a disk format. Raises ImageRefused if the format is not supported."""
     if disk_format not in QEMU_FORMATS:
         raise ImageRefused(why=f"its disk format {disk_format} is none of {', '.join(sorted(QEMU_FORMATS))}")
     return QEMU_FORMATS[disk_format]
@@ -96,8 +99,8 @@ def _inspect(path: Path) -> dict[str, FileInspector]:
     return {inspector.NAME: inspector for inspector in stream.formats or ()}
 
 
-def _format_of(found: dict[str, FileInspector]) -> str:
-    return " and ".join(sorted(found.keys() - _RAW_CONTENTS)) or ("iso" if "iso" in found else "raw")
+def _format_of(inspectors: dict[str, FileInspector]) -> str:
+    return " and ".join(sorted(inspectors.keys() - _RAW_CONTENTS)) or ("iso" if "iso" in inspectors else "raw")
 
 
 def _check_names_no_file(path: Path, inspector: FileInspector) -> None:
@@ -116,7 +119,7 @@ def _check_names_no_file(path: Path, inspector: FileInspector) -> None:
 
 
 def _is_descriptor(header: bytes) -> bool:
-    """Return whether it is a VMDK that lists other files: a text, or one whose binary header has no capacity."""
+    """Return whether the header is that of a VMDK that lists other files: text, or binary with no capacity."""
     return header.startswith(b"# Disk DescriptorFile") or (header.startswith(b"KDMV") and not any(header[12:20]))
 
 
@@ -126,7 +129,9 @@ def _check_tables(path: Path, format: str, limit: int | None) -> int:
         raise ImageRefused(why=_UNSAFE["backing_file"])
     check_fits(info.virtual_size, limit)
     qemu_img.check(path, format)
-    stored = (one.offset + one.length for one in qemu_img.extents(path, format) if one.offset and not one.zero)
+    stored = (
+        extent.offset + extent.length for extent in qemu_img.extents(path, format) if extent.offset and not extent.zero
+    )
     end = max(max(stored, default=0), _last_compressed_sector(path) if format == "qcow2" else 0)
     if end > path.stat().st_size:  # QEMU would read zeros there, and report nothing
         raise ImageRefused(why=_DAMAGED)
@@ -134,7 +139,7 @@ def _check_tables(path: Path, format: str, limit: int | None) -> int:
 
 
 def _last_compressed_sector(path: Path) -> int:
-    """Return the offset in a qcow2 file that its compressed clusters reach at least. qemu-img does not tell it."""
+    """Return the offset of the last sector of compressed data in a qcow2 file, which qemu-img does not report."""
     cluster_bits, tables, tables_at, features = struct.unpack_from(">20xI12xIQ24xQ", header := _header(path))
     entry = ">Q8x" if header[7] >= 3 and features & _QCOW2_EXTENDED_L2 else ">Q"
     offset_bits, last = 70 - cluster_bits, 0
@@ -143,7 +148,9 @@ def _last_compressed_sector(path: Path) -> int:
         def read(offset: int, length: int) -> bytes:
             return os.pread(file.fileno(), length, offset).ljust(length, b"\0")
 
-        for table in {one & _QCOW2_OFFSET for (one,) in struct.iter_unpack(">Q", read(tables_at, 8 * tables))} - {0}:
+        for table in {
+            l1_entry & _QCOW2_OFFSET for (l1_entry,) in struct.iter_unpack(">Q", read(tables_at, 8 * tables))
+        } - {0}:
             for (cluster,) in struct.iter_unpack(entry, read(table, 1 << cluster_bits)):
                 if cluster & _QCOW2_COMPRESSED:
                     more_sectors, offset = divmod(cluster % _QCOW2_COMPRESSED, 1 << offset_bits)
@@ -151,12 +158,12 @@ def _last_compressed_sector(path: Path) -> int:
     return last
 
 
-def _least_raw_size(path: Path, found: dict[str, FileInspector]) -> int:
+def _least_raw_size(path: Path, inspectors: dict[str, FileInspector]) -> int:
     """Return the size that a raw disk must have by its own partition table or ISO header."""
-    if "iso" in found:
-        return found["iso"].virtual_size
+    if "iso" in inspectors:
+        return inspectors["iso"].virtual_size
     try:
-        found["gpt"].safety_check()
+        inspectors["gpt"].safety_check()
     except (KeyError, format_inspector.SafetyCheckFailed):  # it has no partition table
         return 1
     header = _header(path).ljust(2 * _SECTOR, b"\0")

@@ -1,4 +1,4 @@
-"""Turns an image of the image service into a checked raw file."""
+"""Downloads an image from the image service, validates it, and converts it to a raw file."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ _ARCHIVES: Final = frozenset(("ova", "docker", "compressed"))  # container forma
 
 
 def to_raw(image: ImageData, target: Path, *, limit: int | None = None) -> None:
-    """Write an image's disk into a sparse file. limit: the largest disk allowed, in bytes.
+    """Download and validate an image, and write it as a sparse raw file.
 
-    Raises ImageRefused, OSError, and the errors of the image's pieces.
+    limit: the maximum virtual size in bytes. Raises ImageRefused, OSError, and the errors of the download.
     """
     format = checks.qemu_format(image.disk_format)
     if image.container_format in _ARCHIVES:
@@ -48,7 +48,7 @@ def _verified(image: ImageData) -> Iterator[bytes]:
 
 def _convert(source: Path, format: str, target: Path) -> None:
     # A small file can expand to terabytes.
-    files.require_space(target, sum(one.length for one in qemu_img.extents(source, format) if not one.zero))
+    files.require_space(target, sum(extent.length for extent in qemu_img.extents(source, format) if not extent.zero))
     try:
         qemu_img.convert(source, format, target, "raw")
     except qemu_img.ProgramFailed as error:

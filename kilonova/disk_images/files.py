@@ -1,4 +1,4 @@
-"""Large files that appear whole or not at all, and stay sparse. All functions raise OSError."""
+"""Helpers to write large files atomically and sparsely. All functions raise OSError."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ _RESERVE: Final = 16 * MIB  # stays free, for databases and logs on the same fil
 
 @contextmanager
 def temporary(beside: Path, purpose: str = "") -> Iterator[Path]:
-    """A free name beside a file that only the caller works on. Whatever has the name afterwards is deleted."""
+    """Yield an unused temporary path next to `beside`, and delete any file at that path afterwards.
+
+    The name is not random, so the caller must have exclusive use of `beside`.
+    """
     path = beside.with_name(beside.name + purpose + PARTIAL)
     path.unlink(missing_ok=True)
     try:
@@ -33,7 +36,7 @@ def temporary(beside: Path, purpose: str = "") -> Iterator[Path]:
 
 @contextmanager
 def created(path: Path) -> Iterator[Path]:
-    """A temporary name to write to. The file replaces `path` if the block succeeds, and is deleted if not."""
+    """Yield a temporary path to write to, which atomically replaces `path` if the block succeeds."""
     with temporary(path) as partial:
         yield partial
         sync(partial)
@@ -42,7 +45,7 @@ def created(path: Path) -> Iterator[Path]:
 
 
 def sync(path: Path) -> None:
-    """Wait until a file or a directory is on the disk."""
+    """Flush a file or directory to disk with fsync."""
     descriptor = os.open(path, os.O_RDONLY)
     try:
         os.fsync(descriptor)
@@ -52,7 +55,7 @@ def sync(path: Path) -> None:
 
 @contextmanager
 def locked(path: Path) -> Iterator[None]:
-    """Exclude other threads and processes that lock the same path. The lock's file exists only meanwhile."""
+    """Hold an exclusive lock on a path against other threads and processes. The lock file is deleted after."""
     lock = path.with_name(path.name + ".lock")
     lock.parent.mkdir(parents=True, exist_ok=True)
     while True:
@@ -73,14 +76,14 @@ def _is_still_named(descriptor: int, path: Path) -> bool:
 
 
 def pieces(path: Path) -> Iterator[bytes]:
-    """Yield the content of a file."""
+    """Yield the content of a file in chunks of 1 MiB."""
     with path.open("rb") as file:
         while piece := file.read(MIB):
             yield piece
 
 
 def write(path: Path, content: Iterable[bytes]) -> None:
-    """Write a file, with holes for the pieces that are all zeros."""
+    """Write chunks to a file, leaving holes for chunks that are all zeros."""
     with path.open("wb") as file:
         for piece in content:
             append(file, piece)
@@ -88,7 +91,7 @@ def write(path: Path, content: Iterable[bytes]) -> None:
 
 
 def append(file: BinaryIO, piece: bytes) -> None:
-    """Write a piece, or skip it if it is all zeros. `truncate` must follow the last one."""
+    """Write a chunk, or seek past it if it is all zeros. Call `truncate` on the file after the last chunk."""
     if piece == bytes(len(piece)):
         file.seek(len(piece), os.SEEK_CUR)
     else:
@@ -97,13 +100,16 @@ def append(file: BinaryIO, piece: bytes) -> None:
 
 
 def copy(source: Path, target: Path) -> None:
-    """Copy a file with its holes."""
+    """Copy a file, preserving its sparseness."""
     require_space(target, source.stat().st_blocks * 512)
     programs.run("cp", "--reflink=auto", "--", source, target)
 
 
 def share_blocks(source: Path, target: Path) -> bool:
-    """Copy a file atomically and without taking space. False unless the file system can do so, as Btrfs and XFS can."""
+    """Copy a file as a reflink, which is atomic and takes no space.
+
+    Returns False if the file system does not support reflinks; Btrfs and XFS do.
+    """
     with suppress(programs.ProgramFailed):
         programs.run("cp", "--reflink=always", "--", source, target)
         return True
@@ -118,6 +124,6 @@ def grow(path: Path, size: int) -> None:
 
 
 def require_space(path: Path, size: int) -> None:
-    """Fail as a full disk does if so many more bytes in a file would fill its file system."""
+    """Raise OSError with ENOSPC if writing `size` more bytes to `path` would fill its file system."""
     if shutil.disk_usage(path.parent).free < size + _RESERVE:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))

@@ -1,4 +1,4 @@
-"""Runs the programs that read and write disk images. They end with the process that started them."""
+"""Runs disk image tools such as qemu-img as resource-limited subprocesses that die with their parent."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ _ONLY_LEAKS, _HAS_NO_CHECK = 3, 63  # exit codes of `qemu-img check`
 
 
 class Info(msgspec.Struct, frozen=True):
-    """What the header of an image says. backing_file: as it is written there, so possibly relative."""
+    """The output of `qemu-img info`. backing_file: as stored in the image, so it may be relative."""
 
     virtual_size: int = msgspec.field(name="virtual-size")
     backing_file: str | None = msgspec.field(name="backing-filename", default=None)
@@ -27,7 +27,7 @@ class Info(msgspec.Struct, frozen=True):
 
 
 class Extent(msgspec.Struct, frozen=True, gc=False):
-    """A range of a disk. offset: its place in the image's file, unless it is compressed or not allocated."""
+    """A range of a disk from `qemu-img map`. offset: its position in the file; None if compressed or unallocated."""
 
     length: int
     zero: bool
@@ -35,22 +35,22 @@ class Extent(msgspec.Struct, frozen=True, gc=False):
 
 
 def run(*arguments: str | Path) -> None:
-    """Run a command that writes images. Its time is not limited, since it grows with their size."""
+    """Run a qemu-img command that writes images. There is no timeout, since the duration depends on their size."""
     programs.run("qemu-img", *map(_argument, arguments), limits=(_MEMORY_LIMIT,))
 
 
 def info(path: Path, format: str) -> Info:
-    """Read the header, also of an image that a guest uses. Backing files are not opened."""
+    """Read an image's size and backing file, even if a guest uses it. Backing files are not opened."""
     return msgspec.json.decode(_inspect("info", path, format), type=Info)
 
 
 def extents(path: Path, format: str) -> list[Extent]:
-    """Return all ranges of the disk, in order."""
+    """List all extents of an image's disk, in order."""
     return msgspec.json.decode(_inspect("map", path, format), type=list[Extent])
 
 
 def check(path: Path, format: str) -> None:
-    """Fail if the tables of an image are corrupt."""
+    """Raise ProgramFailed if `qemu-img check` finds that the image is corrupt."""
     _inspect("check", path, format, _ONLY_LEAKS, _HAS_NO_CHECK)
 
 
@@ -63,7 +63,7 @@ def create(
 
 
 def convert(source: Path, format: str, target: Path, target_format: str, *, compress: bool = False) -> None:
-    """Write the content of an image and of its backing files into a new, sparse one."""
+    """Convert an image and its backing files into a new standalone, sparse image."""
     run("convert", "-f", format, "-O", target_format, *(("-c",) if compress else ()), source, target)
 
 
@@ -78,5 +78,5 @@ def _inspect(command: str, path: Path, format: str, *accepted: int) -> bytes:
 
 
 def _argument(value: str | Path) -> str:
-    """Paths are absolute, so that qemu-img takes none for an option or for a protocol such as `nbd:`."""
+    """Format an argument. Paths become absolute, so qemu-img cannot read one as an option or as `nbd:`."""
     return str(value.absolute()) if isinstance(value, Path) else value

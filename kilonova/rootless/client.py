@@ -1,4 +1,4 @@
-"""The yard as processes outside use it. Several processes and threads may do so at once."""
+"""The client with which outside processes use the rootless namespace. Safe across threads and processes."""
 
 from __future__ import annotations
 
@@ -19,21 +19,22 @@ from kilonova.rootless.layout import MOUNTS, OUTER_NETWORK, READY, Layout, searc
 
 NEW_NAMESPACES: Final = ("unshare", "--user", "--map-root-user", "--net", "--mount", "--propagation=slave")
 _NS_GET_USERNS: Final = 0xB701  # ioctl_ns(2): the user namespace that owns a namespace
-_PATIENCE: Final = 30.0  # seconds that the keeper may take, beyond the timeout of an operation
+_PATIENCE: Final = 30.0  # seconds that the supervisor may take, beyond the timeout of an operation
 
 
 class YardError(OSError):
-    """A program in the yard failed, or the yard cannot be reached."""
+    """A program in the rootless namespace failed, or the namespace is unreachable."""
 
 
 class KeeperDied(YardError):
-    """The keeper died or hung during an operation, which may have been carried out all the same."""
+    """The namespace's supervisor died or hung during an operation, which may still have taken effect."""
 
 
 class Yard:
-    """The yard of a directory. `netns` is a name given to `ip netns add` there; None is the outer namespace.
+    """A client for the rootless namespace that belongs to a state directory.
 
-    Each operation starts a new keeper if the last one has died, and raises YardError if it fails.
+    In its methods, `netns` names a network namespace created inside with `ip netns add`; None is the outer one. Each
+    operation restarts the supervisor if it has died, and raises NamespaceError if it fails.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -45,16 +46,16 @@ class Yard:
         self._destroyed = False
 
     def open(self) -> Yard:
-        """Make the yard, or take over the one that is there."""
+        """Create the rootless namespace, or attach to the existing one."""
         if not self.directory.exists():
-            self.destroy()  # that of an earlier directory at this path
+            self.destroy()  # the namespace of a deleted directory at this path
         self._destroyed = False
         (self.directory / "logs").mkdir(mode=0o700, parents=True, exist_ok=True)
         self.repair()
         return self
 
     def repair(self) -> None:
-        """Start keeper and uplink, unless they run. The keeper starts the other daemons."""
+        """Start the supervisor and the uplink unless they are running. The supervisor starts the other daemons."""
         if self._destroyed or not self.directory.exists():
             raise YardError(f"The namespace of the guests in {self.directory} has been removed.")
         processes.reap()
@@ -65,14 +66,14 @@ class Yard:
                 self._greeted().close()
             except (ConnectionError, FileNotFoundError, TimeoutError):
                 self._start_keeper()
-            keeper = self._process("keeper")
-            if keeper and not self._process("uplink") and not uplink.start(self.layout, keeper.pid):
+            supervisor = self._process("keeper")
+            if supervisor and not self._process("uplink") and not uplink.start(self.layout, supervisor.pid):
                 raise self.start_failure("uplink")
             with suppress(FileNotFoundError):
                 processes.limit_log(self.layout.log("uplink"))
 
     def destroy(self) -> None:
-        """End every process of the yard, guests too, and remove its namespaces and sockets."""
+        """Terminate all processes in the rootless namespace, including guests, and remove its sockets."""
         self._destroyed = True
         self._check_runtime_dir()
         with self._locked():
@@ -82,17 +83,17 @@ class Yard:
     def run(
         self, argv: Sequence[str], *, netns: str | None = None, input: str | None = None, timeout: float = 60
     ) -> str:
-        """Run a program as the yard's root, and return its standard output."""
+        """Run a program as root of the rootless namespace, and return its standard output."""
         return str(self._ask("run", argv=list(argv), netns=netns, input=input, timeout=timeout))
 
     def ensure(
         self, name: str, argv: Sequence[str], *, netns: str | None = None, env: Mapping[str, str] | None = None
     ) -> None:
-        """Keep a program running that stays in the foreground. It replaces a different one of the same name."""
+        """Start a foreground program as a supervised daemon, replacing a different daemon of the same name."""
         self._ask("ensure", name=name, argv=list(argv), netns=netns, env=dict(env or {}))
 
     def end(self, name: str) -> None:
-        """End a daemon, if there is one of this name, and wait for it."""
+        """Stop the named daemon if it exists, and wait for it to exit."""
         self._ask("end", name=name)
 
     def signal(self, name: str, number: int) -> None:
@@ -100,28 +101,28 @@ class Yard:
         self._ask("signal", name=name, number=number)
 
     def daemons(self) -> dict[str, int]:
-        """Return the daemons that are kept running, each with its latest process id."""
+        """Return the latest process id of each supervised daemon, by name."""
         return dict(self._ask("daemons"))
 
     def pids(self) -> dict[str, int]:
-        """Return the daemons, "keeper" and "uplink"."""
-        return self.daemons() | {name: found.pid for name in ("keeper", "uplink") if (found := self._process(name))}
+        """Return the process ids of all daemons, the supervisor (as "keeper") and the uplink, by name."""
+        return self.daemons() | {name: process.pid for name in ("keeper", "uplink") if (process := self._process(name))}
 
     def identity(self) -> str:
-        """Return a text that changes when the namespaces are made anew, which makes all lent sockets useless."""
+        """Return an id that changes when the namespace is recreated, which invalidates all sockets from it."""
         return str(self._ask("identity"))
 
     def listen(self, address: tuple[str, int], *, netns: str | None = None) -> socket.socket:
-        """Return a TCP socket that listens inside."""
+        """Return a TCP socket that listens inside the rootless namespace."""
         return socket.socket(fileno=self._ask("listen", host=address[0], port=address[1], netns=netns))
 
     def connect(self, address: tuple[str, int], *, netns: str | None = None, timeout: float = 5) -> socket.socket:
-        """Return a blocking TCP connection that was made from inside."""
+        """Open a TCP connection from inside the rootless namespace, and return its blocking socket."""
         host, port = address
         return socket.socket(fileno=self._ask("connect", host=host, port=port, netns=netns, timeout=timeout))
 
     def link_events(self) -> socket.socket:
-        """Return a netlink socket that gets a message whenever a link of the outer namespace comes, changes or goes."""
+        """Return a netlink socket that reports added, changed and deleted links of the outer network namespace."""
         return socket.socket(fileno=self._ask("link_events"))
 
     def start_failure(self, name: str) -> YardError:
@@ -138,21 +139,21 @@ class Yard:
             with connection, connection.makefile("rb") as rest:
                 connection.settimeout(_PATIENCE + arguments.get("timeout", 0))
                 connection.sendall(json.dumps([operation, arguments], default=os.fspath).encode() + b"\n")
-                first, lent, _, _ = socket.recv_fds(connection, 1, 1)
-                if lent:
-                    os.set_inheritable(lent[0], False)
-                    return lent[0]
-                answer = json.loads(first + rest.read())
+                first, fds, _, _ = socket.recv_fds(connection, 1, 1)
+                if fds:
+                    os.set_inheritable(fds[0], False)
+                    return fds[0]
+                response = json.loads(first + rest.read())
         except (OSError, ValueError) as error:
             raise KeeperDied(f"The keeper of the guests' namespace did not finish the request {operation}.") from error
-        if "error" in answer:
-            failure = YardError(answer["error"])
-            failure.errno = answer["errno"]
+        if "error" in response:
+            failure = YardError(response["error"])
+            failure.errno = response["errno"]
             raise failure
-        return answer["result"]
+        return response["result"]
 
     def _greeted(self) -> socket.socket:
-        """Return a connection to a keeper that has shown that it is alive."""
+        """Connect to the supervisor, and wait for the byte that shows that it is alive."""
         self._check_runtime_dir()
         with ExitStack() as stack:
             connection = stack.enter_context(socket.socket(socket.AF_UNIX))
@@ -168,8 +169,8 @@ class Yard:
 
     def _check_runtime_dir(self) -> None:
         with suppress(FileNotFoundError):
-            found = self.runtime_dir.lstat()
-            if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.getuid() or found.st_mode & 0o077:
+            status = self.runtime_dir.lstat()
+            if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.getuid() or status.st_mode & 0o077:
                 raise YardError(f"{self.runtime_dir} is not a private directory of this user. Remove it.")
 
     @contextmanager
@@ -208,7 +209,7 @@ class Yard:
             raise self.start_failure("keeper") from None
 
     def _surviving_namespaces(self, stack: ExitStack) -> dict[str, int]:
-        """Open the yard's namespaces through any process that is left in it, for example a guest."""
+        """Open the existing namespaces through any process that remains in them, such as a guest."""
         for member in self.layout.members():
             with suppress(FileNotFoundError, ProcessLookupError, PermissionError):  # it has just ended
                 mount = stack.enter_context(open(f"/proc/{member.pid}/ns/mnt", "rb")).fileno()  # noqa: SIM115

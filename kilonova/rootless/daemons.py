@@ -1,4 +1,4 @@
-"""The daemons that the keeper keeps running. Their records are files, so the next keeper takes them over."""
+"""Starts and restarts the daemons of the rootless namespace. Their state is in files, for the next supervisor."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _RESTART_INTERVAL = 1.0  # seconds from one start of a daemon to the next, at le
 
 
 def namespace_file(netns: str | None) -> Path:
-    """Return the file of a namespace that `ip netns add` made, or of the outer one."""
+    """Return the file of a named network namespace, or of the outer network namespace for None."""
     return Path("/run/netns", netns) if netns else OUTER_NETWORK
 
 
@@ -29,17 +29,19 @@ def _record(name: str) -> Path:
 
 
 class Daemons:
+    """The supervised daemons of the rootless namespace, each with a spec file and a process record."""
+
     def __init__(self, layout: Layout) -> None:
         self._layout = layout
         self._lock = threading.RLock()
         _RECORDS.mkdir(exist_ok=True)
 
     def ensure(self, name: str, argv: list[str], netns: str | None, env: dict[str, str]) -> None:
-        wanted = {"argv": argv, "env": env, "netns": netns, "inode": namespace_file(netns).stat().st_ino}
+        spec = {"argv": argv, "env": env, "netns": netns, "inode": namespace_file(netns).stat().st_ino}
         with self._lock:
-            if not _wanted(name).exists() or json.loads(_wanted(name).read_text()) != wanted:
+            if not _wanted(name).exists() or json.loads(_wanted(name).read_text()) != spec:
                 self.end(name)
-                processes.write(_wanted(name), wanted)
+                processes.write(_wanted(name), spec)
             if not processes.running(_record(name)):
                 self._start(name)
 
@@ -55,11 +57,11 @@ class Daemons:
 
     def pids(self) -> dict[str, int]:
         with self._lock:
-            found = {file.stem: processes.recorded(_record(file.stem)) for file in _RECORDS.glob("*.json")}
-        return {name: process.pid for name, process in found.items() if process}
+            by_name = {file.stem: processes.recorded(_record(file.stem)) for file in _RECORDS.glob("*.json")}
+        return {name: process.pid for name, process in by_name.items() if process}
 
     def supervise(self) -> None:
-        """Start the daemons that have died. One that cannot start now is tried again at the next call."""
+        """Restart the daemons that have died. A daemon that fails to start is retried at the next call."""
         processes.reap()
         with self._lock:
             for name in [file.stem for file in _RECORDS.glob("*.json")]:
@@ -70,6 +72,6 @@ class Daemons:
                     processes.limit_log(self._layout.log(name))
 
     def _start(self, name: str) -> None:
-        wanted = json.loads(_wanted(name).read_text())
-        argv = ["nsenter", f"--net={namespace_file(wanted['netns'])}", "--", *wanted["argv"]]
-        processes.start(argv, _record(name), self._layout.log(name), os.environ | wanted["env"])
+        spec = json.loads(_wanted(name).read_text())
+        argv = ["nsenter", f"--net={namespace_file(spec['netns'])}", "--", *spec["argv"]]
+        processes.start(argv, _record(name), self._layout.log(name), os.environ | spec["env"])

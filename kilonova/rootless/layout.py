@@ -1,4 +1,4 @@
-"""Where the files of a yard are, and which processes belong to it."""
+"""The file paths of a rootless namespace, and the discovery of the processes in it."""
 
 from __future__ import annotations
 
@@ -12,28 +12,30 @@ from kilonova.rootless import processes
 from kilonova.rootless.processes import Process
 
 PRIVATE = Path("/run/yard")
-"""Exists only inside, on a file system in memory that lives as long as any process of the yard."""
+"""A directory inside the rootless namespace, on a tmpfs that lives as long as any process in it."""
 OUTER_NETWORK = PRIVATE / "net"
 """A mount of the outer network namespace, which has the uplink, the bridges and the guests."""
 READY = PRIVATE / "ready"
-"""Holds the yard's identity, once the first keeper has prepared the namespaces."""
+"""Holds the rootless namespace's identity, once the first supervisor has set it up."""
 MOUNTS = PRIVATE / "mounts"
-"""Holds the name of the yard's mount namespace. Programs such as `ip netns exec` run in a copy of it."""
+"""Holds the name of the original mount namespace. Programs such as `ip netns exec` run in a copy of it."""
 
 
 def search_path() -> str:
-    """PATH with the folders of system programs, which ordinary users often lack."""
+    """Return PATH plus the sbin directories, which ordinary users often lack."""
     return os.environ.get("PATH", os.defpath) + ":/usr/local/sbin:/usr/sbin:/sbin"
 
 
 def seen_by(process: Process, path: Path) -> Path:
-    """Return a file inside the yard, for readers outside."""
+    """Return the /proc path through which outside code reads a file as `process` sees it."""
     return Path(f"/proc/{process.pid}/root{path}")
 
 
 class Layout(NamedTuple):
+    """The directories and files of one rootless namespace."""
+
     directory: Path
-    """Has the logs. The yard ends when this directory is removed."""
+    """Holds the logs. The namespace shuts down when this directory is removed."""
     runtime_dir: Path
     """Has sockets and process records. Its path is short, since that of a socket may have only 107 bytes."""
 
@@ -43,7 +45,7 @@ class Layout(NamedTuple):
 
     @property
     def marker(self) -> Path:
-        """The file that the processes of this yard see, and no others."""
+        """A file that is visible only to the processes in this rootless namespace."""
         return PRIVATE / self.runtime_dir.name
 
     def log(self, name: str) -> Path:
@@ -53,17 +55,17 @@ class Layout(NamedTuple):
         return self.runtime_dir / f"{name}.process"
 
     def members(self) -> list[Process]:
-        """Return the processes in the yard, whoever started them, without the calling one."""
-        found = []
+        """List all processes in the rootless namespace except the caller, whoever started them."""
+        members_list = []
         for pid in {int(name) for name in os.listdir("/proc") if name.isdigit()} - {os.getpid()}:
             with suppress(OSError):
                 process = processes.find(pid) if os.stat(f"/proc/{pid}").st_uid == os.getuid() else None
                 if process and seen_by(process, self.marker).exists():
-                    found.append(process)
-        return found
+                    members_list.append(process)
+        return members_list
 
     def clear(self) -> None:
-        """End the uplink and all members, with which the namespaces end, and remove the sockets."""
+        """Terminate the uplink and all processes in the namespace, which destroys it, and remove the sockets."""
         processes.end([processes.running(self.record("uplink"))])
         for _ in range(5):  # a member may start another while it ends
             if not (members := self.members()):

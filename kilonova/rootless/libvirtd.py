@@ -1,4 +1,4 @@
-"""A libvirt session daemon in the yard for each host. It has Unix sockets only, so no guest can reach it."""
+"""Runs a libvirt session daemon per host in the rootless namespace, on Unix sockets that no guest can reach."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _DRIVER_FOLDERS: Final = ("/usr/lib/x86_64-linux-gnu", "/usr/lib64", "/usr/lib",
 _START_TIMEOUT: Final = 60  # seconds
 
 # As root, libvirtd would act as the system's daemon. In a second user namespace it is user 1, whom every system
-# knows, and neither it nor QEMU has any right over the yard's networks.
+# knows, and neither it nor QEMU has any right over the rootless namespace's networks.
 AS_USER: Final = ("unshare", "--user", "--map-user=1", "--map-group=1")
 
 _MIGRATION_FIREWALL: Final = f"""
@@ -44,7 +44,7 @@ _HIDE: Final = 'umask 777; touch "$0"; for f; do [ "$f" -ef "$0" ] || mount -n -
 
 @dataclass(frozen=True, slots=True)
 class Libvirtd:
-    """How to reach the daemon of a host."""
+    """The socket paths of one host's libvirt daemon."""
 
     socket: Path
     socket_dir: Path
@@ -52,7 +52,7 @@ class Libvirtd:
 
     @property
     def uri(self) -> str:
-        """For clients outside the yard, and for the other daemons in a peer-to-peer migration."""
+        """The daemon's URI, for outside clients and for other daemons in a peer-to-peer migration."""
         return f"qemu+unix:///session?socket={self.socket}"
 
     def answers(self) -> bool:
@@ -60,13 +60,15 @@ class Libvirtd:
             return probe.connect_ex(str(self.socket)) == 0
 
 
-def start(yard: Yard, name: str, number: int, home: Path, *, kvm: bool = False) -> Libvirtd:
+def start(namespace: Yard, name: str, number: int, home: Path, *, kvm: bool = False) -> Libvirtd:
     """Start the daemon of the host with this name and number (from 1), unless it runs, and wait for its socket.
 
     `home` gets the folders `libvirt`, with the definitions and saved states of guests, and `cache`, with QEMU's logs.
     """
-    config, runtime, sockets = _folders(yard, number)
-    if not runtime.exists() and not guests(yard):  # after a reboot, libvirt forgets the folders of the guests that ran
+    config, runtime, sockets = _folders(namespace, number)
+    if not runtime.exists() and not guests(
+        namespace
+    ):  # after a reboot, libvirt forgets the folders of the guests that ran
         for stale in list(home.glob("libvirt/qemu/**/domain-*/")):
             shutil.rmtree(stale, ignore_errors=True)
     for folder in (home / "libvirt", runtime, sockets):
@@ -74,63 +76,63 @@ def start(yard: Yard, name: str, number: int, home: Path, *, kvm: bool = False) 
     _link(config, home.resolve())  # libvirt puts sockets below its configuration too
     _configure(home / "libvirt", name, number)
     _share_capabilities(home / "cache/libvirt/qemu/cache/capabilities", kvm)
-    yard.run(["sh", "-ec", _HIDE, str(PRIVATE / "hidden"), *_not_to_probe(kvm)])
-    yard.run(["nft", "-f", "-"], input=_MIGRATION_FIREWALL)
+    namespace.run(["sh", "-ec", _HIDE, str(PRIVATE / "hidden"), *_not_to_probe(kvm)])
+    namespace.run(["nft", "-f", "-"], input=_MIGRATION_FIREWALL)
     folders = {
         "HOME": config,
         "XDG_CONFIG_HOME": config,
         "XDG_CACHE_HOME": config / "cache",
         "XDG_RUNTIME_DIR": runtime,
-        **_only_needed_drivers(yard.runtime_dir / "drivers"),
+        **_only_needed_drivers(namespace.runtime_dir / "drivers"),
     }
-    yard.ensure(f"libvirtd-{name}", [*AS_USER, "libvirtd"], env={key: str(path) for key, path in folders.items()})
-    daemon = of(yard, number)
+    namespace.ensure(f"libvirtd-{name}", [*AS_USER, "libvirtd"], env={key: str(path) for key, path in folders.items()})
+    daemon = of(namespace, number)
     if not processes.wait_until(daemon.answers, _START_TIMEOUT):
-        raise yard.start_failure(f"libvirtd-{name}")
+        raise namespace.start_failure(f"libvirtd-{name}")
     return daemon
 
 
-def of(yard: Yard, number: int) -> Libvirtd:
-    """Return the daemon of a host, whether it runs or not."""
-    _, runtime, sockets = _folders(yard, number)
+def of(namespace: Yard, number: int) -> Libvirtd:
+    """Return the socket paths of a host's libvirt daemon, whether or not it is running."""
+    _, runtime, sockets = _folders(namespace, number)
     return Libvirtd(runtime / "libvirt/libvirt-sock", sockets)
 
 
-def keep_only(yard: Yard, names: Collection[str]) -> None:
-    """End the daemons of all other hosts."""
-    for daemon in yard.daemons():
+def keep_only(namespace: Yard, names: Collection[str]) -> None:
+    """Stop the libvirt daemons of all hosts that are not in `names`."""
+    for daemon in namespace.daemons():
         if daemon.startswith("libvirtd-") and daemon.removeprefix("libvirtd-") not in names:
-            yard.end(daemon)
+            namespace.end(daemon)
 
 
-def end_all(yard: Yard) -> None:
-    """End all libvirt daemons and what they have started, and remove the guests' taps and sockets."""
-    keep_only(yard, ())
-    own, started = yard.run(["readlink", "/proc/self/ns/user"]).strip(), []
-    for member in yard.layout.members():
+def end_all(namespace: Yard) -> None:
+    """Stop all libvirt daemons and their guests, and remove the guests' taps and sockets."""
+    keep_only(namespace, ())
+    own, started = namespace.run(["readlink", "/proc/self/ns/user"]).strip(), []
+    for member in namespace.layout.members():
         with suppress(OSError):  # it has just ended
             if os.readlink(f"/proc/{member.pid}/ns/user") != own:
                 started.append(member)
     processes.end(started)
-    taps = {link.get("ifname") for link in json.loads(yard.run(["ip", "-json", "link", "show", "type", "tun"]))}
-    yard.run(["ip", "-batch", "-"], input="".join(f"link delete {tap}\n" for tap in taps - {None, uplink.DEVICE}))
-    for folder in yard.runtime_dir.glob("[rs][0-9]*"):
+    taps = {link.get("ifname") for link in json.loads(namespace.run(["ip", "-json", "link", "show", "type", "tun"]))}
+    namespace.run(["ip", "-batch", "-"], input="".join(f"link delete {tap}\n" for tap in taps - {None, uplink.DEVICE}))
+    for folder in namespace.runtime_dir.glob("[rs][0-9]*"):
         shutil.rmtree(folder)
 
 
-def guests(yard: Yard) -> int:
-    """How many guests run or are paused in the yard. This needs neither a keeper nor libvirt."""
-    found = set()
-    for member in yard.layout.members():
+def guests(namespace: Yard) -> int:
+    """Count the running and paused guests in the rootless namespace, without the supervisor or libvirt."""
+    uuids = set()
+    for member in namespace.layout.members():
         with suppress(OSError, ValueError):
             argv = Path(f"/proc/{member.pid}/cmdline").read_bytes().split(b"\0")
-            found.add(argv[argv.index(b"-uuid") + 1])  # a guest that migrates has two processes
-    return len(found)
+            uuids.add(argv[argv.index(b"-uuid") + 1])  # a guest that migrates has two processes
+    return len(uuids)
 
 
-def _folders(yard: Yard, number: int) -> list[Path]:
-    """Short paths for a host's configuration, its runtime state, and the sockets of its guests."""
-    return [yard.runtime_dir / f"{kind}{number}" for kind in "crs"]
+def _folders(namespace: Yard, number: int) -> list[Path]:
+    """Return the short directory paths for a host's configuration, runtime state and guest sockets."""
+    return [namespace.runtime_dir / f"{kind}{number}" for kind in "crs"]
 
 
 def _configure(folder: Path, name: str, number: int) -> None:
@@ -156,9 +158,11 @@ def _configure(folder: Path, name: str, number: int) -> None:
 
 
 def _only_needed_drivers(folder: Path) -> dict[str, Path]:
-    """The variable that keeps libvirtd from loading drivers for the machine's devices, networks and containers."""
-    installed = [found for place in _DRIVER_FOLDERS if (found := Path(place, "libvirt/connection-driver")).is_dir()]
-    if len({found.resolve() for found in installed}) != 1:  # which of them is ours?
+    """Return the environment that stops libvirtd from loading its device, network and container drivers."""
+    installed = [
+        directory for prefix in _DRIVER_FOLDERS if (directory := Path(prefix, "libvirt/connection-driver")).is_dir()
+    ]
+    if len({directory.resolve() for directory in installed}) != 1:  # which of them is ours?
         return {}
     folder.mkdir(exist_ok=True)
     for file in (f"libvirt_driver_{name}.so" for name in ("qemu", "secret", "storage")):
@@ -167,7 +171,7 @@ def _only_needed_drivers(folder: Path) -> dict[str, Path]:
 
 
 def _not_to_probe(kvm: bool) -> list[str]:
-    """Files to hide from libvirt, which takes seconds to probe each emulator.
+    """List the unused emulators and devices to hide from libvirt, which takes seconds to probe each emulator.
 
     With a /dev/kvm that opens but does not work, it would even discard the result at every use.
     """
@@ -177,7 +181,10 @@ def _not_to_probe(kvm: bool) -> list[str]:
 
 
 def _share_capabilities(cache: Path, kvm: bool) -> None:
-    """Let all hosts and clouds of this user share the result of the probe. libvirt notices when it is out of date."""
+    """Share libvirt's QEMU capability cache among all hosts and clouds of this user.
+
+    libvirt detects when the cache is stale.
+    """
     with suppress(OSError, RuntimeError):  # without a home to write to, each host probes for itself
         caches = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache").absolute()
         shared = caches / "kilonova" / ("capabilities-kvm" if kvm else "capabilities-qemu")

@@ -1,4 +1,4 @@
-"""What this machine offers to guests: KVM and memory."""
+"""Detects whether KVM works on this machine, and how much memory guests may use."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _LEAST_KEPT_MB: Final = 512
 
 
 def kvm_obstacle() -> str | None:
-    """Why KVM is not even worth a try."""
+    """Return the reason why KVM is certainly unavailable, or None if it may work."""
     if not re.search(r"\b(vmx|svm)\b", Path("/proc/cpuinfo").read_text()):
         return "the processor offers no virtualisation"  # a paravirtual KVM boots the probe, but no Linux
     if not KVM.exists():
@@ -34,12 +34,12 @@ def kvm_obstacle() -> str | None:
 
 
 def kvm_works() -> bool:
-    """Return whether a guest boots with KVM. The device may open and answer, and still run nothing."""
+    """Return whether a test guest boots with KVM. /dev/kvm may open and still be unable to run guests."""
     return kvm_obstacle() is None and boots("kvm")
 
 
 def boots(accelerator: str) -> bool:
-    """Return whether QEMU boots a disk of 512 bytes with "kvm" or "tcg"."""
+    """Return whether QEMU can boot a minimal test disk with the accelerator "kvm" or "tcg"."""
     with tempfile.NamedTemporaryFile(buffering=0) as disk:
         disk.write(_BOOT_SECTOR)
         argv = [EMULATOR, "-accel", accelerator, "-cpu", "max", "-machine", "pc", "-m", "16", "-display", "none"]
@@ -51,13 +51,19 @@ def boots(accelerator: str) -> bool:
             return False
 
 
-def has_kvm(yard: Yard) -> bool:
-    """Return whether the yard sees the device. Once `libvirtd.start` has hidden it, it stays so until the yard ends."""
-    return any(seen_by(member, KVM).is_char_device() for member in yard.layout.members())
+def has_kvm(namespace: Yard) -> bool:
+    """Return whether /dev/kvm is visible in the rootless namespace.
+
+    Once `libvirtd.start` has hidden it, it stays hidden until the namespace is destroyed.
+    """
+    return any(seen_by(member, KVM).is_char_device() for member in namespace.layout.members())
 
 
 def guest_memory_mb() -> int:
-    """MiB for all guests together: three quarters of the memory of the machine, or of its container."""
+    """Return the MiB available to all guests: three quarters of the machine's or container's memory.
+
+    At least 512 MiB are left for other processes.
+    """
     total = min([os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"), *_cgroup_limits()]) >> 20
     return max(0, total - max(_LEAST_KEPT_MB, total // 4))
 

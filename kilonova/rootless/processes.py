@@ -1,4 +1,4 @@
-"""Starts, recognises and ends processes that outlive their parent, although the system reuses process ids."""
+"""Starts, tracks and terminates processes that outlive their parent, safely despite process id reuse."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _children: list[subprocess.Popen[bytes]] = []
 
 
 class Process(NamedTuple):
-    """A process id, with what tells its process from later ones that get the same id."""
+    """A process id with its start time and boot id, which distinguish it from later processes with that id."""
 
     pid: int
     started: int
@@ -30,7 +30,7 @@ class Process(NamedTuple):
         return find(self.pid) == self
 
     def age(self) -> float:
-        """Seconds since it started."""
+        """Return the seconds since the process started."""
         return time.clock_gettime(time.CLOCK_BOOTTIME) - self.started / os.sysconf("SC_CLK_TCK")
 
     def signal(self, number: int) -> None:
@@ -52,7 +52,7 @@ def find(pid: int) -> Process | None:
 
 
 def recorded(record: Path) -> Process | None:
-    """Return the process that `start` wrote to the file, whether it still runs or not."""
+    """Return the process in a record file that `start` wrote, whether or not it is still running."""
     try:
         return Process(*json.loads(record.read_text()))
     except (FileNotFoundError, ValueError, TypeError):
@@ -60,7 +60,7 @@ def recorded(record: Path) -> Process | None:
 
 
 def running(record: Path) -> Process | None:
-    """Return the process that `start` wrote to the file, if it still runs."""
+    """Return the process in a record file that `start` wrote, or None if it is no longer running."""
     process = recorded(record)
     return process if process and process.runs() else None
 
@@ -89,14 +89,14 @@ def start(argv: Sequence[str], record: Path, log: Path, env: Mapping[str, str], 
 
 
 def write(file: Path, value: object) -> None:
-    """Replace a JSON file in one step."""
+    """Atomically replace a file with a value encoded as JSON."""
     draft = file.with_name(file.name + ".new")
     draft.write_text(json.dumps(value))
     draft.replace(file)
 
 
 def reap() -> None:
-    """Collect the children of `start` that have ended."""
+    """Reap the exited child processes that `start` created."""
     for child in _children.copy():
         if child.poll() is not None:
             with suppress(ValueError):  # another thread was faster
@@ -104,7 +104,7 @@ def reap() -> None:
 
 
 def end(processes: Iterable[Process | None], patience: float = 5) -> None:
-    """End processes and wait for them. Those that ignore SIGTERM for `patience` seconds are killed."""
+    """Terminate processes and wait for them. Those that ignore SIGTERM for `patience` seconds are killed."""
     ending = [process for process in processes if process]
     for number in (signal.SIGTERM, signal.SIGKILL):
         for process in ending:
@@ -114,7 +114,7 @@ def end(processes: Iterable[Process | None], patience: float = 5) -> None:
 
 
 def wait_until(done: Callable[[], object], seconds: float) -> bool:
-    """Return whether `done` came true in time. This is real time, whatever clock the cloud has."""
+    """Poll `done` for up to `seconds` of real time, not simulated time, and return whether it became true."""
     for _ in range(int(seconds / _POLL)):
         if done():
             return True
@@ -123,7 +123,7 @@ def wait_until(done: Callable[[], object], seconds: float) -> bool:
 
 
 def limit_log(log: Path) -> None:
-    """Empty a log that has grown large: a guest can make its DHCP server write without end."""
+    """Truncate a log that exceeds 1 MiB, because a guest can flood its DHCP server's log."""
     if log.stat().st_size > _LARGEST_LOG:
         os.truncate(log, 0)
 

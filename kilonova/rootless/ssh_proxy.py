@@ -1,4 +1,4 @@
-"""A ProxyCommand for ssh's option ProxyUseFdpass: it hands ssh a connection from a network of the yard, and ends."""
+"""An ssh ProxyCommand that passes ssh a connection from inside the rootless namespace (ProxyUseFdpass)."""
 
 from __future__ import annotations
 

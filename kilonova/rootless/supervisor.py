@@ -1,10 +1,9 @@
-"""The keeper: the process inside the yard that runs programs there and lends sockets of its networks.
+"""The supervisor: the process in the rootless namespace that runs programs and opens sockets for clients.
 
-It uses only the standard library, to stay small, and keeps nothing in memory, so it may be killed at any time.
-
-A connection carries one request. The keeper sends one byte to show that it is alive. The client sends a line of JSON,
-`[operation, arguments]`, and gets `{"result": …}` or `{"error": …, "errno": …}`. A socket travels as SCM_RIGHTS.
-`client.Yard` documents the operations.
+It uses only the standard library, to stay small, and keeps no state in memory, so it may be killed at any time. A
+connection carries one request. The supervisor sends one byte to show that it is alive. The client sends a line of JSON,
+`[operation, arguments]`, and gets `{"result": …}` or `{"error": …, "errno": …}`. A socket is passed with SCM_RIGHTS.
+`client.RootlessNamespace` documents the operations.
 """
 
 from __future__ import annotations
@@ -74,7 +73,7 @@ def _link_events() -> socket.socket:
 
 
 def _prepare(layout: Layout) -> None:
-    """Set new namespaces up. If the keeper dies before the last line, they end with it."""
+    """Set up newly created namespaces. If the supervisor dies before the last line, they are destroyed."""
     _run(["mount", "-n", "-t", "tmpfs", "-o", "mode=755", "yard", "/run"])
     for folder in (PRIVATE, Path("/run/netns"), Path("/run/lock")):
         folder.mkdir()
@@ -130,7 +129,7 @@ class _Keeper(socketserver.ThreadingUnixStreamServer):
             "daemons": self._daemons.pids,
             "identity": READY.read_text,
         }
-        self._daemons.ensure("anchor", ["sleep", "infinity"], None, {})  # holds an empty yard while no keeper does
+        self._daemons.ensure("anchor", ["sleep", "infinity"], None, {})  # keeps the namespace alive
 
     def service_actions(self) -> None:
         now = time.clock_gettime(time.CLOCK_BOOTTIME)

@@ -1,7 +1,7 @@
-"""The uplink: slirp4netns turns the packets that leave the yard into connections of an ordinary process.
+"""Outbound connectivity for the rootless namespace: slirp4netns turns its packets into ordinary connections.
 
-It takes no address or route from the machine and reads /etc/resolv.conf again and again. So it starts off line, and
-follows a laptop to another network. Its device belongs to the yard and keeps its routes when the process dies.
+It takes no address or route from the machine and keeps rereading /etc/resolv.conf. So it can start offline, and follows
+a laptop to another network. Its tap device belongs to the namespace and keeps its routes if the process dies.
 """
 
 from __future__ import annotations
@@ -29,17 +29,17 @@ route add default via {GATEWAY}
 _START_TIMEOUT = 30  # seconds
 
 
-def start(layout: Layout, keeper: int) -> bool:
-    """Start slirp4netns for the namespace of the process `keeper`. False if it fails; its log has the reason."""
+def start(layout: Layout, supervisor_pid: int) -> bool:
+    """Start slirp4netns for the namespace of the supervisor. Return False if it fails; its log has the reason."""
     # Its sandbox shows only /etc and /run, and some containers forbid it.
     sees_resolver = os.path.realpath("/etc/resolv.conf").startswith(("/etc/", "/run/"))
-    return (sees_resolver and _start(layout, keeper, "--enable-sandbox")) or _start(layout, keeper)
+    return (sees_resolver and _start(layout, supervisor_pid, "--enable-sandbox")) or _start(layout, supervisor_pid)
 
 
-def _start(layout: Layout, keeper: int, *options: str) -> bool:
+def _start(layout: Layout, supervisor_pid: int, *options: str) -> bool:
     reading, writing = os.pipe()
     argv = ["slirp4netns", f"--cidr={NETWORK}", "--disable-host-loopback", "--enable-seccomp", *options]
-    argv += [f"--ready-fd={writing}", str(keeper), DEVICE]
+    argv += [f"--ready-fd={writing}", str(supervisor_pid), DEVICE]
     with open(reading, "rb", buffering=0) as ready:
         with open(writing, "wb"):
             processes.start(argv, layout.record("uplink"), layout.log("uplink"), {"PATH": search_path()}, [writing])

@@ -1,6 +1,7 @@
-"""The simulated hypervisors' own memory of their guests: one SQLite file for all hosts of a process.
+"""Persistent storage of simulated guests: one SQLite file for all hosts of a process.
 
-It outlives the agent, as guests outlive a compute service. It must not know commands, tickets or the control plane.
+The file outlives the agent, as real guests outlive a compute service. This module must not depend on commands or the
+control plane.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ CREATE TABLE IF NOT EXISTS incidents (
 """
 ASIDE = " aside"
 VERSIONED_TABLES = ("guests", "held", "mounts", "console_lines", "versions")
-"""For `simulated_versions`: the end of the id of a version that is not current, and the tables that have its rows."""
+"""For `cold_migration`: the id suffix of a guest's inactive version, and the tables that hold its rows."""
 _COLUMNS = "server, host, power_state, boots, started_at, spec"
 _USAGE = "SELECT host, count(*), sum(vcpus), sum(memory_mb), sum(disk_gb) FROM guests"
 _PUT = "INSERT OR REPLACE INTO guests VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)"
@@ -60,7 +61,7 @@ _decode = msgspec.msgpack.Decoder(GuestSpec).decode
 
 @dataclass(frozen=True, slots=True)
 class Guest:
-    """A guest on a host. boots counts its starts; started_at is the text of the last one's time."""
+    """A simulated guest on a host. boots: how often it has started. started_at: the time of its last start."""
 
     host: str
     spec: GuestSpec
@@ -71,7 +72,7 @@ class Guest:
 
 @dataclass(frozen=True, slots=True)
 class Incident:
-    """A guest reaches a power state by itself. reason: a few words for people."""
+    """An unrequested power state change of a simulated guest, such as a crash, with a human-readable reason."""
 
     server: str
     power_state: int
@@ -79,7 +80,10 @@ class Incident:
 
 
 class GuestStore:
-    """Raises what `sql.local_store.OwnFile` raises. created_at: of the file, in ISO 8601."""
+    """The SQLite database of simulated guests. Methods raise the errors of `sql.local_store`.
+
+    created_at: when the file was created, in ISO 8601.
+    """
 
     def __init__(self, path: str, synchronous: str = "normal") -> None:
         self._file = OwnFile(path, _SCHEMA, synchronous, version=FORMAT)
@@ -89,11 +93,11 @@ class GuestStore:
 
     @property
     def file(self) -> OwnFile:
-        """The file, for the modules that keep more about guests in it."""
+        """The underlying SQLite file, for modules that run their own queries on it."""
         return self._file
 
     def get(self, host: str, server: str) -> Guest | None:
-        """Return the guest, if it is there."""
+        """Return a server's guest on a host, or None."""
         sql = f"SELECT {_COLUMNS} FROM guests WHERE server = ? AND host = ?"
         with self._file.connection() as db:
             row = db.execute(sql, (server, host)).fetchone()
@@ -107,7 +111,7 @@ class GuestStore:
         return [_guest(row) for row in rows if not row[0].endswith(ASIDE)]
 
     def put(self, guest: Guest, rescue: str | None = None) -> None:
-        """A guest that starts, in the place of the one that was there. rescue: the image that it is rescued with."""
+        """Store a starting guest, replacing any previous one. rescue: the id of its rescue image, if any."""
         spec = guest.spec
         row = (
             spec.uuid,
@@ -131,14 +135,14 @@ class GuestStore:
                 db.execute("INSERT INTO rescues VALUES (?, ?, ?)", (guest.host, spec.uuid, rescue))
 
     def change(self, guest: Guest) -> None:
-        """Write what may change of a guest: power, boots, and the disks and interfaces in its spec."""
+        """Update a guest's power state, boot count, start time and spec."""
         sql = "UPDATE guests SET power_state = ?, boots = ?, started_at = ?, spec = ? WHERE server = ? AND host = ?"
         values = (guest.power_state, guest.boots, guest.started_at, _encode(guest.spec), guest.spec.uuid, guest.host)
         with self._file.connection() as db:
             db.execute(sql, values)
 
     def remove(self, host: str, server: str, *, keep_disks: bool) -> None:
-        """Forget a guest; its disks remember how often they were booted, if they are kept."""
+        """Delete a guest. With `keep_disks`, its boot count is preserved as the content of its disks."""
         key = (host, server)
         with self._file.transaction() as db:
             row = db.execute("SELECT boots FROM guests WHERE host = ? AND server = ?", key).fetchone()
@@ -150,36 +154,36 @@ class GuestStore:
                 db.execute("INSERT OR REPLACE INTO kept_disks VALUES (?, ?, ?)", (*key, row[0]))
 
     def boots_of_kept_disks(self, host: str, server: str) -> int:
-        """How often the disks of a removed guest were booted; 0 where none were kept."""
+        """Return the boot count on the preserved disks of a removed guest, or 0 if there are none."""
         with self._file.connection() as db:
             sql = "SELECT boots FROM kept_disks WHERE host = ? AND server = ?"
             row = db.execute(sql, (host, server)).fetchone()
         return 0 if row is None else int(row[0])
 
     def rescue_image(self, host: str, server: str) -> str | None:
-        """Return the image that a guest is rescued with; None for one that is not in rescue."""
+        """Return the id of a guest's rescue image, or None if it is not in rescue."""
         with self._file.connection() as db:
             row = db.execute("SELECT image FROM rescues WHERE host = ? AND server = ?", (host, server)).fetchone()
         return None if row is None else str(row[0])
 
     def write_line(self, host: str, server: str, line: str) -> None:
-        """Add a line to what a guest has written on its console since its start."""
+        """Append a line to a guest's console log."""
         with self._file.connection() as db:
             db.execute("INSERT INTO console_lines (host, server, line) VALUES (?, ?, ?)", (host, server, line))
 
     def written_lines(self, host: str, server: str) -> list[str]:
-        """Return the lines of `write_line`, oldest first."""
+        """Return the lines appended to a guest's console log since its start, oldest first."""
         sql = "SELECT line FROM console_lines WHERE host = ? AND server = ? ORDER BY number"
         with self._file.connection() as db:
             return [row[0] for row in db.execute(sql, (host, server))]
 
     def mount(self, host: str, server: str, share: str) -> None:
-        """Remember that a share is mounted for a guest, which need not be there yet."""
+        """Record that a share is mounted for a guest, which need not exist yet."""
         with self._file.connection() as db:
             db.execute("INSERT OR IGNORE INTO mounts VALUES (?, ?, ?)", (host, server, share))
 
     def unmount(self, host: str, server: str, share: str) -> None:
-        """Forget that a share is mounted for a guest."""
+        """Delete the record that a share is mounted for a guest."""
         with self._file.connection() as db:
             db.execute("DELETE FROM mounts WHERE host = ? AND server = ? AND share = ?", (host, server, share))
 
@@ -190,7 +194,7 @@ class GuestStore:
             return {row[0] for row in db.execute(sql, (host, server))}
 
     def add_image(self, host: str, image: str) -> None:
-        """Put an image into the cache of a host, if it is not there."""
+        """Add an image to a host's cache, unless it is cached already."""
         with self._file.connection() as db:
             db.execute("INSERT OR IGNORE INTO cached_images VALUES (?, ?)", (host, image))
 
@@ -217,45 +221,47 @@ class GuestStore:
         with self._file.connection() as db:
             return [row[0] for row in db.execute("SELECT host FROM guests WHERE server = ?", (server,))]
 
-    # -- changes that guests make by themselves: another process orders them, the driver carries them out
+    # -- incidents: another process queues them, and the driver applies them
 
     def order(self, incident: Incident) -> None:
-        """Have something happen to a guest."""
+        """Queue an incident, such as a crash of a guest, for the driver to apply."""
         with self._file.connection() as db:
             sql = "INSERT INTO incidents (server, power_state, reason) VALUES (?, ?, ?)"
             db.execute(sql, (incident.server, incident.power_state, incident.reason))
 
     def ordered(self) -> list[tuple[int, Incident]]:
-        """What was ordered and is not done, in order, each with its number."""
+        """List the pending incidents with their sequence numbers, oldest first."""
         with self._file.connection() as db:
             rows = db.execute("SELECT number, server, power_state, reason FROM incidents ORDER BY number").fetchall()
         return [(row[0], Incident(*row[1:])) for row in rows]
 
     def settle(self, number: int) -> None:
-        """An incident has happened."""
+        """Remove an incident from the queue after it has been applied."""
         with self._file.connection() as db:
             db.execute("DELETE FROM incidents WHERE number = ?", (number,))
 
     def held(self, hosts: Iterable[str]) -> dict[str, list[Held]]:
-        """What the guests of these hosts have for themselves, ordered by server."""
-        found: dict[str, list[Held]] = {}
+        """Return the dedicated resources of the guests on these hosts, by host and ordered by server."""
+        by_host: dict[str, list[Held]] = {}
         for chunk in _chunks(list(hosts)):
             sql = f"SELECT * FROM held WHERE host IN ({','.join('?' * len(chunk))}) ORDER BY host, server"
             with self._file.connection() as db:
                 rows = db.execute(sql, chunk).fetchall()
             for host, server, topology, devices in rows:
-                found.setdefault(host, []).append(Held(server, topology, tuple(devices.split(",")) if devices else ()))
-        return found
+                by_host.setdefault(host, []).append(
+                    Held(server, topology, tuple(devices.split(",")) if devices else ())
+                )
+        return by_host
 
     def usage(self, hosts: Iterable[str]) -> dict[str, Usage]:
-        """What the guests of these hosts hold; hosts without guests are left out."""
-        found: dict[str, Usage] = {}
+        """Return the resources that guests use on each of these hosts. Omits hosts without guests."""
+        by_host: dict[str, Usage] = {}
         for chunk in _chunks(list(hosts)):
             sql = f"{_USAGE} WHERE host IN ({','.join('?' * len(chunk))}) GROUP BY host"
             with self._file.connection() as db:
                 rows = db.execute(sql, chunk).fetchall()
-            found.update((row[0], Usage(*row[1:])) for row in rows)
-        return found
+            by_host.update((row[0], Usage(*row[1:])) for row in rows)
+        return by_host
 
     def close(self) -> None:
         """Close the file."""
@@ -263,7 +269,7 @@ class GuestStore:
 
 
 def disk_gb(spec: GuestSpec) -> int:
-    """Local disk in GiB: root, ephemeral, and swap rounded up."""
+    """Return a guest's local disk size in GiB: root, ephemeral, and swap rounded up."""
     return spec.root_gb + spec.ephemeral_gb + -(-spec.swap_mb // 1024)
 
 

@@ -14,16 +14,19 @@ _NO_PASSWORD: Final = 1
 _RAW: Final = 0
 _CONTROL_KEYS: Final = (0xFFE3, 0xFFE4)
 _KEYS: Final = {0xFF08: "\b", 0xFF09: "\t", 0xFF0D: "\r", 0xFF8D: "\r"}
-"""Key symbols of X11 that are no character."""
+"""The control characters of X11 key symbols that are not printable."""
 _LONGEST_CLIP: Final = 1 << 20
 
 
 class ProtocolBroken(ValueError):
-    """The client has sent something that the protocol does not have."""
+    """The VNC client has violated the RFB protocol."""
 
 
 async def serve(reader: StreamReader, writer: StreamWriter, shell: Shell) -> None:
-    """Show the shell on a screen until the client leaves. Raises ProtocolBroken, IncompleteReadError, OSError."""
+    """Serve a shell over VNC until the client disconnects.
+
+    Raises ProtocolViolation, IncompleteReadError or OSError.
+    """
     await _greet(reader, writer, shell.guest.spec.name)
     await _Session(reader, writer, shell).run()
 
@@ -43,7 +46,7 @@ async def _greet(reader: StreamReader, writer: StreamWriter, name: str) -> None:
 
 
 class _Session:
-    """A client that has been greeted."""
+    """A VNC client's session after the handshake."""
 
     def __init__(self, reader: StreamReader, writer: StreamWriter, shell: Shell) -> None:
         self._reader, self._writer, self._shell = reader, writer, shell
