@@ -56,13 +56,13 @@ class Layout(NamedTuple):
 
     def members(self) -> list[Process]:
         """List all processes in the rootless namespace except the caller, whoever started them."""
-        members_list = []
+        inside = []
         for pid in {int(name) for name in os.listdir("/proc") if name.isdigit()} - {os.getpid()}:
             with suppress(OSError):
                 process = processes.find(pid) if os.stat(f"/proc/{pid}").st_uid == os.getuid() else None
                 if process and seen_by(process, self.marker).exists():
-                    members_list.append(process)
-        return members_list
+                    inside.append(process)
+        return inside
 
     def clear(self) -> None:
         """Terminate the uplink and all processes in the namespace, which destroys it, and remove the sockets."""
