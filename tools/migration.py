@@ -33,14 +33,14 @@ DATABASES = {
 def write_revision(scripts: str, message: str) -> Path:
     """Write the revision that leads from the newest one to the table definitions; answers its path."""
     folder = Path(str(importlib.import_module(scripts).__file__)).parent
-    known = migrate.revisions(scripts)
+    known = migrate.list_revisions(scripts)
     number = f"{int(known[-1]) + 1 if known else 1:04d}"
     name = re.sub(r"[^a-z0-9]+", "_", message.lower()).strip("_")[:40]
     with tempfile.TemporaryDirectory() as scratch:
         database = Database(f"sqlite:///{scratch}/scratch.sqlite")
         if known:
             migrate.upgrade(database, scripts)
-        with database.inspected() as connection:
+        with database.connect_for_inspection() as connection:
             config = Config(attributes={"connection": connection})
             config.set_main_option("script_location", str(folder))
             config.set_main_option("file_template", f"{number}_{name}")

@@ -17,7 +17,7 @@ import msgspec
 from kilonova.bus.calls import CommandReport
 from kilonova.bus.guest_commands import Ticket
 from kilonova.core import clock, ids
-from kilonova.sql.local_store import OwnFile
+from kilonova.sql.local_store import LocalStore
 
 KEPT_COMMANDS = 20_000  # results and fencing epochs to retain; far more than active workflows can need
 
@@ -49,7 +49,7 @@ class AgentState:
     def __init__(self, directory: str | Path, synchronous: str = "normal") -> None:
         path = Path(directory) / "agent.db"
         path.parent.mkdir(parents=True, exist_ok=True)
-        self._file = OwnFile(path, _SCHEMA, synchronous, version=FORMAT)
+        self._file = LocalStore(path, _SCHEMA, synchronous, version=FORMAT)
 
     def begin(self) -> int:
         """Store and return a new agent epoch, higher than all earlier ones even if the state file was lost."""

@@ -47,11 +47,11 @@ class Providers(Protocol):
 
     def ensure_trait(self, name: str) -> None: ...
 
-    def inventory(self, uuid: str) -> tuple[dict[str, Any], int]: ...
+    def get_inventory(self, uuid: str) -> tuple[dict[str, Any], int]: ...
 
     def set_inventory(self, uuid: str, inventory: dict[str, Any], generation: int) -> int: ...
 
-    def traits(self, uuid: str) -> tuple[list[str], int]: ...
+    def get_traits(self, uuid: str) -> tuple[list[str], int]: ...
 
     def set_traits(self, uuid: str, traits: Iterable[str], generation: int) -> int: ...
 
@@ -264,8 +264,8 @@ class Tracker:
         existing: dict[str, Any] = {}
         traits: list[str] = []
         if generation:  # a provider that was never changed has nothing to keep
-            existing, _ = self._placement.inventory(desired.uuid)
-            traits, generation = self._placement.traits(desired.uuid)
+            existing, _ = self._placement.get_inventory(desired.uuid)
+            traits, generation = self._placement.get_traits(desired.uuid)
         sent = inventory.with_ratios(desired, existing)
         if not _same(sent, existing):
             generation = self._placement.set_inventory(desired.uuid, sent, generation)

@@ -29,7 +29,7 @@ from kilonova.conf.load import ConfigError
 from kilonova.core import clock
 from kilonova.core.concurrency.pool import Pool
 from kilonova.core.context import Context, current
-from kilonova.sql.engine import transaction_open
+from kilonova.sql.engine import in_transaction
 
 with warnings.catch_warnings():  # it imports eventlet, which nothing of ours uses and which says that it is old
     warnings.simplefilter("ignore")
@@ -195,7 +195,7 @@ class AmqpBus:
         """See `Bus.call`. RuntimeError inside a write transaction, TypeError for a row that is cast."""
         if row.kind != "call":
             raise TypeError(f"{row.name} is cast, not called")
-        if transaction_open():
+        if in_transaction():
             raise RuntimeError(f"call {row.name} inside a write transaction")
         data = codec.encode_request(row, request, ctx or current()).decode()
         short, seconds = self._seconds["short"], self._seconds[row.timeout]

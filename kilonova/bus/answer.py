@@ -11,7 +11,7 @@ from kilonova.bus.calls import CALLS
 from kilonova.core import log
 from kilonova.core.context import from_message, preserved, service_context
 from kilonova.core.errors import KilonovaError
-from kilonova.sql.transient_errors import shortage
+from kilonova.sql.transient_errors import to_try_again
 
 LOG = logging.getLogger(__name__)
 
@@ -44,7 +44,7 @@ def answer(topic: str, handlers: Mapping[str, Handler], data: bytes) -> bytes:
             LOG.debug("%s answered %s: %s", name, error.code, error)
             return codec.encode_fault(error)
         except Exception as error:
-            passing = shortage(error)
+            passing = to_try_again(error)
             LOG.error("handler of %s failed: %s", name, error, exc_info=None if passing else error)
             return codec.encode_fault(passing or error)
         finally:

@@ -19,7 +19,7 @@ from kilonova.bus.bus import Handler, NobodyServes
 from kilonova.bus.call import Call, Rep, Req
 from kilonova.core.concurrency.pool import Executor, Pool
 from kilonova.core.context import Context, current
-from kilonova.sql.engine import transaction_open
+from kilonova.sql.engine import in_transaction
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -45,7 +45,7 @@ class LocalBus:
         """Run the handler here and now. Raises its domain error, NobodyServes, RuntimeError inside a transaction."""
         if row.kind != "call":
             raise TypeError(f"{row.name} is cast, not called")
-        if transaction_open():
+        if in_transaction():
             raise RuntimeError(f"call {row.name} inside a write transaction")
         data = codec.encode_request(row, request, ctx or current())
         return cast(Rep, codec.decode_reply(row, answer(row.topic, self._find(row, to), data)))

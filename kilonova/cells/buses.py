@@ -50,7 +50,7 @@ class CellBuses:
         if isinstance(request, Events):
             for cell in dict.fromkeys(event.database for event in request.events):
                 cell_events = Events(tuple(event for event in request.events if event.database == cell))
-                self.of(cell).cast(calls.deliver_events, cell_events, to=to, ctx=ctx)
+                self.get_bus(cell).cast(calls.deliver_events, cell_events, to=to, ctx=ctx)
             return
         self._route(row, request, to).cast(row, request, to=to, ctx=ctx)
 
@@ -63,7 +63,7 @@ class CellBuses:
         for bus in (*self._opened.values(), self._own):
             bus.close()
 
-    def of(self, database: str) -> Bus:
+    def get_bus(self, database: str) -> Bus:
         """Return the bus of the conductors responsible for a database: `api`, or a cell's UUID."""
         address = self._address_of(database)
         if address is None:
@@ -75,7 +75,7 @@ class CellBuses:
                 self._opened[address] = self._open(address)
             return self._opened[address]
 
-    def opened(self) -> Iterable[str]:
+    def list_open_urls(self) -> Iterable[str]:
         """Return the transport URLs of the open buses, without the process's own."""
         return tuple(self._opened)
 
@@ -86,5 +86,5 @@ class CellBuses:
             if database is None:
                 raise NobodyServes(topic=row.topic, address=to)
         if database is not None:
-            return self.of(database)
-        return self.of(API) if row.topic == "scheduler" else self._own
+            return self.get_bus(database)
+        return self.get_bus(API) if row.topic == "scheduler" else self._own

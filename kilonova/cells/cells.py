@@ -57,7 +57,7 @@ class Cells:
         """Reload the cell registry. Open databases are reused unless their cell's URL has changed."""
         with self._lock:
             cells = dict(self._cells)
-            for row in cell_mappings.every(self.api):
+            for row in cell_mappings.list_all(self.api):
                 old, address = cells.get(row.uuid), row.database_connection
                 url_changed = self._addresses.get(row.uuid) != address
                 database = old.database if old and not url_changed else self._open(address)
@@ -71,7 +71,7 @@ class Cells:
         """Iterate over all cells except cell0."""
         return (cell for uuid, cell in self._cells.items() if uuid != CELL0)
 
-    def every(self) -> tuple[Cell, ...]:
+    def list_all(self) -> tuple[Cell, ...]:
         """Return all cells, cell0 first."""
         return tuple(sorted(self._cells.values(), key=lambda cell: cell.uuid != CELL0))
 
@@ -98,6 +98,6 @@ class Cells:
         self.api.dispose()
 
 
-def schema_of(name: str) -> object:
+def get_schema(name: str) -> object:
     """Return the module with the table definitions of a database: `api`, or a cell's uuid."""
     return api_schema if name == API else cell_schema

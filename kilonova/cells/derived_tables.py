@@ -16,31 +16,31 @@ from kilonova.sql.derived import DerivedTable
 from kilonova.sql.engine import Database
 
 
-def of_api(cells: Cells) -> list[DerivedTable]:
+def list_api_tables(cells: Cells) -> list[DerivedTable]:
     """Return the derived tables of the API database. The hosts of group members are derived from the cells."""
     return [
-        _by_key("quota_usages", cells.api, _projects_with_wrong_usage, quota_usage.correct),
+        _build_keyed_table("quota_usages", cells.api, _find_projects_with_wrong_usage, quota_usage.repair),
         DerivedTable(
-            "instance_group_host", partial(group_hosts.differences, cells), partial(group_hosts.apply, cells.api)
+            "instance_group_host", partial(group_hosts.find_differences, cells), partial(group_hosts.apply, cells.api)
         ),
     ]
 
 
-def of_cell(database: Database) -> list[DerivedTable]:
+def list_cell_tables(database: Database) -> list[DerivedTable]:
     """Return the derived tables of a cell's database."""
-    return [_by_key("instance_addresses", database, server_addresses.differences, server_addresses.correct)]
+    return [_build_keyed_table("instance_addresses", database, server_addresses.find_drift, server_addresses.repair)]
 
 
-def of_region(cells: Cells) -> list[DerivedTable]:
+def list_all_tables(cells: Cells) -> list[DerivedTable]:
     """Return the derived tables of the API database and of all cells."""
-    return [*of_api(cells), *(table for cell in cells for table in of_cell(cell.database))]
+    return [*list_api_tables(cells), *(table for cell in cells for table in list_cell_tables(cell.database))]
 
 
-def _projects_with_wrong_usage(connection: Connection) -> list[str]:
-    return sorted({row.project_id for row in quota_usage.differences(connection)})
+def _find_projects_with_wrong_usage(connection: Connection) -> list[str]:
+    return sorted({row.project_id for row in quota_usage.find_drift(connection)})
 
 
-def _by_key(
+def _build_keyed_table(
     name: str, database: Database, find: Callable[[Connection], list[str]], correct: Callable[[Connection, str], object]
 ) -> DerivedTable:
     """Build a DerivedTable that is repaired in one short transaction per incorrect key."""

@@ -24,7 +24,7 @@ LOG = logging.getLogger(__name__)
 _SCHEDULER: Final = "nova-scheduler"
 
 
-class Discovery:
+class HostDiscovery:
     """A thread that discovers hosts every `interval` seconds, between `start` and `stop`.
 
     host: this scheduler's name in the services table. down_time: seconds without a heartbeat after which another
@@ -53,7 +53,7 @@ class Discovery:
 
     def run_once(self) -> None:
         """Map the hosts that have reported but have no cell mapping, if this scheduler is the leader."""
-        if not self._is_first():
+        if not self._is_leader():
             return
         self._cells.refresh()
         discovered: list[registry.DiscoveredCell] = []
@@ -68,12 +68,12 @@ class Discovery:
                 LOG.log(logging.DEBUG if self._warned else logging.WARNING, text, host, row.uuid, other)
                 self._warned = True
 
-    def _is_first(self) -> bool:
+    def _is_leader(self) -> bool:
         up = {self._host}
         for cell in self._cells:
             with _skip_unreadable(cell), cell.database.read() as connection:
                 rows = services.list_services(connection, binary=_SCHEDULER)
-                up |= {row.host for row in rows if row.up(clock.utcnow(), self._down_time)}
+                up |= {row.host for row in rows if row.is_up(clock.utcnow(), self._down_time)}
         return min(up) == self._host
 
     def _loop(self) -> None:

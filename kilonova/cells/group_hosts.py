@@ -15,38 +15,38 @@ from kilonova.core.errors import Unavailable
 from kilonova.core.scheduling.group_policy import HostRefused, objection
 from kilonova.db.queries import cell_mappings, leftovers, servers
 from kilonova.db.queries import group_hosts as queries
-from kilonova.db.queries.group_hosts import GroupRow, Held
-from kilonova.sql.engine import Database, unreachable
+from kilonova.db.queries.group_hosts import GroupRow, MemberHost
+from kilonova.sql.engine import Database, is_unreachable
 
 
-class MembersUnknown(Unavailable):
+class GroupMembersUnavailable(Unavailable):
     """A cell that may have members of the group cannot be read."""
 
     code = "group_members_unknown"
     message = "Cell {cell} cannot be read, and servers of group {group} may be in it."
 
 
-def held(databases: Databases, group: str) -> set[Held]:
+def list_member_hosts(databases: Databases, group: str) -> set[MemberHost]:
     """Return a group's (member, host) pairs; empty for a deleted group. Raises GroupMembersUnavailable."""
     with databases.api.read() as connection:
-        row = queries.group(connection, group)
+        row = queries.get_group(connection, group)
         if row is None or row.recorded:
-            return queries.held(connection, row.id) if row is not None else set()
-    return _in_cells(databases, group, row)
+            return queries.list_member_hosts(connection, row.id) if row is not None else set()
+    return _read_from_cells(databases, group, row)
 
 
-def take(databases: Databases, group: str, hosts_by_server: Mapping[str, str]) -> None:
+def reserve(databases: Databases, group: str, hosts_by_server: Mapping[str, str]) -> None:
     """Record additional hosts for members of a group, all or none. hosts_by_server: the hosts to record.
 
     Does nothing for a host that is already recorded, or for a deleted group. Raises HostRefused if the policy forbids a
     host, and GroupMembersUnavailable.
     """
-    current = held(databases, group)
+    current = list_member_hosts(databases, group)
     with databases.api.write() as connection:
-        row = queries.group(connection, group, lock=True)
+        row = queries.get_group(connection, group, lock=True)
         if row is None:
             return
-        recorded = queries.held(connection, row.id)
+        recorded = queries.list_member_hosts(connection, row.id)
         if not row.recorded:
             queries.add(connection, row.id, current - recorded)
             queries.mark_recorded(connection, row.id)
@@ -70,7 +70,7 @@ def release(api: Database, members: Collection[str]) -> None:
 def correct(api: Database, group: str, server: str, hosts: Collection[str]) -> None:
     """Replace a member's recorded hosts with its actual hosts, without checking the policy."""
     with api.write() as connection:
-        row = queries.group(connection, group, lock=True)
+        row = queries.get_group(connection, group, lock=True)
         queries.release(connection, [server])
         if row is not None:
             queries.add(connection, row.id, [(server, host) for host in hosts])
@@ -85,13 +85,13 @@ class Difference(NamedTuple):
     actual: frozenset[str]
 
 
-def differences(cells: Cells) -> list[Difference]:
+def find_differences(cells: Cells) -> list[Difference]:
     """Return the members of all server groups whose recorded hosts differ from their actual hosts."""
     mismatches: list[Difference] = []
     after = 0
     while True:
         with cells.api.read() as connection:
-            batch = queries.next_members(connection, after)
+            batch = queries.list_member_page(connection, after)
         if not batch:
             return mismatches
         after = batch[-1][0]
@@ -105,17 +105,17 @@ def compare(cells: Cells, members: Mapping[str, str]) -> list[Difference]:
     """
     uuids = list(members)
     with cells.api.read() as connection:
-        recorded = queries.held_by(connection, uuids)
-        busy = leftovers.pending(connection, uuids)
-    actual: set[Held] = set()
-    for cell in cells.every():
+        recorded = queries.list_for_servers(connection, uuids)
+        busy = leftovers.find_unscheduled(connection, uuids)
+    actual: set[MemberHost] = set()
+    for cell in cells.list_all():
         with cell.database.read() as connection:
-            states = leftovers.standing(connection, uuids)
-            busy |= leftovers.moving(connection, uuids)
+            states = leftovers.get_server_states(connection, uuids)
+            busy |= leftovers.find_migrating_servers(connection, uuids)
         busy |= {server for server, row in states.items() if row.attended}
         actual |= {(server, row.host) for server, row in states.items() if row.host is not None and not row.deleted}
     return [
-        Difference(members[server], server, _hosts_of(server, recorded), _hosts_of(server, actual))
+        Difference(members[server], server, _get_hosts(server, recorded), _get_hosts(server, actual))
         for server in sorted({server for server, _ in recorded ^ actual} - busy)
     ]
 
@@ -124,29 +124,29 @@ def apply(api: Database, mismatches: Iterable[Difference]) -> None:
     """Correct the recorded hosts, without checking the policy. Records changed since the comparison are skipped."""
     for group, server, recorded, actual in mismatches:
         with api.write() as connection:
-            row = queries.group(connection, group, lock=True)
-            if row is not None and _hosts_of(server, queries.held_by(connection, [server])) == recorded:
+            row = queries.get_group(connection, group, lock=True)
+            if row is not None and _get_hosts(server, queries.list_for_servers(connection, [server])) == recorded:
                 queries.release(connection, [server])
                 queries.add(connection, row.id, [(server, host) for host in actual])
 
 
-def _hosts_of(server: str, pairs: Iterable[Held]) -> frozenset[str]:
+def _get_hosts(server: str, pairs: Iterable[MemberHost]) -> frozenset[str]:
     return frozenset(host for member, host in pairs if member == server)
 
 
-def _in_cells(databases: Databases, group: str, row: GroupRow) -> set[Held]:
+def _read_from_cells(databases: Databases, group: str, row: GroupRow) -> set[MemberHost]:
     """Read a group's (member, host) pairs from the cells, for groups created before hosts were recorded."""
     with databases.api.read() as connection:
-        members = queries.members(connection, row.id)
-    pairs: set[Held] = set()
-    for cell in cell_mappings.every(databases.api):
+        members = queries.list_members(connection, row.id)
+    pairs: set[MemberHost] = set()
+    for cell in cell_mappings.list_all(databases.api):
         if cell.uuid == CELL0:
             continue
         try:
-            hosts = servers.hosts_of(databases.database(cell.uuid), members)
+            hosts = servers.get_hosts(databases.database(cell.uuid), members)
         except Exception as error:
-            if not unreachable(error):
+            if not is_unreachable(error):
                 raise
-            raise MembersUnknown(cell=cell.name or cell.uuid, group=group) from error
+            raise GroupMembersUnavailable(cell=cell.name or cell.uuid, group=group) from error
         pairs |= {(server, host) for server, host in hosts.items() if host is not None}
     return pairs

@@ -19,10 +19,10 @@ from kilonova.sql.engine import Database
 
 CELL0_NAME: Final = "cell0"
 NO_TRANSPORT: Final = "none:///"
-_BATCH: Final = 500
+_BATCH_SIZE: Final = 500
 
 
-class NoSuchCell(NotFound):
+class CellNotFound(NotFound):
     code, message = "no_such_cell", "There is no cell with the uuid {cell}."
 
 
@@ -40,7 +40,7 @@ class TransportInvalid(Invalid):
     message = "{address} is not a message broker URL such as rabbit://USER:PASSWORD@HOST/."
 
 
-class CellZeroStays(Conflict):
+class Cell0UpdateInvalid(Conflict):
     code, message = "cell0_stays", "cell0 cannot be disabled or enabled."
 
 
@@ -57,15 +57,15 @@ class CellHasDeletedServers(Conflict):
     message = "The cell {cell} has records of {count} deleted servers, which --force removes with it."
 
 
-class CellZeroTaken(Conflict):
+class Cell0Exists(Conflict):
     code, message = "cell0_taken", "cell0 is in the registry already, with the database {address}."
 
 
-class NoSuchHost(NotFound):
+class HostMappingNotFound(NotFound):
     code, message = "no_such_host", "There is no host {host} in any cell."
 
 
-class HostElsewhere(Conflict):
+class HostInOtherCell(Conflict):
     code, message = "host_elsewhere", "The host {host} is in the cell {cell}."
 
 
@@ -97,10 +97,10 @@ def map_cell0(api: Database, database_connection: str) -> bool:
     with api.write() as connection:
         row = cell_mappings.find(connection, CELL0)
         if row is None:
-            cell_mappings.insert(connection, _row(CELL0, CELL0_NAME, NO_TRANSPORT, database_connection))
+            cell_mappings.insert(connection, _build_row(CELL0, CELL0_NAME, NO_TRANSPORT, database_connection))
             return True
     if row.database_connection != database_connection:
-        raise CellZeroTaken(address=masked_database(row.database_connection))
+        raise Cell0Exists(address=masked_database(row.database_connection))
     return False
 
 
@@ -108,11 +108,11 @@ def create(
     api: Database, *, name: str | None, transport_url: str, database_connection: str, disabled: bool = False
 ) -> str:
     """Register a cell and return its UUID. Raises CellExists, TransportInvalid and AddressUnusable."""
-    _check(transport_url, database_connection)
+    _check_urls(transport_url, database_connection)
     uuid = ids.new_uuid()
     with api.write() as connection:
-        _refuse_shared(connection, uuid, transport_url, database_connection)
-        cell_mappings.insert(connection, _row(uuid, name, transport_url, database_connection, disabled))
+        _check_urls_unused(connection, uuid, transport_url, database_connection)
+        cell_mappings.insert(connection, _build_row(uuid, name, transport_url, database_connection, disabled))
     return uuid
 
 
@@ -122,16 +122,16 @@ def update(api: Database, uuid: str, *, disabled: bool | None = None, **values: 
     Raises CellNotFound, Cell0UpdateInvalid, and the errors of `create`.
     """
     with api.write() as connection:
-        row = _cell(connection, uuid)
+        row = _get_cell(connection, uuid)
         if disabled is not None and uuid == CELL0:
-            raise CellZeroStays
+            raise Cell0UpdateInvalid
         transport = values.get("transport_url", row.transport_url)
         database = values.get("database_connection", row.database_connection)
-        _check(transport, database)
-        _refuse_shared(connection, uuid, transport, database)
+        _check_urls(transport, database)
+        _check_urls_unused(connection, uuid, transport, database)
         changed = dict(values) | ({} if disabled is None else {"disabled": disabled})
         if changed:
-            cell_mappings.change(connection, uuid, changed)
+            cell_mappings.update(connection, uuid, changed)
 
 
 def delete(api: Database, uuid: str, *, force: bool = False) -> None:
@@ -141,12 +141,12 @@ def delete(api: Database, uuid: str, *, force: bool = False) -> None:
     CellHasHosts and CellHasDeletedServers.
     """
     with api.write() as connection:
-        row = _cell(connection, uuid)
+        row = _get_cell(connection, uuid)
         name = row.name or uuid
-        cell_hosts = [host for _, cell, host in cell_mappings.hosts(connection) if cell == uuid]
+        cell_hosts = [host for _, cell, host in cell_mappings.list_hosts(connection) if cell == uuid]
         if cell_hosts and not force:
             raise CellHasHosts(cell=name, count=len(cell_hosts))
-        existing, deleted = cell_mappings.servers_of(connection, uuid)
+        existing, deleted = cell_mappings.count_servers(connection, uuid)
         if existing:
             raise CellHasServers(cell=name, count=existing)
         if deleted and not force:
@@ -154,17 +154,17 @@ def delete(api: Database, uuid: str, *, force: bool = False) -> None:
         cell_mappings.remove(connection, uuid)
 
 
-def listed(api: Database) -> list[Any]:
+def list_cells(api: Database) -> list[Any]:
     """Return all cells sorted by name, cell0 first."""
-    return sorted(cell_mappings.every(api), key=lambda row: (row.uuid != CELL0, row.name or "", row.id))
+    return sorted(cell_mappings.list_all(api), key=lambda row: (row.uuid != CELL0, row.name or "", row.id))
 
 
-def hosts_of(api: Database, uuid: str | None = None) -> list[tuple[str | None, str, str]]:
+def list_hosts(api: Database, uuid: str | None = None) -> list[tuple[str | None, str, str]]:
     """List the mapped hosts of one cell or all cells, as (cell name, cell UUID, host). Raises CellNotFound."""
     with api.read() as connection:
         if uuid is not None:
-            _cell(connection, uuid)
-        return [row for row in cell_mappings.hosts(connection) if uuid in (None, row[1])]
+            _get_cell(connection, uuid)
+        return [row for row in cell_mappings.list_hosts(connection) if uuid in (None, row[1])]
 
 
 def delete_host(api: Database, open_database: Callable[[str], Database], uuid: str, host: str) -> None:
@@ -173,15 +173,15 @@ def delete_host(api: Database, open_database: Callable[[str], Database], uuid: s
     Raises CellNotFound, HostMappingNotFound, HostInOtherCell and HostHasServers.
     """
     with api.read() as connection:
-        cell = _cell(connection, uuid)
-        mapped_to = hosts.cells_of(connection, [host]).get(host)
+        cell = _get_cell(connection, uuid)
+        mapped_to = hosts.get_cells(connection, [host]).get(host)
     if mapped_to is None:
-        raise NoSuchHost(host=host)
+        raise HostMappingNotFound(host=host)
     if mapped_to != uuid:
-        raise HostElsewhere(host=host, cell=mapped_to)
+        raise HostInOtherCell(host=host, cell=mapped_to)
     database = open_database(cell.database_connection)
     try:
-        count = len(servers.on_host(database, host))
+        count = len(servers.list_on_host(database, host))
     finally:
         database.dispose()
     if count:
@@ -198,57 +198,57 @@ def discover(
     by_service: find hosts by their compute service instead of their compute node. Raises CellNotFound.
     """
     with api.read() as connection:
-        cells = [_cell(connection, uuid)] if uuid is not None else cell_mappings.rows(connection)
+        cells = [_get_cell(connection, uuid)] if uuid is not None else cell_mappings.read_all(connection)
     discovered = []
     for cell in (cell for cell in cells if cell.uuid != CELL0):
         database = open_database(cell.database_connection)
         try:
             with database.read() as connection:
-                names = _reporting(connection, by_service)
+                names = _list_reporting_hosts(connection, by_service)
         finally:
             database.dispose()
-        discovered.append(_map(api, cell, names))
+        discovered.append(_map_hosts(api, cell, names))
     return discovered
 
 
-def _reporting(connection: Any, by_service: bool) -> list[str]:
+def _list_reporting_hosts(connection: Any, by_service: bool) -> list[str]:
     if not by_service:
-        return hosts.hosts_of_cell(connection)
+        return hosts.list_cell_hosts(connection)
     return [service.host for service in services.list_services(connection, binary=hosts.COMPUTE)]
 
 
-def _map(api: Database, cell: Any, names: list[str]) -> DiscoveredCell:
+def _map_hosts(api: Database, cell: Any, names: list[str]) -> DiscoveredCell:
     mapped: list[str] = []
     elsewhere: dict[str, str] = {}
-    for batch in _batches(names):
+    for batch in _split_into_batches(names):
         mapped += hosts.map_hosts(api, cell.uuid, batch)
         with api.read() as connection:
-            cell_of = hosts.cells_of(connection, batch)
+            cell_of = hosts.get_cells(connection, batch)
         elsewhere |= {host: other for host, other in cell_of.items() if other != cell.uuid}
     return DiscoveredCell(cell.uuid, cell.name, len(names), tuple(mapped), elsewhere)
 
 
-def _batches(names: list[str]) -> Iterable[list[str]]:
-    return (names[start : start + _BATCH] for start in range(0, len(names), _BATCH))
+def _split_into_batches(names: list[str]) -> Iterable[list[str]]:
+    return (names[start : start + _BATCH_SIZE] for start in range(0, len(names), _BATCH_SIZE))
 
 
-def _cell(connection: Any, uuid: str) -> Any:
+def _get_cell(connection: Any, uuid: str) -> Any:
     row = cell_mappings.find(connection, uuid)
     if row is None:
-        raise NoSuchCell(cell=uuid)
+        raise CellNotFound(cell=uuid)
     return row
 
 
-def _check(transport_url: str, database_connection: str) -> None:
+def _check_urls(transport_url: str, database_connection: str) -> None:
     address.parse(database_connection)
     scheme, separator, _ = transport_url.partition("://")
     if not scheme or not separator:
         raise TransportInvalid(address=masked_transport(transport_url))
 
 
-def _refuse_shared(connection: Any, uuid: str, transport_url: str, database_connection: str) -> None:
+def _check_urls_unused(connection: Any, uuid: str, transport_url: str, database_connection: str) -> None:
     """Raise CellExists if another cell has this database or transport URL: the cells would mix servers or messages."""
-    for row in cell_mappings.rows(connection):
+    for row in cell_mappings.read_all(connection):
         if row.uuid == uuid:
             continue
         if row.database_connection == database_connection:
@@ -259,7 +259,7 @@ def _refuse_shared(connection: Any, uuid: str, transport_url: str, database_conn
             raise CellExists(cell=row.uuid, name=row.name or "no name", what="transport URL", address=masked)
 
 
-def _row(
+def _build_row(
     uuid: str, name: str | None, transport_url: str, database_connection: str, disabled: bool = False
 ) -> dict[str, Any]:
     return {

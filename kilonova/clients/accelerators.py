@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, Protocol, Self
 
-from kilonova.clients.rest import Doc, RestClient, query, segment
+from kilonova.clients.rest import Doc, RestClient, format_query, quote_segment
 from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
 
@@ -45,7 +45,7 @@ class Accelerators(Protocol):
 
     def as_user(self, ctx: Context | None) -> Self: ...
 
-    def device_profiles(self, name: str) -> list[Doc]: ...
+    def list_device_profiles(self, name: str) -> list[Doc]: ...
 
     def create_requests(self, profile: str) -> list[Doc]: ...
 
@@ -55,7 +55,7 @@ class Accelerators(Protocol):
 
     def delete_request(self, arq: str) -> bool: ...
 
-    def delete_of(self, server: str) -> None: ...
+    def delete_for_server(self, server: str) -> None: ...
 
 
 class HttpAccelerators:
@@ -68,12 +68,12 @@ class HttpAccelerators:
         """Return a client that uses the user's own token, if the request context has one."""
         return type(self)(self._rest.as_user(ctx))
 
-    def device_profiles(self, name: str) -> list[Doc]:
+    def list_device_profiles(self, name: str) -> list[Doc]:
         """Return the device profiles with this name.
 
         Their `groups` are maps with keys `resources:CLASS`, `trait:NAME` and `accel:…`.
         """
-        body = self._rest.call("GET", "/v2/device_profiles" + query({"name": name}))
+        body = self._rest.call("GET", "/v2/device_profiles" + format_query({"name": name}))
         return [row for row in body["device_profiles"] if row["name"] == name]
 
     def create_requests(self, profile: str) -> list[Doc]:
@@ -84,32 +84,32 @@ class HttpAccelerators:
 
     def list_requests(self, server: str | None = None) -> list[Doc]:
         """Return the ARQs of a server, or all ARQs."""
-        return list(self._rest.call("GET", _REQUESTS + query({"instance": server}))["arqs"])
+        return list(self._rest.call("GET", _REQUESTS + format_query({"instance": server}))["arqs"])
 
     def bind(self, bindings: Iterable[Binding]) -> None:
         """Begin to bind ARQs. All ARQs of a server must be bound by one call.
 
         Raises RemoteInvalid, also if the server has bound ARQs already.
         """
-        body = {binding.arq: _patch(binding) for binding in bindings}
+        body = {binding.arq: _build_patch(binding) for binding in bindings}
         self._rest.call("PATCH", _REQUESTS, json=body, version=_WITH_PROJECT)
 
     def delete_request(self, arq: str) -> bool:
         """Delete an accelerator request, which frees its device. Returns False if it does not exist."""
-        response = self._rest.request("DELETE", f"{_REQUESTS}?arqs={segment(arq)}")
+        response = self._rest.request("DELETE", f"{_REQUESTS}?arqs={quote_segment(arq)}")
         if response.status == 404:
             return False
         return self._rest.expect(response) is None
 
-    def delete_of(self, server: str) -> None:
+    def delete_for_server(self, server: str) -> None:
         """Delete all ARQs that are bound to a server; does nothing if there are none."""
-        self._rest.call("DELETE", _REQUESTS + query({"instance": server}))
+        self._rest.call("DELETE", _REQUESTS + format_query({"instance": server}))
 
 
 _REQUESTS = "/v2/accelerator_requests"
 
 
-def _patch(binding: Binding) -> list[Doc]:
+def _build_patch(binding: Binding) -> list[Doc]:
     values = {
         "hostname": binding.hostname,
         "device_rp_uuid": binding.provider,

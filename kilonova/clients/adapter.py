@@ -13,7 +13,7 @@ import requests
 from requests.adapters import BaseAdapter
 from requests.structures import CaseInsensitiveDict
 
-from kilonova.clients.rest import NoAnswer, Transport
+from kilonova.clients.rest import Transport, TransportError
 
 
 class TransportAdapter(BaseAdapter):
@@ -33,12 +33,12 @@ class TransportAdapter(BaseAdapter):
         proxies: Mapping[str, str] | None = None,
     ) -> requests.Response:
         body = request.body.encode() if isinstance(request.body, str) else request.body
-        headers = {str(name): _text(value) for name, value in request.headers.items()}
+        headers = {str(name): _to_text(value) for name, value in request.headers.items()}
         try:
             status, response_headers, content = self._transport.send(
                 str(request.method), str(request.url), headers, body
             )
-        except NoAnswer as error:
+        except TransportError as error:
             raise requests.ConnectionError(str(error), request=request) from error
         response = requests.Response()
         response.status_code = status
@@ -53,11 +53,11 @@ class TransportAdapter(BaseAdapter):
         """Do nothing: the owner of the transport closes it."""
 
 
-def _text(value: Any) -> str:
+def _to_text(value: Any) -> str:
     return value.decode("latin-1") if isinstance(value, bytes) else str(value)
 
 
-def session(transport: Transport) -> requests.Session:
+def create_session(transport: Transport) -> requests.Session:
     """Return a requests session that sends everything through the transport and ignores proxies in the environment."""
     http_session = requests.Session()
     http_session.trust_env = False
@@ -66,7 +66,7 @@ def session(transport: Transport) -> requests.Session:
     return http_session
 
 
-def without_rate(session: Any) -> Any:
+def disable_rate_limit(session: Any) -> Any:
     """Disable the rate limiting of a keystoneauth session, and return the session.
 
     Even without a limit, keystoneauth compares the wall clock with the time of the last request. When the clock is set

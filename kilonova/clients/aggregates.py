@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from kilonova.clients import pagination
-from kilonova.clients.rest import Doc, RestClient, query
+from kilonova.clients.rest import Doc, RestClient, format_query
 
 VERSION = "2.61"
 """The first microversion that shows extra specs with flavors."""
@@ -17,20 +17,20 @@ class HttpAggregates:
     def __init__(self, rest: RestClient) -> None:
         self._rest = rest
 
-    def aggregates(self) -> list[Doc]:
+    def list_aggregates(self) -> list[Doc]:
         """Return all aggregates, with hosts and metadata."""
         return list(self._rest.call("GET", "/os-aggregates", version=VERSION)["aggregates"])
 
-    def hosts(self) -> set[str]:
+    def list_hosts(self) -> set[str]:
         """Return the hosts that have a compute service."""
-        body = self._rest.call("GET", "/os-services" + query({"binary": "nova-compute"}), version=VERSION)
+        body = self._rest.call("GET", "/os-services" + format_query({"binary": "nova-compute"}), version=VERSION)
         return {row["host"] for row in body["services"]}
 
-    def nodes(self) -> dict[str, str]:
+    def get_hosts_by_node(self) -> dict[str, str]:
         """Return the host of each hypervisor, by the UUID of its resource provider."""
         return {row["id"]: row["service"]["host"] for row in self._list("hypervisors", "/os-hypervisors/detail")}
 
-    def flavors(self) -> dict[str, dict[str, str]]:
+    def get_extra_specs_by_flavor(self) -> dict[str, dict[str, str]]:
         """Return the extra specs of all flavors, private ones included, by the flavor's name."""
         rows = self._list("flavors", "/flavors/detail", is_public="None")
         return {row["name"]: row.get("extra_specs") or {} for row in rows}

@@ -74,7 +74,7 @@ class ServiceTokens:
 
         Raises EndpointNotFound and RemoteUnavailable.
         """
-        catalog = self._access().service_catalog
+        catalog = self._get_access().service_catalog
         for service_type in types:
             for interface in interfaces:
                 criteria = {"service_type": service_type, "interface": interface, "region_name": region}
@@ -85,20 +85,20 @@ class ServiceTokens:
 
     def project_id(self) -> str:
         """Return the project that the token is scoped to. Raises RemoteUnavailable."""
-        return str(self._access().project_id)
+        return str(self._get_access().project_id)
 
-    def assignment(self) -> tuple[str, str | None, list[str]]:
+    def get_role_assignment(self) -> tuple[str, str | None, list[str]]:
         """Return the names of the token's user, project and roles. Raises RemoteUnavailable."""
-        access = self._access()
+        access = self._get_access()
         return access.username, access.project_name, access.role_names
 
     def _fetch(self) -> None:
-        access = self._access()
+        access = self._get_access()
         lifetime = (access.expires.replace(tzinfo=None) - clock.utcnow()).total_seconds()
         self._until = clock.monotonic() + max(lifetime - RENEW_BEFORE, lifetime / 2)
         self._headers = {"X-Auth-Token": str(access.auth_token)}
 
-    def _access(self) -> Any:
+    def _get_access(self) -> Any:
         from keystoneauth1 import exceptions
 
         try:
@@ -107,7 +107,7 @@ class ServiceTokens:
             raise RemoteUnavailable(service="identity", reason=str(error)) from error
 
 
-def refused(error: RemoteUnavailable) -> bool:
+def is_credentials_rejected(error: RemoteUnavailable) -> bool:
     """Return whether the error means that Keystone was reachable but rejected the credentials."""
     from keystoneauth1 import exceptions
 
@@ -123,7 +123,7 @@ def has_credentials(conf: Any, group: str) -> bool:
     return bool(conf[group].auth_type or conf[group].auth_section)
 
 
-def service_tokens(conf: Any, groups: Sequence[str], transport: Transport) -> ServiceTokens:
+def load_service_tokens(conf: Any, groups: Sequence[str], transport: Transport) -> ServiceTokens:
     """Return a token source for the credentials in the first option group that has an `auth_type`.
 
     keystoneauth registers its plugin's options on `conf`. Raises CredentialsUnusable.
@@ -140,11 +140,11 @@ def service_tokens(conf: Any, groups: Sequence[str], transport: Transport) -> Se
                 raise CredentialsUnusable(reason=f"[{group}]: {str(error).rstrip('.')}") from error
             if plugin is None:
                 raise CredentialsUnusable(reason=f"[{group}] auth_section names a section without auth_type")
-            return ServiceTokens(plugin, session.Session(auth=plugin, session=adapter.session(transport)))
+            return ServiceTokens(plugin, session.Session(auth=plugin, session=adapter.create_session(transport)))
     raise CredentialsUnusable(reason=f"auth_type is set in none of the groups {', '.join(groups)}")
 
 
-def password_tokens(
+def create_password_tokens(
     transport: Transport,
     *,
     auth_url: str,
@@ -168,10 +168,10 @@ def password_tokens(
         user_domain_id=user_domain_id,
         project_domain_id=project_domain_id,
     )
-    return ServiceTokens(plugin, session.Session(auth=plugin, session=adapter.session(transport)))
+    return ServiceTokens(plugin, session.Session(auth=plugin, session=adapter.create_session(transport)))
 
 
-def catalog_endpoint(
+def build_endpoint_lookup(
     tokens: ServiceAccount,
     types: Sequence[str],
     *,
@@ -188,13 +188,13 @@ def catalog_endpoint(
 
     def endpoint() -> str:
         if not cached:
-            cached.append(_trimmed(tokens.endpoint(types, interfaces, region, name), trim))
+            cached.append(_trim_url(tokens.endpoint(types, interfaces, region, name), trim))
         return cached[0]
 
     return endpoint
 
 
-def _trimmed(url: str, trim: re.Pattern[str] | None) -> str:
+def _trim_url(url: str, trim: re.Pattern[str] | None) -> str:
     return trim.sub("", url) if trim is not None else url
 
 
@@ -221,7 +221,7 @@ SERVICES: Mapping[str, tuple[tuple[str, ...], str]] = {
 }
 
 
-def rest_client(
+def create_rest_client(
     conf: Any, group: str, transport: Transport, tokens: ServiceAccount, service: ServiceAccount | None = None
 ) -> RestClient:
     """Create a REST client for the service that an option group such as [neutron] describes.
@@ -235,11 +235,11 @@ def rest_client(
     override = options.endpoint_template if volumes else options.endpoint_override
     endpoint: str | Callable[[], str]
     if override:
-        endpoint = _trimmed(override, _TRIM.get(group))
+        endpoint = _trim_url(override, _TRIM.get(group))
     elif volumes:
-        endpoint = _volume_endpoint(options, types, tokens)
+        endpoint = _build_volume_endpoint_lookup(options, types, tokens)
     else:
-        endpoint = catalog_endpoint(
+        endpoint = build_endpoint_lookup(
             tokens,
             (options.service_type, *types) if options.service_type else types,
             interfaces=options.valid_interfaces or ("internal", "public"),
@@ -257,11 +257,11 @@ def rest_client(
     )
 
 
-def _volume_endpoint(options: Any, types: Sequence[str], tokens: ServiceAccount) -> Callable[[], str]:
+def _build_volume_endpoint_lookup(options: Any, types: Sequence[str], tokens: ServiceAccount) -> Callable[[], str]:
     """Return a catalog lookup for Cinder's URL, based on `catalog_info` (`<type>:<name>:<interface>`)."""
     kind, _, rest = options.catalog_info.partition(":")
     name, _, interface = rest.partition(":")
-    return catalog_endpoint(
+    return build_endpoint_lookup(
         tokens,
         (kind, *types) if kind else types,
         interfaces=(interface.removesuffix("URL") or "public", "public"),

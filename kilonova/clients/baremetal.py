@@ -6,7 +6,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from kilonova.clients import pagination
-from kilonova.clients.rest import Doc, Errors, RestClient, query, segment
+from kilonova.clients.rest import Doc, Errors, RestClient, format_query, quote_segment
 from kilonova.core.errors import NotFound
 
 VERSION: Final = "1.38"
@@ -39,12 +39,12 @@ class HttpBareMetal:
 
     def show_node(self, node: str) -> Doc:
         """Return one node with the keys of `list_nodes`. Raises NodeNotFound and EndpointNotFound."""
-        path = f"/v1/nodes/{segment(node)}" + query({"fields": _FIELDS})
+        path = f"/v1/nodes/{quote_segment(node)}" + format_query({"fields": _FIELDS})
         return dict(self._rest.call("GET", path, errors=_NODE, version=VERSION, node=node))
 
     def list_ports(self, node: str) -> list[Doc]:
         """Return the ports of a node, with their MAC address as `address`. Raises NodeNotFound."""
-        path = f"/v1/nodes/{segment(node)}/ports"
+        path = f"/v1/nodes/{quote_segment(node)}/ports"
         return pagination.read_all(partial(self._rest.get, errors=_NODE, version=VERSION, node=node), path, "ports")
 
 

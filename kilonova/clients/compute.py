@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from kilonova.clients.rest import Doc, RestClient, failure, segment
+from kilonova.clients.rest import Doc, RestClient, quote_segment, to_exception
 
 VERSION = "2.93"  # the first microversion that knows every event name
 
@@ -12,11 +12,11 @@ VERSION = "2.93"  # the first microversion that knows every event name
 class Compute(Protocol):
     """Calls that the network and volume services make to compute."""
 
-    def external_events(self, events: list[Doc]) -> list[Doc]: ...
+    def send_external_events(self, events: list[Doc]) -> list[Doc]: ...
 
     def swap_volume(self, server: str, old: str, new: str) -> None: ...
 
-    def attachment_of(self, server: str, volume: str) -> str | None: ...
+    def get_attachment_id(self, server: str, volume: str) -> str | None: ...
 
 
 class HttpCompute:
@@ -25,7 +25,7 @@ class HttpCompute:
     def __init__(self, rest: RestClient) -> None:
         self._rest = rest
 
-    def external_events(self, events: list[Doc]) -> list[Doc]:
+    def send_external_events(self, events: list[Doc]) -> list[Doc]:
         """Send events of the form `{name, server_uuid, tag, status}`. Returns them with a `code` each.
 
         The list is empty if compute knows none of the servers. Raises RemoteUnavailable, RemoteInvalid and
@@ -35,19 +35,19 @@ class HttpCompute:
         if response.status == 404:
             return []
         if response.status not in (200, 207):
-            raise failure("compute", response)
+            raise to_exception("compute", response)
         return list(response.json()["events"])
 
     def swap_volume(self, server: str, old: str, new: str) -> None:
         """Ask Compute to swap a server's volume for a new one, copying the data. Raises an error if it is rejected."""
-        path = f"/servers/{segment(server)}/os-volume_attachments/{segment(old)}"
+        path = f"/servers/{quote_segment(server)}/os-volume_attachments/{quote_segment(old)}"
         response = self._rest.request("PUT", path, json={"volumeAttachment": {"volumeId": new}}, version=VERSION)
         if response.status != 202:
-            raise failure("compute", response)
+            raise to_exception("compute", response)
 
-    def attachment_of(self, server: str, volume: str) -> str | None:
+    def get_attachment_id(self, server: str, volume: str) -> str | None:
         """Return the id of a volume's attachment to a server, or None if the server or attachment does not exist."""
-        path = f"/servers/{segment(server)}/os-volume_attachments/{segment(volume)}"
+        path = f"/servers/{quote_segment(server)}/os-volume_attachments/{quote_segment(volume)}"
         response = self._rest.request("GET", path, version=VERSION)
         if response.status == 404:
             return None

@@ -6,7 +6,7 @@ import logging
 from typing import Protocol, Self
 
 from kilonova.clients import pagination
-from kilonova.clients.rest import Doc, RestClient, failure, segment
+from kilonova.clients.rest import Doc, RestClient, quote_segment, to_exception
 from kilonova.core import clock
 from kilonova.core.context import Context
 
@@ -15,7 +15,7 @@ LOG = logging.getLogger(__name__)
 _PROJECT_CACHE_S = 3600.0
 
 
-def compute_zones(project: Doc) -> frozenset[str]:
+def parse_compute_zones(project: Doc) -> frozenset[str]:
     """Return the availability zones in a project's comma-separated `compute_zones` attribute.
 
     The result is empty if the project may use all zones (`ALL`).
@@ -29,15 +29,15 @@ class Identity(Protocol):
 
     def project_exists(self, project_id: str) -> bool: ...
 
-    def project(self, project_id: str) -> Doc | None: ...
+    def get_project(self, project_id: str) -> Doc | None: ...
 
     def validate(self, token: str) -> Doc | None: ...
 
     def list_projects(self, name: str | None = None) -> list[Doc]: ...
 
-    def registered_limits(self, region: str | None = None, service: str | None = None) -> dict[str, int]: ...
+    def get_registered_limits(self, region: str | None = None, service: str | None = None) -> dict[str, int]: ...
 
-    def limits(self, project_id: str, region: str | None = None, service: str | None = None) -> dict[str, int]: ...
+    def get_limits(self, project_id: str, region: str | None = None, service: str | None = None) -> dict[str, int]: ...
 
 
 class HttpIdentity:
@@ -54,29 +54,29 @@ class HttpIdentity:
 
     def project_exists(self, project_id: str) -> bool:
         """Return whether a project exists. Also returns True if Keystone forbids the lookup."""
-        response = self._rest.request("GET", self._path(f"/projects/{segment(project_id)}"))
+        response = self._rest.request("GET", self._path(f"/projects/{quote_segment(project_id)}"))
         if response.status in (200, 404):
             return response.status == 200
         if response.status == 403:
             LOG.info("Not allowed to look for project %s; it is assumed to exist", project_id)
             return True
-        raise failure("identity", response)
+        raise to_exception("identity", response)
 
-    def project(self, project_id: str) -> Doc | None:
+    def get_project(self, project_id: str) -> Doc | None:
         """Return a project with its tags and custom attributes, cached for an hour; None if there is none."""
         now = clock.monotonic()
         cached = self._projects.get(project_id)
         if cached is None or now - cached[0] >= _PROJECT_CACHE_S:
             self._projects = {key: row for key, row in self._projects.items() if now - row[0] < _PROJECT_CACHE_S}
-            cached = self._projects[project_id] = (now, self._project(project_id))
+            cached = self._projects[project_id] = (now, self._fetch_project(project_id))
         return cached[1]
 
-    def _project(self, project_id: str) -> Doc | None:
-        response = self._rest.request("GET", self._path(f"/projects/{segment(project_id)}"))
+    def _fetch_project(self, project_id: str) -> Doc | None:
+        response = self._rest.request("GET", self._path(f"/projects/{quote_segment(project_id)}"))
         if response.status == 404:
             return None
         if response.status != 200:
-            raise failure("identity", response)
+            raise to_exception("identity", response)
         return dict(response.json()["project"])
 
     def validate(self, token: str) -> Doc | None:
@@ -85,30 +85,30 @@ class HttpIdentity:
         if response.status == 404:
             return None
         if response.status != 200:
-            raise failure("identity", response)
+            raise to_exception("identity", response)
         return dict(response.json()["token"])
 
     def list_projects(self, name: str | None = None) -> list[Doc]:
         """Return all projects, or only the projects with this name."""
         return self._list("projects", name=name)
 
-    def limits(self, project_id: str, region: str | None = None, service: str | None = None) -> dict[str, int]:
+    def get_limits(self, project_id: str, region: str | None = None, service: str | None = None) -> dict[str, int]:
         """Return a project's unified limits by resource, falling back to the registered limits; -1 is unlimited.
 
         Keystone shows a project's limits to that project and to services. region: omit limits of other regions, and
         prefer this region's limits to limits without a region. service: a service type in the catalog; omit the limits
         of other services.
         """
-        registered = self.registered_limits(region, service)
-        limits = self._of_service(self._list("limits", project_id=project_id), service)
+        registered = self.get_registered_limits(region, service)
+        limits = self._filter_by_service(self._list("limits", project_id=project_id), service)
         own = [row for row in limits if row["project_id"] == project_id]
-        return registered | _by_resource(own, "resource_limit", region)
+        return registered | _to_limits(own, "resource_limit", region)
 
-    def registered_limits(self, region: str | None = None, service: str | None = None) -> dict[str, int]:
+    def get_registered_limits(self, region: str | None = None, service: str | None = None) -> dict[str, int]:
         """Return Keystone's registered (default) limits by resource, optionally for one region and service type."""
-        return _by_resource(self._of_service(self._list("registered_limits"), service), "default_limit", region)
+        return _to_limits(self._filter_by_service(self._list("registered_limits"), service), "default_limit", region)
 
-    def _of_service(self, limits: list[Doc], kind: str | None) -> list[Doc]:
+    def _filter_by_service(self, limits: list[Doc], kind: str | None) -> list[Doc]:
         if kind is None:
             return limits
         if any(row["service_id"] not in self._service_types for row in limits):
@@ -117,7 +117,7 @@ class HttpIdentity:
             self._service_types |= unlisted | {service["id"]: service["type"] for service in catalog}
         return [row for row in limits if self._service_types[row["service_id"]] == kind]
 
-    def tokens_url(self) -> str:
+    def get_tokens_url(self) -> str:
         """Return the URL at which users get tokens."""
         return self._rest.url(self._path("/auth/tokens"))
 
@@ -128,7 +128,7 @@ class HttpIdentity:
         return path if self._rest.url("").rstrip("/").endswith("/v3") else "/v3" + path
 
 
-def _by_resource(rows: list[Doc], limit_key: str, region: str | None) -> dict[str, int]:
+def _to_limits(rows: list[Doc], limit_key: str, region: str | None) -> dict[str, int]:
     """Map resource names to limits; regional limits override global ones. limit_key: the limit's key in a row."""
     chosen = [row for row in rows if region is None or row["region_id"] in (None, region)]
     return {

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Protocol, Self
 
 from kilonova.clients import pagination
-from kilonova.clients.rest import Doc, RemoteInvalid, Response, RestClient, failure, segment
+from kilonova.clients.rest import Doc, RemoteInvalid, Response, RestClient, quote_segment, to_exception
 from kilonova.core import json
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, NotFound
@@ -69,7 +69,7 @@ class HttpImages:
 
         Raises ImageNotFound, also for a hidden image.
         """
-        record: Doc = self._rest.call("GET", f"/v2/images/{segment(image)}", errors=_IMAGE, image=image)
+        record: Doc = self._rest.call("GET", f"/v2/images/{quote_segment(image)}", errors=_IMAGE, image=image)
         return record
 
     def list_images(self, /, **filters: Any) -> list[Doc]:  # a property may have the name `self`
@@ -87,11 +87,11 @@ class HttpImages:
 
     def update(self, image: str, changes: Doc, remove: Iterable[str] = ()) -> Doc:
         """Set and remove properties. Raises ImageNotFound, and RemoteForbidden for a protected property."""
-        patch: list[Doc] = [{"op": "add", "path": _pointer(key), "value": changes[key]} for key in changes]
-        patch += [{"op": "remove", "path": _pointer(key)} for key in remove]
+        patch: list[Doc] = [{"op": "add", "path": _to_json_pointer(key), "value": changes[key]} for key in changes]
+        patch += [{"op": "remove", "path": _to_json_pointer(key)} for key in remove]
         response = self._rest.request(
             "PATCH",
-            f"/v2/images/{segment(image)}",
+            f"/v2/images/{quote_segment(image)}",
             data=json.dumps(patch),
             headers={"Content-Type": "application/openstack-images-v2.1-json-patch"},
         )
@@ -100,14 +100,14 @@ class HttpImages:
 
     def share(self, image: str, project: str) -> None:
         """Make a project a member of a shared image. Raises RemoteForbidden and RemoteNotFound."""
-        self._rest.call("POST", f"/v2/images/{segment(image)}/members", json={"member": project})
+        self._rest.call("POST", f"/v2/images/{quote_segment(image)}/members", json={"member": project})
 
     def delete(self, image: str) -> bool:
         """Delete an image. Returns False if it does not exist.
 
         Raises RemoteForbidden for a protected image, and ImageConflict for one that is in use.
         """
-        response = self._rest.request("DELETE", f"/v2/images/{segment(image)}")
+        response = self._rest.request("DELETE", f"/v2/images/{quote_segment(image)}")
         if response.status == 404:
             return False
         return self._rest.expect(response, {409: ImageConflict}, image=image) is None
@@ -118,18 +118,18 @@ class HttpImages:
         Raises ImageNotFound, ImageConflict if the image already has data, and RemoteInvalid if the data does not match
         the image's disk format.
         """
-        path = f"/v2/images/{segment(image)}/file"
+        path = f"/v2/images/{quote_segment(image)}/file"
         kind = {"Content-Type": "application/octet-stream"}
         status, headers, chunks = self._rest.stream("PUT", path, data, headers=kind)
         self._rest.expect(Response(status, headers, b"".join(chunks)), _UPLOAD, image=image)
 
     def download(self, image: str) -> Iterator[bytes]:
         """Return the data of an image in chunks. Raises ImageNotFound, and ImageNotActive if it has none."""
-        status, headers, chunks = self._rest.stream("GET", f"/v2/images/{segment(image)}/file")
+        status, headers, chunks = self._rest.stream("GET", f"/v2/images/{quote_segment(image)}/file")
         if status == 204:
             raise ImageNotActive(image=image)
         if status != 200:
-            raise failure("image", Response(status, headers, b"".join(chunks)), _IMAGE, image=image)
+            raise to_exception("image", Response(status, headers, b"".join(chunks)), _IMAGE, image=image)
         return chunks
 
 
@@ -137,5 +137,5 @@ _IMAGE = {404: ImageNotFound, 403: ImageNotFound}
 _UPLOAD = {404: ImageNotFound, 409: ImageConflict, 410: ImageNotFound, 415: RemoteInvalid}
 
 
-def _pointer(key: str) -> str:
+def _to_json_pointer(key: str) -> str:
     return "/" + key.replace("~", "~0").replace("/", "~1")

@@ -17,9 +17,9 @@ from kilonova.clients.rest import (
     RemoteNotFound,
     Response,
     RestClient,
-    explain,
-    query,
-    segment,
+    format_query,
+    parse_error,
+    quote_segment,
 )
 from kilonova.core import clock
 from kilonova.core.context import Context
@@ -134,11 +134,11 @@ class Network(Protocol):
 
     def delete_floatingip(self, floatingip: str) -> bool: ...
 
-    def extensions(self) -> frozenset[str]: ...
+    def list_extensions(self) -> frozenset[str]: ...
 
-    def quotas(self, project_id: str) -> dict[str, int]: ...
+    def get_quotas(self, project_id: str) -> dict[str, int]: ...
 
-    def quota_usage(self, project_id: str, resource: str) -> tuple[int, int]: ...
+    def get_quota_usage(self, project_id: str, resource: str) -> tuple[int, int]: ...
 
     def auto_allocate(self, project_id: str, *, dry_run: bool = False) -> str: ...
 
@@ -213,7 +213,9 @@ class HttpNetwork:
 
     def list_bindings(self, port: str) -> list[Doc]:
         """Return the bindings of a port, each with `host` and `status` (ACTIVE or INACTIVE). Raises PortNotFound."""
-        return pagination.read_all(partial(self._rest.get, errors=_PORT, port=port), _bindings(port), "bindings")
+        return pagination.read_all(
+            partial(self._rest.get, errors=_PORT, port=port), _build_bindings_path(port), "bindings"
+        )
 
     def create_binding(self, port: str, host: str, *, vnic_type: str = "normal", profile: Doc | None = None) -> Doc:
         """Create a port binding on another host. It is inactive if the port already has an active binding.
@@ -222,12 +224,12 @@ class HttpNetwork:
         PortNotFound and BindingRefused.
         """
         requested = {"host": host, "vnic_type": vnic_type, "profile": profile or {}}
-        create = partial(self._rest.request, "POST", _bindings(port), json={"binding": requested})
+        create = partial(self._rest.request, "POST", _build_bindings_path(port), json={"binding": requested})
         response = create()
         if response.status == 409:
-            existing: Doc = self._expect_binding(self._rest.request("GET", _bindings(port, host)), port, host)[
-                "binding"
-            ]
+            existing: Doc = self._expect_binding(
+                self._rest.request("GET", _build_bindings_path(port, host)), port, host
+            )["binding"]
             if existing["status"] == "ACTIVE" or (
                 existing["vif_type"] != "unbound" and existing | requested == existing
             ):
@@ -241,18 +243,18 @@ class HttpNetwork:
 
         Raises PortNotFound, and BindingRefused, also if there is no such binding.
         """
-        response = self._rest.request("PUT", _bindings(port, host, "activate"))
+        response = self._rest.request("PUT", _build_bindings_path(port, host, "activate"))
         if response.status != 409:
             self._expect_binding(response, port, host)
 
     def _expect_binding(self, response: Response, port: str, host: str) -> Any:
-        if response.status == 500 and explain(response)[0] != "PortBindingError":
+        if response.status == 500 and parse_error(response)[0] != "PortBindingError":
             self.show_port(port)  # Neutron responds with 500 for a port that does not exist
         return self._rest.expect(response, _BINDING, port=port, host=host)
 
     def delete_binding(self, port: str, host: str) -> None:
         """Delete the binding on a host, if the port and the binding exist."""
-        response = self._rest.request("DELETE", _bindings(port, host))
+        response = self._rest.request("DELETE", _build_bindings_path(port, host))
         if response.status != 404:
             self._rest.expect(response, {})
 
@@ -292,7 +294,7 @@ class HttpNetwork:
         try:
             return self._list("floatingips", chosen)
         except RemoteNotFound:
-            if "router" in self.extensions():
+            if "router" in self.list_extensions():
                 raise
             return []
 
@@ -313,7 +315,7 @@ class HttpNetwork:
         """Release a floating IP. Returns False if it does not exist."""
         return self._delete("floatingip", floatingip, {})
 
-    def extensions(self) -> frozenset[str]:
+    def list_extensions(self) -> frozenset[str]:
         """Return the aliases of Neutron's extensions, cached for ten minutes."""
         fetched_at, aliases = self._extensions
         if clock.monotonic() - fetched_at >= _EXTENSIONS_CACHE_S:
@@ -321,13 +323,13 @@ class HttpNetwork:
             self._extensions = (clock.monotonic(), aliases)
         return aliases
 
-    def quotas(self, project_id: str) -> dict[str, int]:
+    def get_quotas(self, project_id: str) -> dict[str, int]:
         """Return a project's network quotas by resource; -1 is unlimited."""
-        return dict(self._rest.call("GET", f"/v2.0/quotas/{segment(project_id)}")["quota"])
+        return dict(self._rest.call("GET", f"/v2.0/quotas/{quote_segment(project_id)}")["quota"])
 
-    def quota_usage(self, project_id: str, resource: str) -> tuple[int, int]:
+    def get_quota_usage(self, project_id: str, resource: str) -> tuple[int, int]:
         """Return the limit of one resource, such as `port`, and its usage with reservations."""
-        row = self._rest.call("GET", f"/v2.0/quotas/{segment(project_id)}/details.json")["quota"][resource]
+        row = self._rest.call("GET", f"/v2.0/quotas/{quote_segment(project_id)}/details.json")["quota"][resource]
         return int(row["limit"]), int(row["used"]) + int(row.get("reserved") or 0)
 
     def auto_allocate(self, project_id: str, *, dry_run: bool = False) -> str:
@@ -335,17 +337,17 @@ class HttpNetwork:
 
         dry_run: only check that auto-allocation is possible.
         """
-        path = f"/v2.0/auto-allocated-topology/{segment(project_id)}"
+        path = f"/v2.0/auto-allocated-topology/{quote_segment(project_id)}"
         errors = {400: AutoAllocationFailed, 404: AutoAllocationFailed, 409: AutoAllocationFailed}
         result = self._rest.call("GET", path + ("?fields=dry-run" if dry_run else ""), errors=errors)
         return str(result["auto_allocated_topology"]["id"])
 
     def _list(self, plural: str, filters: Doc) -> list[Doc]:
         path, key = f"/v2.0/{plural}", plural.replace("-", "_")
-        return [row for part in _split(filters) for row in pagination.read_all(self._rest.get, path, key, part)]
+        return [row for part in _split_filters(filters) for row in pagination.read_all(self._rest.get, path, key, part)]
 
     def _show(self, noun: str, key: str, errors: Errors, **details: Any) -> Doc:
-        result = self._rest.call("GET", f"/v2.0/{noun}s/{segment(key)}", errors=errors, **details)
+        result = self._rest.call("GET", f"/v2.0/{noun}s/{quote_segment(key)}", errors=errors, **details)
         return dict(result[noun])
 
     def _create(self, noun: str, body: Doc, errors: Errors, **details: Any) -> Doc:
@@ -353,17 +355,17 @@ class HttpNetwork:
         return dict(self._rest.call("POST", f"/v2.0/{noun}s", json={key: body}, errors=errors, **details)[key])
 
     def _update(self, noun: str, resource_id: str, body: Doc, errors: Errors, **details: Any) -> Doc:
-        key, path = noun.replace("-", "_"), f"/v2.0/{noun}s/{segment(resource_id)}"
+        key, path = noun.replace("-", "_"), f"/v2.0/{noun}s/{quote_segment(resource_id)}"
         return dict(self._rest.call("PUT", path, json={key: body}, errors=errors, **details)[key])
 
     def _delete(self, noun: str, resource_id: str, errors: Errors, **details: Any) -> bool:
-        response = self._rest.request("DELETE", f"/v2.0/{noun}s/{segment(resource_id)}")
+        response = self._rest.request("DELETE", f"/v2.0/{noun}s/{quote_segment(resource_id)}")
         if response.status == 404:
             return False
         return self._rest.expect(response, errors, **details) is None
 
 
-def _split(filters: Doc) -> list[Doc]:
+def _split_filters(filters: Doc) -> list[Doc]:
     """Split filters into several sets whose URLs are short enough and that together match the same resources.
 
     A filter with an empty list matches nothing.
@@ -371,15 +373,15 @@ def _split(filters: Doc) -> list[Doc]:
     parts = [filters]
     for name, values in filters.items():
         if isinstance(values, list) and name != "fields":
-            parts = [part | {name: batch} for batch in _batches(name, values) for part in parts]
+            parts = [part | {name: batch} for batch in _split_values(name, values) for part in parts]
     return parts
 
 
-def _batches(name: str, values: list[Any]) -> Iterator[list[Any]]:
+def _split_values(name: str, values: list[Any]) -> Iterator[list[Any]]:
     batch: list[Any] = []
     size = 0
     for value in dict.fromkeys(values):
-        length = len(query({name: value}))
+        length = len(format_query({name: value}))
         if batch and size + length > _FILTER_BYTES:
             yield batch
             batch, size = [], 0
@@ -389,8 +391,8 @@ def _batches(name: str, values: list[Any]) -> Iterator[list[Any]]:
         yield batch
 
 
-def _bindings(port: str, *more: str) -> str:
-    return "/".join((f"/v2.0/ports/{segment(port)}/bindings", *map(segment, more)))
+def _build_bindings_path(port: str, *more: str) -> str:
+    return "/".join((f"/v2.0/ports/{quote_segment(port)}/bindings", *map(quote_segment, more)))
 
 
 _ADDRESSES: Errors = {

@@ -12,7 +12,7 @@ from itertools import chain, islice
 from typing import Any, Final
 from urllib.parse import parse_qs, urlsplit
 
-from kilonova.clients.rest import Doc, query
+from kilonova.clients.rest import Doc, format_query
 from kilonova.core.errors import Invalid, NotFound, Unavailable
 
 Get = Callable[[str], Doc]
@@ -43,7 +43,7 @@ def read_all(
     limit = (filters or {}).get("limit")
 
     def read() -> list[Doc]:
-        rows = chain.from_iterable(pages(get, path, key, filters, marker_key=marker_key))
+        rows = chain.from_iterable(iter_pages(get, path, key, filters, marker_key=marker_key))
         return list(islice(rows, None if limit is None else int(limit)))
 
     for _ in range(_ATTEMPTS - 1):
@@ -52,7 +52,7 @@ def read_all(
     return read()
 
 
-def pages(
+def iter_pages(
     get: Get, path: str, key: str, filters: Mapping[str, Any] | None = None, *, marker_key: str | None = None
 ) -> Iterator[list[Doc]]:
     """Yield the pages of a list. Raises ListIncomplete, and the errors of `get`.
@@ -61,25 +61,25 @@ def pages(
     Cinder's attachments, the row key to use as the marker. Such a list ends with an empty page.
     """
     first = dict(filters or {})
-    body = get(path + query(first))
+    body = get(path + format_query(first))
     used: set[str] = set()
     while rows := body[key]:
         yield rows
-        marker = _linked_marker(body, key) or (str(rows[-1][marker_key]) if marker_key else None)
+        marker = _get_next_marker(body, key) or (str(rows[-1][marker_key]) if marker_key else None)
         if marker is None:
             return
         if marker in used:
             raise ListIncomplete(key=key, reason="the service sends the same page again.")
         used.add(marker)
         try:
-            body = get(path + query(first | {"offset": None, "marker": marker}))
+            body = get(path + format_query(first | {"offset": None, "marker": marker}))
         except (Invalid, NotFound) as error:
             raise MarkerLost(key=key, reason=error.text) from error
 
 
-def _linked_marker(body: Doc, key: str) -> str | None:
+def _get_next_marker(body: Doc, key: str) -> str | None:
     """Return the marker in the link to the next page; None on the last page. Raises ListIncomplete."""
-    link = _next_link(body)
+    link = _get_next_link(body)
     if not link:
         if body.get("truncated"):  # Keystone's `list_limit`, in releases without pagination
             raise ListIncomplete(key=key, reason="the service has truncated it.")
@@ -90,7 +90,7 @@ def _linked_marker(body: Doc, key: str) -> str | None:
     return markers[-1]
 
 
-def _next_link(body: Doc) -> str | None:
+def _get_next_link(body: Doc) -> str | None:
     """Return the link to the next page, or None.
 
     Neutron, Cinder, Manila and Nova send it in `…_links`, Keystone in `links`, and Glance and Ironic in `next`.

@@ -11,7 +11,15 @@ from typing import Any, Protocol
 
 import msgspec
 
-from kilonova.clients.rest import CONCURRENT_UPDATE, Doc, RestClient, explain, failure, query, segment
+from kilonova.clients.rest import (
+    CONCURRENT_UPDATE,
+    Doc,
+    RestClient,
+    format_query,
+    parse_error,
+    quote_segment,
+    to_exception,
+)
 from kilonova.core import clock, ids
 from kilonova.core.errors import Conflict, NotFound
 
@@ -73,9 +81,11 @@ read_candidates = msgspec.json.Decoder(Candidates).decode
 class Placement(Protocol):
     """Calls that the scheduler, the conductor, the agents and the API make to Placement."""
 
-    def allocation_candidates(self, query: str, version: str = DEFAULT_VERSION) -> Candidates | None: ...
+    def get_allocation_candidates(self, query: str, version: str = DEFAULT_VERSION) -> Candidates | None: ...
 
-    def candidate_changes(self, query: str, since: int | None, version: str = DEFAULT_VERSION) -> Candidates | None: ...
+    def get_candidate_changes(
+        self, query: str, since: int | None, version: str = DEFAULT_VERSION
+    ) -> Candidates | None: ...
 
     def claim(
         self,
@@ -89,7 +99,7 @@ class Placement(Protocol):
         merge: bool = False,
     ) -> bool: ...
 
-    def allocations(self, consumer: str) -> Doc: ...
+    def get_allocations(self, consumer: str) -> Doc: ...
 
     def put_allocations(
         self,
@@ -106,9 +116,9 @@ class Placement(Protocol):
 
     def delete_allocations(self, consumer: str) -> bool: ...
 
-    def provider_allocations(self, uuid: str) -> Doc: ...
+    def get_provider_allocations(self, uuid: str) -> Doc: ...
 
-    def usages(self, project_id: str, user_id: str | None = None) -> dict[str, int]: ...
+    def get_usages(self, project_id: str, user_id: str | None = None) -> dict[str, int]: ...
 
     def ensure_provider(self, uuid: str, name: str, parent: str | None = None) -> int: ...
 
@@ -118,11 +128,11 @@ class Placement(Protocol):
 
     def delete_provider(self, uuid: str) -> bool: ...
 
-    def inventory(self, uuid: str) -> tuple[Doc, int]: ...
+    def get_inventory(self, uuid: str) -> tuple[Doc, int]: ...
 
     def set_inventory(self, uuid: str, inventory: Doc, generation: int) -> int: ...
 
-    def traits(self, uuid: str) -> tuple[list[str], int]: ...
+    def get_traits(self, uuid: str) -> tuple[list[str], int]: ...
 
     def set_traits(self, uuid: str, traits: Iterable[str], generation: int) -> int: ...
 
@@ -130,7 +140,7 @@ class Placement(Protocol):
 
     def ensure_resource_class(self, name: str) -> None: ...
 
-    def aggregates(self, uuid: str) -> tuple[list[str], int]: ...
+    def get_aggregates(self, uuid: str) -> tuple[list[str], int]: ...
 
     def set_aggregates(self, uuid: str, aggregates: Iterable[str], generation: int) -> int: ...
 
@@ -141,25 +151,25 @@ class HttpPlacement:
     def __init__(self, rest: RestClient) -> None:
         self._rest = rest
 
-    def allocation_candidates(self, query: str, version: str = DEFAULT_VERSION) -> Candidates | None:
+    def get_allocation_candidates(self, query: str, version: str = DEFAULT_VERSION) -> Candidates | None:
         """Return the allocation candidates for a query string (without `?`).
 
         Logs an error and returns None if Placement rejects the query.
         """
-        return self._candidates(query, version, None)
+        return self._fetch_candidates(query, version, None)
 
-    def candidate_changes(self, query: str, since: int | None, version: str = DEFAULT_VERSION) -> Candidates | None:
+    def get_candidate_changes(self, query: str, since: int | None, version: str = DEFAULT_VERSION) -> Candidates | None:
         """Return only the allocation candidates that changed since an earlier response, if Placement supports it.
 
         Only Kilonova's Placement does. since: the earlier response's `position`; None requests a full response with a
         position.
         """
-        return self._candidates(query, version, {CHANGES_SINCE: "none" if since is None else str(since)})
+        return self._fetch_candidates(query, version, {CHANGES_SINCE: "none" if since is None else str(since)})
 
-    def _candidates(self, query: str, version: str, headers: Mapping[str, str] | None) -> Candidates | None:
+    def _fetch_candidates(self, query: str, version: str, headers: Mapping[str, str] | None) -> Candidates | None:
         response = self._rest.request("GET", f"/allocation_candidates?{query}", version=version, headers=headers)
         if response.status != 200:
-            LOG.error("Placement answered %s to the query %s: %s", response.status, query, explain(response)[1])
+            LOG.error("Placement answered %s to the query %s: %s", response.status, query, parse_error(response)[1])
             return None
         try:
             return read_candidates(response.body)
@@ -186,14 +196,14 @@ class HttpPlacement:
 
         Raises ConsumerConflict if the consumer's allocations changed concurrently, and RemoteUnavailable.
         """
-        body = _claim_body(allocation_request, project_id, user_id, generation)
+        body = _build_claim_body(allocation_request, project_id, user_id, generation)
 
         def attempt() -> tuple[int, str, str]:
-            sent = self._merged(consumer, body) if merge else body
-            response = self._rest.request("PUT", f"/allocations/{segment(consumer)}", json=sent, version=version)
-            return (response.status, *explain(response)) if response.status != 204 else (204, "", "")
+            sent = self._merge_allocations(consumer, body) if merge else body
+            response = self._rest.request("PUT", f"/allocations/{quote_segment(consumer)}", json=sent, version=version)
+            return (response.status, *parse_error(response)) if response.status != 204 else (204, "", "")
 
-        status, kind, reason = _retried(attempt)
+        status, kind, reason = _retry_on_conflict(attempt)
         if status == 204:
             return True
         if kind == CONCURRENT_UPDATE:
@@ -204,8 +214,8 @@ class HttpPlacement:
             LOG.warning("Failed to save allocation for %s. Got HTTP %s: %s", consumer, status, reason)
         return False
 
-    def _merged(self, consumer: str, body: Doc) -> Doc:
-        current = self.allocations(consumer)
+    def _merge_allocations(self, consumer: str, body: Doc) -> Doc:
+        current = self.get_allocations(consumer)
         if not current["allocations"]:
             return body
         existing = {uuid: {"resources": row["resources"]} for uuid, row in current["allocations"].items()}
@@ -214,12 +224,12 @@ class HttpPlacement:
             "consumer_generation": current.get("consumer_generation"),
         }
 
-    def allocations(self, consumer: str) -> Doc:
+    def get_allocations(self, consumer: str) -> Doc:
         """Return the allocations of a consumer, with project_id, user_id and consumer_generation.
 
         `allocations` is `{provider: {resources}}`, and empty if the consumer has none.
         """
-        result: Doc = self._rest.call("GET", f"/allocations/{segment(consumer)}", version="1.28")
+        result: Doc = self._rest.call("GET", f"/allocations/{quote_segment(consumer)}", version="1.28")
         return result
 
     def put_allocations(
@@ -242,7 +252,7 @@ class HttpPlacement:
             "user_id": user_id,
             "consumer_generation": generation,
         }
-        self._write("PUT", f"/allocations/{segment(consumer)}", body, version, consumer)
+        self._write("PUT", f"/allocations/{quote_segment(consumer)}", body, version, consumer)
 
     def post_allocations(self, body: Doc, version: str = DEFAULT_VERSION) -> None:
         """Replace the allocations of several consumers atomically. body: the request body, keyed by consumer uuid."""
@@ -252,10 +262,10 @@ class HttpPlacement:
         def attempt() -> tuple[int, str, str]:
             response = self._rest.request(method, path, json=body, version=version)
             if response.status not in (204, 409):
-                raise failure("placement", response)
-            return (response.status, *explain(response))
+                raise to_exception("placement", response)
+            return (response.status, *parse_error(response))
 
-        status, kind, reason = _retried(attempt)
+        status, kind, reason = _retry_on_conflict(attempt)
         if status == 204:
             return
         if kind == CONCURRENT_UPDATE and _is_consumer_conflict(reason):
@@ -266,25 +276,25 @@ class HttpPlacement:
         """Delete the allocations of a consumer, whatever their generation. Returns False if there were none."""
 
         def attempt() -> tuple[int, str, str]:
-            response = self._rest.request("DELETE", f"/allocations/{segment(consumer)}")
+            response = self._rest.request("DELETE", f"/allocations/{quote_segment(consumer)}")
             if response.status not in (204, 404, 409):
-                raise failure("placement", response)
-            return (response.status, *explain(response))
+                raise to_exception("placement", response)
+            return (response.status, *parse_error(response))
 
-        status, _, reason = _retried(attempt)
+        status, _, reason = _retry_on_conflict(attempt)
         if status == 409:
             raise AllocationRefused(consumer=consumer, reason=reason)
         return status == 204
 
-    def provider_allocations(self, uuid: str) -> Doc:
+    def get_provider_allocations(self, uuid: str) -> Doc:
         """Return the allocations on a provider, as `{consumer: {resources}}`. Raises ProviderNotFound."""
-        path = f"/resource_providers/{segment(uuid)}/allocations"
+        path = f"/resource_providers/{quote_segment(uuid)}/allocations"
         result: Doc = self._rest.call("GET", path, errors=_PROVIDER, provider=uuid)
         return dict(result["allocations"])
 
-    def usages(self, project_id: str, user_id: str | None = None) -> dict[str, int]:
+    def get_usages(self, project_id: str, user_id: str | None = None) -> dict[str, int]:
         """Return the usage of a project, or of one user in it, by resource class."""
-        path = "/usages" + query({"project_id": project_id, "user_id": user_id})
+        path = "/usages" + format_query({"project_id": project_id, "user_id": user_id})
         return dict(self._rest.call("GET", path, version="1.9")["usages"])
 
     def ensure_provider(self, uuid: str, name: str, parent: str | None = None) -> int:
@@ -294,20 +304,20 @@ class HttpPlacement:
         if response.status == 200:
             return int(response.json()["generation"])
         if response.status != 409:
-            raise failure("placement", response)
+            raise to_exception("placement", response)
         try:
             return int(self.show_provider(uuid)["generation"])
         except ProviderNotFound:
-            raise ProviderConflict(provider=name, reason=explain(response)[1]) from None
+            raise ProviderConflict(provider=name, reason=parse_error(response)[1]) from None
 
     def list_providers(self, **filters: Any) -> list[Doc]:
         """Return the matching resource providers. filters: query parameters, such as `in_tree` and `member_of`."""
-        result = self._rest.call("GET", "/resource_providers" + query(filters), version=DEFAULT_VERSION)
+        result = self._rest.call("GET", "/resource_providers" + format_query(filters), version=DEFAULT_VERSION)
         return list(result["resource_providers"])
 
     def show_provider(self, uuid: str) -> Doc:
         """Return the record of a provider. Raises ProviderNotFound."""
-        path = f"/resource_providers/{segment(uuid)}"
+        path = f"/resource_providers/{quote_segment(uuid)}"
         result: Doc = self._rest.call("GET", path, version="1.20", errors=_PROVIDER, provider=uuid)
         return result
 
@@ -316,12 +326,12 @@ class HttpPlacement:
 
         Returns False if it does not exist. Raises ProviderConflict if it has allocations or children.
         """
-        response = self._rest.request("DELETE", f"/resource_providers/{segment(uuid)}")
+        response = self._rest.request("DELETE", f"/resource_providers/{quote_segment(uuid)}")
         if response.status not in (204, 404):
-            raise failure("placement", response, _PROVIDER, provider=uuid)
+            raise to_exception("placement", response, _PROVIDER, provider=uuid)
         return response.status == 204
 
-    def inventory(self, uuid: str) -> tuple[Doc, int]:
+    def get_inventory(self, uuid: str) -> tuple[Doc, int]:
         """Return the inventories, as `{class: {total, reserved, …}}`, and the provider's generation.
 
         Raises ProviderNotFound.
@@ -337,7 +347,7 @@ class HttpPlacement:
         body = {"inventories": inventory, "resource_provider_generation": generation}
         return self._put(uuid, "inventories", body, "1.26")  # 1.26 allows reserved == total
 
-    def traits(self, uuid: str) -> tuple[list[str], int]:
+    def get_traits(self, uuid: str) -> tuple[list[str], int]:
         """Return the traits and the provider's generation. Raises ProviderNotFound."""
         body = self._get(uuid, "traits", "1.6")
         return body["traits"], body["resource_provider_generation"]
@@ -349,13 +359,13 @@ class HttpPlacement:
 
     def ensure_trait(self, name: str) -> None:
         """Create a custom trait unless it exists."""
-        self._rest.call("PUT", f"/traits/{segment(name)}", version="1.6")
+        self._rest.call("PUT", f"/traits/{quote_segment(name)}", version="1.6")
 
     def ensure_resource_class(self, name: str) -> None:
         """Create a custom resource class unless it exists."""
-        self._rest.call("PUT", f"/resource_classes/{segment(name)}", version="1.7")
+        self._rest.call("PUT", f"/resource_classes/{quote_segment(name)}", version="1.7")
 
-    def aggregates(self, uuid: str) -> tuple[list[str], int]:
+    def get_aggregates(self, uuid: str) -> tuple[list[str], int]:
         """Return the UUIDs of the provider's aggregates, and its generation. Raises ProviderNotFound."""
         body = self._get(uuid, "aggregates", "1.19")
         return body["aggregates"], body["resource_provider_generation"]
@@ -366,12 +376,12 @@ class HttpPlacement:
         return self._put(uuid, "aggregates", body, "1.19")
 
     def _get(self, uuid: str, part: str, version: str) -> Doc:
-        path = f"/resource_providers/{segment(uuid)}/{part}"
+        path = f"/resource_providers/{quote_segment(uuid)}/{part}"
         body: Doc = self._rest.call("GET", path, version=version, errors=_PROVIDER, provider=uuid)
         return body
 
     def _put(self, uuid: str, part: str, body: Doc, version: str) -> int:
-        path = f"/resource_providers/{segment(uuid)}/{part}"
+        path = f"/resource_providers/{quote_segment(uuid)}/{part}"
         result = self._rest.call("PUT", path, json=body, version=version, errors=_PROVIDER, provider=uuid)
         return int(result["resource_provider_generation"])
 
@@ -379,7 +389,7 @@ class HttpPlacement:
 _PROVIDER = {404: ProviderNotFound, 409: ProviderConflict}
 
 
-def _claim_body(request: Doc, project_id: str, user_id: str, generation: int | None) -> Doc:
+def _build_claim_body(request: Doc, project_id: str, user_id: str, generation: int | None) -> Doc:
     return request | {"project_id": project_id, "user_id": user_id, "consumer_generation": generation}
 
 
@@ -387,7 +397,7 @@ def _is_consumer_conflict(reason: str) -> bool:
     return "consumer generation" in reason.lower()
 
 
-def _retried(attempt: Callable[[], tuple[int, str, str]]) -> tuple[int, str, str]:
+def _retry_on_conflict(attempt: Callable[[], tuple[int, str, str]]) -> tuple[int, str, str]:
     """Retry a write while it conflicts with concurrent updates of its providers.
 
     Returns status, error code and message of the last attempt.

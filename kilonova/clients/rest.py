@@ -61,7 +61,7 @@ class EndpointNotFound(Unavailable):
     code, message = "endpoint_not_found", "There is no endpoint of the {service} service in the catalog."
 
 
-class NoAnswer(Exception):
+class TransportError(Exception):
     """A transport received no response; the message says why. `RestClient` converts it to RemoteUnavailable."""
 
 
@@ -192,7 +192,7 @@ class RestClient:
         endpoint = self._endpoint if isinstance(self._endpoint, str) else self._endpoint()
         return endpoint.rstrip("/") + path
 
-    def _headers(self, tokens: Mapping[str, str], version: str | None, extra: Mapping[str, str] | None) -> Doc:
+    def _build_headers(self, tokens: Mapping[str, str], version: str | None, extra: Mapping[str, str] | None) -> Doc:
         headers: Doc = {"Accept": "application/json", **tokens}
         if version is not None:
             headers["OpenStack-API-Version"] = f"{self._microversion} {version}"
@@ -227,16 +227,16 @@ class RestClient:
         tokens = self._tokens.headers()
         try:
             status, response_headers, content = self._transport.send(
-                method, url, self._headers(tokens, version, extra), body
+                method, url, self._build_headers(tokens, version, extra), body
             )
             if status == 401 and self._tokens.renew(tokens):
-                retry_headers = self._headers(self._tokens.headers(), version, extra)
+                retry_headers = self._build_headers(self._tokens.headers(), version, extra)
                 status, response_headers, content = self._transport.send(method, url, retry_headers, body)
-        except NoAnswer as error:
+        except TransportError as error:
             raise RemoteUnavailable(service=self.service, reason=str(error)) from error
         response = Response(status, response_headers, content)
-        if _is_busy(response) or _is_foreign_404(response):
-            raise failure(self.service, response)
+        if _is_busy(response) or _is_proxy_404(response):
+            raise to_exception(self.service, response)
         return response
 
     def call(
@@ -266,16 +266,16 @@ class RestClient:
         """Return the decoded body of a response, None if it is empty. Raises the errors of `call`."""
         if response.status < 300:
             return response.json()
-        raise failure(self.service, response, errors, **details)
+        raise to_exception(self.service, response, errors, **details)
 
     def stream(
         self, method: str, path: str, body: Body = None, *, headers: Mapping[str, str] | None = None
     ) -> tuple[int, dict[str, str], Iterator[bytes]]:
         """Send a request whose body or response is streamed. It is never retried: a stream can be read only once."""
-        sent = self._headers(self._tokens.headers(), None, headers)
+        sent = self._build_headers(self._tokens.headers(), None, headers)
         try:
             return self._transport.open(method, self.url(path), sent, body)
-        except NoAnswer as error:
+        except TransportError as error:
             raise RemoteUnavailable(service=self.service, reason=str(error)) from error
 
 
@@ -294,14 +294,14 @@ _BY_STATUS: Errors = {
 }
 
 
-def failure(service: str, response: Response, errors: Errors | None = None, **details: Any) -> KilonovaError:
+def to_exception(service: str, response: Response, errors: Errors | None = None, **details: Any) -> KilonovaError:
     """Return the exception for a response with a status of 300 or more.
 
     It is looked up in `errors`, then in the defaults by status; the fallback is RemoteUnavailable.
     """
-    if _is_foreign_404(response):
+    if _is_proxy_404(response):
         return RemoteUnavailable(service=service, reason="HTTP 404 without an error in JSON, probably from a proxy")
-    kind, reason = explain(response)
+    kind, reason = parse_error(response)
     table = errors or {}
     error_class = table.get((response.status, kind)) or table.get(response.status) or _BY_STATUS.get(response.status)
     if error_class is None:
@@ -310,7 +310,7 @@ def failure(service: str, response: Response, errors: Errors | None = None, **de
     return error_class(**{"service": service, "reason": reason, **details})
 
 
-def _is_foreign_404(response: Response) -> bool:
+def _is_proxy_404(response: Response) -> bool:
     """Return whether a 404 has no JSON body, and so does not come from the service itself.
 
     OpenStack services send errors as JSON. Any other 404 does not prove that the resource is missing.
@@ -322,7 +322,7 @@ def _is_busy(response: Response) -> bool:
     return response.status == 503 and "retry-after" in response.headers
 
 
-def explain(response: Response) -> tuple[str, str]:
+def parse_error(response: Response) -> tuple[str, str]:
     """Return (type or code, message) from an OpenStack error response. Missing parts are empty strings."""
     body = response.json()
     if not isinstance(body, dict):
@@ -335,7 +335,7 @@ def explain(response: Response) -> tuple[str, str]:
     return "", str(body.get("message") or first or "")
 
 
-def segment(value: object) -> str:
+def quote_segment(value: object) -> str:
     """Quote an id for use as one segment of a URL path.
 
     Raises NotFound if the id is empty, only dots, or `detail`: these would address other paths, such as the detailed
@@ -347,7 +347,7 @@ def segment(value: object) -> str:
     return quote(text, safe="")
 
 
-def query(pairs: Mapping[str, Any]) -> str:
+def format_query(pairs: Mapping[str, Any]) -> str:
     """Return a query string with its leading `?`, or an empty string if there are no values.
 
     Lists repeat their key, None is omitted, and booleans are lower case.

@@ -12,15 +12,15 @@ from functools import partial
 from typing import Any, Final, Protocol
 
 from kilonova.clients import pagination
-from kilonova.clients.rest import Doc, RemoteNotFound, RestClient, failure, segment
+from kilonova.clients.rest import Doc, RemoteNotFound, RestClient, quote_segment, to_exception
 
 VERSION: Final = "2.69"
 _TRIES: Final = 3
-_MOVING: Final = frozenset(("building", "shelved_offloaded", "soft-delete", "deleted"))
+_UNSETTLED_STATES: Final = frozenset(("building", "shelved_offloaded", "soft-delete", "deleted"))
 
 
 @dataclass(frozen=True, slots=True)
-class Size:
+class EmbeddedFlavor:
     """The flavor that is stored with a server. ram, swap: MiB. disk, ephemeral: GiB. extra_specs: None if hidden."""
 
     name: str
@@ -47,12 +47,12 @@ class Server:
     busy: bool
     from_volume: bool
     created_at: datetime | None
-    size: Size | None
+    size: EmbeddedFlavor | None
 
     @property
     def settled(self) -> bool:
         """Whether the server is on a host and has no task in progress. Its allocations must then match its flavor."""
-        return bool(self.node) and not self.busy and self.vm_state not in _MOVING and self.size is not None
+        return bool(self.node) and not self.busy and self.vm_state not in _UNSETTLED_STATES and self.size is not None
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,11 +67,11 @@ class Migration:
 class Servers(Protocol):
     """The Compute API calls needed to compare servers with their allocations in Placement."""
 
-    def every(self) -> dict[str, Server]: ...
+    def list_all(self) -> dict[str, Server]: ...
 
     def show(self, server: str) -> Server | None: ...
 
-    def migrations(self, server: str | None = None) -> Iterator[Migration]: ...
+    def list_migrations(self, server: str | None = None) -> Iterator[Migration]: ...
 
 
 class HttpServers:
@@ -80,14 +80,14 @@ class HttpServers:
     def __init__(self, rest: RestClient) -> None:
         self._rest = rest
 
-    def every(self) -> dict[str, Server]:
+    def list_all(self) -> dict[str, Server]:
         """Return all servers by id.
 
         Raises RemoteForbidden for tokens that are not an administrator's, and RemoteUnavailable.
         """
         for attempt in range(1, _TRIES + 1):
             try:
-                return {server.id: server for server in self._listed()}
+                return {server.id: server for server in self._iter_servers()}
             except pagination.MarkerLost:
                 if attempt == _TRIES:
                     raise
@@ -95,37 +95,37 @@ class HttpServers:
 
     def show(self, server: str) -> Server | None:
         """Return a server, or None if it does not exist."""
-        response = self._rest.request("GET", f"/servers/{segment(server)}", version=VERSION)
+        response = self._rest.request("GET", f"/servers/{quote_segment(server)}", version=VERSION)
         if response.status == 404:
             return None
         if response.status != 200:
-            raise failure("compute", response)
-        return _server(response.json()["server"], {})
+            raise to_exception("compute", response)
+        return _parse_server(response.json()["server"], {})
 
-    def migrations(self, server: str | None = None) -> Iterator[Migration]:
+    def list_migrations(self, server: str | None = None) -> Iterator[Migration]:
         """Yield the migrations of one server or of all, newest first; nothing if the service lacks that API."""
         get = partial(self._rest.get, version=VERSION)
         try:
-            for page in pagination.pages(
+            for page in pagination.iter_pages(
                 get, "/os-migrations", "migrations", {"instance_uuid": server}, marker_key="uuid"
             ):
                 yield from (Migration(str(row["uuid"]), str(row["instance_uuid"]), str(row["status"])) for row in page)
         except RemoteNotFound:
             return
 
-    def _listed(self) -> Iterator[Server]:
+    def _iter_servers(self) -> Iterator[Server]:
         get = partial(self._rest.get, version=VERSION)
-        sizes: dict[Size, Size] = {}
-        for page in pagination.pages(get, "/servers/detail", "servers", {"all_tenants": 1}, marker_key="id"):
-            yield from (_server(row, sizes) for row in page)
+        sizes: dict[EmbeddedFlavor, EmbeddedFlavor] = {}
+        for page in pagination.iter_pages(get, "/servers/detail", "servers", {"all_tenants": 1}, marker_key="id"):
+            yield from (_parse_server(row, sizes) for row in page)
 
 
-def _server(row: Doc, sizes: dict[Size, Size]) -> Server:
+def _parse_server(row: Doc, sizes: dict[EmbeddedFlavor, EmbeddedFlavor]) -> Server:
     """Convert a server record of the API, most of whose fields are missing if its cell is unreachable.
 
     sizes: flavors seen so far, so that servers with equal flavors share one object.
     """
-    size = _size(row["flavor"]) if "vcpus" in row.get("flavor", {}) else None
+    size = _parse_flavor(row["flavor"]) if "vcpus" in row.get("flavor", {}) else None
     return Server(
         id=str(row["id"]),
         project_id=str(row.get("tenant_id", "")),
@@ -134,14 +134,14 @@ def _server(row: Doc, sizes: dict[Size, Size]) -> Server:
         vm_state=str(row.get("OS-EXT-STS:vm_state", "")),
         busy=row.get("OS-EXT-STS:task_state") is not None or row.get("status") == "UNKNOWN",
         from_volume=not row.get("image"),
-        created_at=_moment(row.get("created")),
+        created_at=_parse_time(row.get("created")),
         size=None if size is None else sizes.setdefault(size, size),
     )
 
 
-def _size(flavor: Doc) -> Size:
+def _parse_flavor(flavor: Doc) -> EmbeddedFlavor:
     extra: Any = flavor.get("extra_specs")
-    return Size(
+    return EmbeddedFlavor(
         str(flavor.get("original_name", "")),
         int(flavor["vcpus"]),
         int(flavor["ram"]),
@@ -152,5 +152,5 @@ def _size(flavor: Doc) -> Size:
     )
 
 
-def _moment(text: Any) -> datetime | None:
+def _parse_time(text: Any) -> datetime | None:
     return datetime.fromisoformat(str(text)).replace(tzinfo=None) if text else None

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Final, Protocol, Self
 
 from kilonova.clients import pagination
-from kilonova.clients.rest import Doc, Errors, RestClient, segment
+from kilonova.clients.rest import Doc, Errors, RestClient, quote_segment
 from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
 
@@ -22,7 +22,7 @@ _LOCKED: Final = {
     "lock_deletion": True,
     "lock_reason": "The share is attached to a server.",
 }
-_OURS: Final = {"made_by": "kilonova"}
+_OWNER_METADATA: Final = {"made_by": "kilonova"}
 """Metadata of the access rules that compute has created. It deletes no others."""
 
 
@@ -37,9 +37,9 @@ class Shares(Protocol):
 
     def show(self, share: str) -> Doc: ...
 
-    def exports(self, share: str) -> list[Doc]: ...
+    def list_export_locations(self, share: str) -> list[Doc]: ...
 
-    def access_rule(self, share: str, access_type: str, access_to: str) -> Doc | None: ...
+    def find_access_rule(self, share: str, access_type: str, access_to: str) -> Doc | None: ...
 
     def allow(self, share: str, access_type: str, access_to: str) -> Doc: ...
 
@@ -58,17 +58,17 @@ class HttpShares:
 
     def show(self, share: str) -> Doc:
         """Return one share, with `status` and `share_proto`. Raises ShareNotFound and EndpointNotFound."""
-        body = self._rest.call("GET", _path(share), errors=_SHARE, headers=_HEADERS, share=share)
+        body = self._rest.call("GET", _build_path(share), errors=_SHARE, headers=_HEADERS, share=share)
         return dict(body["share"])
 
-    def exports(self, share: str) -> list[Doc]:
+    def list_export_locations(self, share: str) -> list[Doc]:
         """Return the export locations of a share, with `path` and `preferred`. Raises ShareNotFound."""
-        path = _path(share) + "/export_locations"
+        path = _build_path(share) + "/export_locations"
         return pagination.read_all(
             partial(self._rest.get, errors=_SHARE, headers=_HEADERS, share=share), path, "export_locations"
         )
 
-    def access_rule(self, share: str, access_type: str, access_to: str) -> Doc | None:
+    def find_access_rule(self, share: str, access_type: str, access_to: str) -> Doc | None:
         """Return the share's access rule for an address or user, with `state` and `access_key`, or None."""
         get = partial(self._rest.get, errors={400: ShareNotFound, **_SHARE}, headers=_HEADERS, share=share)
         try:
@@ -83,15 +83,21 @@ class HttpShares:
 
         Manila applies the rule asynchronously and then changes its `state`. Raises ShareNotFound.
         """
-        rule = {"access_type": access_type, "access_to": access_to, "access_level": "rw", "metadata": _OURS, **_LOCKED}
-        return dict(self._act(share, {"allow_access": rule})["access"])
+        rule = {
+            "access_type": access_type,
+            "access_to": access_to,
+            "access_level": "rw",
+            "metadata": _OWNER_METADATA,
+            **_LOCKED,
+        }
+        return dict(self._post_action(share, {"allow_access": rule})["access"])
 
     def deny(self, share: str, rule: Doc) -> bool:
         """Start deleting an access rule that `allow` created. Any other rule is kept, and False is returned."""
-        if not (rule.get("metadata") or {}).items() >= _OURS.items():
+        if not (rule.get("metadata") or {}).items() >= _OWNER_METADATA.items():
             return False
         body = {"deny_access": {"access_id": rule["id"], "unrestrict": True}}
-        path = _path(share) + "/action"
+        path = _build_path(share) + "/action"
         response = self._rest.request("POST", path, json=body, headers=_HEADERS)
         if response.status == 403:  # a rule made without a service token has an administrator's lock
             response = self._rest.without_service_token().request("POST", path, json=body, headers=_HEADERS)
@@ -99,13 +105,13 @@ class HttpShares:
             self._rest.expect(response)
         return True
 
-    def _act(self, share: str, body: Doc) -> Doc:
-        path = _path(share) + "/action"
+    def _post_action(self, share: str, body: Doc) -> Doc:
+        path = _build_path(share) + "/action"
         return dict(self._rest.call("POST", path, json=body, errors=_SHARE, headers=_HEADERS, share=share))
 
 
 _SHARE: Final[Errors] = {404: ShareNotFound}
 
 
-def _path(share: str) -> str:
-    return f"/v2/shares/{segment(share)}"
+def _build_path(share: str) -> str:
+    return f"/v2/shares/{quote_segment(share)}"

@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any, Protocol
 
 from kilonova.clients import pagination
-from kilonova.clients.rest import Doc, Errors, QuotaExceeded, RestClient, query, segment
+from kilonova.clients.rest import Doc, Errors, QuotaExceeded, RestClient, format_query, quote_segment
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, NotFound
 
@@ -73,7 +73,7 @@ class Volumes(Protocol):
 
     def list_attachments(self, ctx: Context | None, **filters: Any) -> list[Doc]: ...
 
-    def attachment_pages(self, ctx: Context | None, **filters: Any) -> Iterator[list[Doc]]: ...
+    def iter_attachment_pages(self, ctx: Context | None, **filters: Any) -> Iterator[list[Doc]]: ...
 
     def show_attachment(self, ctx: Context | None, attachment: str) -> Doc: ...
 
@@ -101,7 +101,7 @@ class Volumes(Protocol):
 
     def show_type(self, ctx: Context | None, volume_type: str) -> Doc: ...
 
-    def absolute_limits(self, ctx: Context | None) -> Doc: ...
+    def get_absolute_limits(self, ctx: Context | None) -> Doc: ...
 
 
 class HttpVolumes:
@@ -112,11 +112,11 @@ class HttpVolumes:
 
     def show(self, ctx: Context | None, volume: str) -> Doc:
         """Return one volume. Raises VolumeNotFound."""
-        return self._one(ctx, "volume", volume, {404: VolumeNotFound}, volume=volume)
+        return self._show(ctx, "volume", volume, {404: VolumeNotFound}, volume=volume)
 
     def list_volumes(self, ctx: Context | None, **filters: Any) -> list[Doc]:
         """Return the matching volumes with details. filters: Cinder's query parameters."""
-        return pagination.read_all(self._getter(ctx), "/volumes/detail", "volumes", _of_project(ctx, filters))
+        return pagination.read_all(self._build_getter(ctx), "/volumes/detail", "volumes", _scope_filters(ctx, filters))
 
     def create(self, ctx: Context | None, *, size: int, **fields: Any) -> Doc:
         """Begin to create a volume. size: GiB. fields: as Cinder names them; None is left out.
@@ -131,12 +131,12 @@ class HttpVolumes:
 
     def delete(self, ctx: Context | None, volume: str, *, cascade: bool = False, force: bool = False) -> bool:
         """Begin to delete a volume. Returns False if it does not exist. Raises VolumeUnusable if it is in use."""
-        flags = query({"cascade": cascade or None, "force": force or None})
-        return self._delete(ctx, f"/volumes/{segment(volume)}{flags}", _VOLUME, volume=volume)
+        flags = format_query({"cascade": cascade or None, "force": force or None})
+        return self._delete(ctx, f"/volumes/{quote_segment(volume)}{flags}", _VOLUME, volume=volume)
 
     def action(self, ctx: Context | None, volume: str, name: str, body: Doc | None = None) -> Doc | None:
         """Run a volume action, such as `os-extend`. Raises VolumeNotFound and VolumeUnusable."""
-        path = f"/volumes/{segment(volume)}/action"
+        path = f"/volumes/{quote_segment(volume)}/action"
         result: Doc | None = self._call(ctx, "POST", path, {name: body}, _VOLUME, volume=volume)
         return result
 
@@ -162,7 +162,7 @@ class HttpVolumes:
         Raises VolumeNotFound and VolumeUnusable.
         """
         body = {"os-reimage": {"image_id": image, "reimage_reserved": True}}
-        self._call(ctx, "POST", f"/volumes/{segment(volume)}/action", body, _VOLUME, "3.68", volume=volume)
+        self._call(ctx, "POST", f"/volumes/{quote_segment(volume)}/action", body, _VOLUME, "3.68", volume=volume)
 
     def finish_migration(self, ctx: Context | None, volume: str, target: str, *, failed: bool = False) -> None:
         """Notify Cinder that a volume's data was copied to the migration's target volume, or that the copy failed.
@@ -173,25 +173,25 @@ class HttpVolumes:
 
     def set_metadata(self, ctx: Context | None, volume: str, metadata: dict[str, str]) -> dict[str, str]:
         """Add or change metadata; returns all metadata of the volume."""
-        path = f"/volumes/{segment(volume)}/metadata"
+        path = f"/volumes/{quote_segment(volume)}/metadata"
         return dict(self._call(ctx, "POST", path, {"metadata": metadata}, _VOLUME, volume=volume)["metadata"])
 
     def list_attachments(self, ctx: Context | None, **filters: Any) -> list[Doc]:
         """Return the matching attachments with details. filters: Cinder's query parameters, such as `volume_id`."""
         return pagination.read_all(
-            self._getter(ctx), _ATTACHMENTS, "attachments", _of_project(ctx, filters), marker_key="id"
+            self._build_getter(ctx), _ATTACHMENTS, "attachments", _scope_filters(ctx, filters), marker_key="id"
         )
 
-    def attachment_pages(self, ctx: Context | None, **filters: Any) -> Iterator[list[Doc]]:
+    def iter_attachment_pages(self, ctx: Context | None, **filters: Any) -> Iterator[list[Doc]]:
         """Return the matching attachments with details, one page at a time."""
-        return pagination.pages(
-            self._getter(ctx), _ATTACHMENTS, "attachments", _of_project(ctx, filters), marker_key="id"
+        return pagination.iter_pages(
+            self._build_getter(ctx), _ATTACHMENTS, "attachments", _scope_filters(ctx, filters), marker_key="id"
         )
 
     def show_attachment(self, ctx: Context | None, attachment: str) -> Doc:
         """Return an attachment with its connection_info. Raises AttachmentNotFound."""
-        result = self._one(ctx, "attachment", attachment, {404: AttachmentNotFound}, attachment=attachment)
-        return self._with_multiattach(ctx, result)
+        result = self._show(ctx, "attachment", attachment, {404: AttachmentNotFound}, attachment=attachment)
+        return self._add_multiattach(ctx, result)
 
     def create_attachment(
         self, ctx: Context | None, volume: str, server: str, *, connector: Doc | None = None, mode: str | None = None
@@ -207,19 +207,19 @@ class HttpVolumes:
         if mode is not None:
             body["mode"], version = mode, "3.54"
         result = self._call(ctx, "POST", "/attachments", {"attachment": body}, _VOLUME, version, volume=volume)
-        return self._with_multiattach(ctx, result["attachment"])
+        return self._add_multiattach(ctx, result["attachment"])
 
     def update_attachment(self, ctx: Context | None, attachment: str, connector: Doc) -> Doc:
         """Connect a reserved volume to a host; returns the attachment with its connection_info.
 
         Raises AttachmentNotFound.
         """
-        path = f"/attachments/{segment(attachment)}"
+        path = f"/attachments/{quote_segment(attachment)}"
         body = {"attachment": {"connector": connector}}
         result = self._call(ctx, "PUT", path, body, {404: AttachmentNotFound}, attachment=attachment)
-        return self._with_multiattach(ctx, result["attachment"])
+        return self._add_multiattach(ctx, result["attachment"])
 
-    def _with_multiattach(self, ctx: Context | None, attachment: Doc) -> Doc:
+    def _add_multiattach(self, ctx: Context | None, attachment: Doc) -> Doc:
         """Add the volume's `multiattach` flag to an attachment's connection_info.
 
         The hypervisor must know whether guests share a volume, and Cinder omits that from the connection info.
@@ -232,20 +232,22 @@ class HttpVolumes:
 
     def complete_attachment(self, ctx: Context | None, attachment: str) -> None:
         """Mark an attachment as complete, which makes the volume in-use. Raises AttachmentNotFound."""
-        path = f"/attachments/{segment(attachment)}/action"
+        path = f"/attachments/{quote_segment(attachment)}/action"
         self._call(ctx, "POST", path, {"os-complete": None}, {404: AttachmentNotFound}, attachment=attachment)
 
     def delete_attachment(self, ctx: Context | None, attachment: str) -> bool:
         """Delete an attachment, which frees the volume. Returns False if it does not exist."""
-        return self._delete(ctx, f"/attachments/{segment(attachment)}", {})
+        return self._delete(ctx, f"/attachments/{quote_segment(attachment)}", {})
 
     def show_snapshot(self, ctx: Context | None, snapshot: str) -> Doc:
         """Return one snapshot. Raises SnapshotNotFound."""
-        return self._one(ctx, "snapshot", snapshot, {404: SnapshotNotFound}, snapshot=snapshot)
+        return self._show(ctx, "snapshot", snapshot, {404: SnapshotNotFound}, snapshot=snapshot)
 
     def list_snapshots(self, ctx: Context | None, **filters: Any) -> list[Doc]:
         """Return the matching snapshots with details. filters: Cinder's query parameters."""
-        return pagination.read_all(self._getter(ctx), "/snapshots/detail", "snapshots", _of_project(ctx, filters))
+        return pagination.read_all(
+            self._build_getter(ctx), "/snapshots/detail", "snapshots", _scope_filters(ctx, filters)
+        )
 
     def create_snapshot(self, ctx: Context | None, volume: str, *, force: bool = False, **fields: Any) -> Doc:
         """Begin to create a snapshot. Raises VolumeNotFound, VolumeUnusable and VolumeQuotaExceeded."""
@@ -255,7 +257,7 @@ class HttpVolumes:
 
     def delete_snapshot(self, ctx: Context | None, snapshot: str) -> bool:
         """Begin to delete a snapshot. Returns False if it does not exist."""
-        return self._delete(ctx, f"/snapshots/{segment(snapshot)}", {})
+        return self._delete(ctx, f"/snapshots/{quote_segment(snapshot)}", {})
 
     def report_snapshot(self, ctx: Context | None, snapshot: str, status: str) -> None:
         """Report the outcome of the hypervisor's part of an assisted snapshot to Cinder. Raises SnapshotNotFound.
@@ -264,20 +266,20 @@ class HttpVolumes:
         `error_deleting`.
         """
         body = {"os-update_snapshot_status": {"status": status, "progress": "90%"}}
-        path = f"/snapshots/{segment(snapshot)}/action"
+        path = f"/snapshots/{quote_segment(snapshot)}/action"
         self._call(ctx, "POST", path, body, {404: SnapshotNotFound}, snapshot=snapshot)
 
     def list_types(self, ctx: Context | None) -> list[Doc]:
         """Return all volume types."""
-        return pagination.read_all(self._getter(ctx), "/types", "volume_types")
+        return pagination.read_all(self._build_getter(ctx), "/types", "volume_types")
 
     def show_type(self, ctx: Context | None, volume_type: str) -> Doc:
         """Return a volume type by its id, or the `default` one. Raises VolumeTypeNotFound."""
-        path = f"/types/{segment(volume_type)}"
+        path = f"/types/{quote_segment(volume_type)}"
         errors = {404: VolumeTypeNotFound}
         return dict(self._call(ctx, "GET", path, None, errors, volume_type=volume_type)["volume_type"])
 
-    def absolute_limits(self, ctx: Context | None) -> Doc:
+    def get_absolute_limits(self, ctx: Context | None) -> Doc:
         """Return the absolute limits of the project and their usage: `maxTotal…` and `total…Used`."""
         return dict(self._call(ctx, "GET", "/limits")["limits"]["absolute"])
 
@@ -292,21 +294,21 @@ class HttpVolumes:
         **details: Any,
     ) -> Any:
         rest = self._rest.as_user(ctx)
-        return rest.call(method, _scoped(ctx, path), json=body, errors=errors, version=version, **details)
+        return rest.call(method, _scope_path(ctx, path), json=body, errors=errors, version=version, **details)
 
-    def _getter(self, ctx: Context | None) -> pagination.Get:
+    def _build_getter(self, ctx: Context | None) -> pagination.Get:
         return partial(self._call, ctx, "GET")
 
-    def _one(self, ctx: Context | None, noun: str, key: str, errors: Errors, **details: Any) -> Doc:
+    def _show(self, ctx: Context | None, noun: str, key: str, errors: Errors, **details: Any) -> Doc:
         try:
-            path = f"/{noun}s/{segment(key)}"
+            path = f"/{noun}s/{quote_segment(key)}"
         except NotFound:
             raise errors[404](**details) from None
         return dict(self._call(ctx, "GET", path, None, errors, **details)[noun])
 
     def _delete(self, ctx: Context | None, path: str, errors: Errors, **details: Any) -> bool:
         rest = self._rest.as_user(ctx)
-        response = rest.request("DELETE", _scoped(ctx, path), version=VERSION)
+        response = rest.request("DELETE", _scope_path(ctx, path), version=VERSION)
         if response.status == 404:
             return False
         rest.expect(response, errors, **details)
@@ -316,12 +318,12 @@ class HttpVolumes:
 _VOLUME: Errors = {404: VolumeNotFound, 400: VolumeUnusable, 409: VolumeUnusable}
 
 
-def _scoped(ctx: Context | None, path: str) -> str:
+def _scope_path(ctx: Context | None, path: str) -> str:
     """Add the user's project to a path if the user's own token is sent."""
-    return f"/{segment(ctx.project_id)}{path}" if ctx is not None and ctx.auth_token and ctx.project_id else path
+    return f"/{quote_segment(ctx.project_id)}{path}" if ctx is not None and ctx.auth_token and ctx.project_id else path
 
 
-def _of_project(ctx: Context | None, filters: Doc) -> Doc:
+def _scope_filters(ctx: Context | None, filters: Doc) -> Doc:
     """Limit a list to the context's project if this service's own token is sent, which sees all projects."""
     if ctx is None or ctx.auth_token or not ctx.project_id:
         return filters

@@ -11,7 +11,7 @@ from kilonova.core.context import Context
 from kilonova.core.errors import Invalid
 from kilonova.core.scheduling.request_spec import FlavorSpec, ResourceGroup
 
-PROFILE: Final = "accel:device_profile"
+PROFILE_EXTRA_SPEC: Final = "accel:device_profile"
 """The extra spec that names the device profile."""
 _REQUESTER_PREFIX: Final = "device_profile_"
 
@@ -23,44 +23,44 @@ class DeviceProfileUnusable(Invalid):
     message = "Device profile {profile} of the flavor cannot be used: {why}."
 
 
-def profile_of(extra_specs: Mapping[str, Any]) -> str | None:
+def get_profile_name(extra_specs: Mapping[str, Any]) -> str | None:
     """Return the name of the device profile in a flavor's extra specs, if there is one."""
-    return extra_specs.get(PROFILE) or None
+    return extra_specs.get(PROFILE_EXTRA_SPEC) or None
 
 
-def requester(group: int) -> str:
+def format_requester_id(group: int) -> str:
     """Return the requester id of a profile's group in requests and allocations, such as `device_profile_0`."""
     return f"{_REQUESTER_PREFIX}{group}"
 
 
-def groups_of(api: ApiContext, ctx: Context, flavor: FlavorSpec) -> tuple[ResourceGroup, ...]:
+def fetch_resource_groups(api: ApiContext, ctx: Context, flavor: FlavorSpec) -> tuple[ResourceGroup, ...]:
     """Fetch the flavor's device profile from Cyborg and return its resource groups.
 
     Raises DeviceProfileUnusable, and RemoteUnavailable if the service is unreachable.
     """
-    profile = profile_of(flavor.extra_specs)
+    profile = get_profile_name(flavor.extra_specs)
     if profile is None:
         return ()
     try:
-        profiles = api.accelerators.as_user(ctx).device_profiles(profile)
+        profiles = api.accelerators.as_user(ctx).list_device_profiles(profile)
     except EndpointNotFound:
         raise DeviceProfileUnusable(profile=profile, why="this cloud has no accelerator service") from None
     if len(profiles) != 1:
         why = f"there are {len(profiles)} of that name" if profiles else "there is none of that name"
         raise DeviceProfileUnusable(profile=profile, why=why)
-    groups = [_group(profile, number, row) for number, row in enumerate(profiles[0]["groups"])]
+    groups = [_parse_group(profile, number, row) for number, row in enumerate(profiles[0]["groups"])]
     device_groups = tuple(group for group in groups if group.resources)
     if not device_groups:
         raise DeviceProfileUnusable(profile=profile, why="it asks for no devices")
     return device_groups
 
 
-def without_profile(groups: Iterable[ResourceGroup]) -> tuple[ResourceGroup, ...]:
+def exclude_profile_groups(groups: Iterable[ResourceGroup]) -> tuple[ResourceGroup, ...]:
     """Return the resource groups that do not come from a device profile."""
     return tuple(group for group in groups if not group.requester.startswith(_REQUESTER_PREFIX))
 
 
-def _group(profile: str, number: int, row: Mapping[str, Any]) -> ResourceGroup:
+def _parse_group(profile: str, number: int, row: Mapping[str, Any]) -> ResourceGroup:
     """Convert one group of a profile. `accel:…` keys are for the accelerator service and are left out."""
     resources: dict[str, int] = {}
     traits: dict[str, list[str]] = {"required": [], "forbidden": []}
@@ -76,5 +76,5 @@ def _group(profile: str, number: int, row: Mapping[str, Any]) -> ResourceGroup:
     if not resources and any(traits.values()):
         raise DeviceProfileUnusable(profile=profile, why=f"its group {number} has traits and asks for no device")
     return ResourceGroup(
-        requester(number), resources, tuple(sorted(traits["required"])), tuple(sorted(traits["forbidden"]))
+        format_requester_id(number), resources, tuple(sorted(traits["required"])), tuple(sorted(traits["forbidden"]))
     )

@@ -68,15 +68,15 @@ class ZoneConflict(Conflict):
     code, message = "zone_conflict", "Cannot {what}: {why}."
 
 
-class ZoneEmpty(Invalid):
+class ZoneNameInvalid(Invalid):
     """The availability zone name is empty."""
 
     code, message = "zone_empty", "Aggregate {aggregate} does not support an empty availability zone."
 
 
-def every(api: ApiContext) -> list[Aggregate]:
+def list_all(api: ApiContext) -> list[Aggregate]:
     """Return all aggregates, oldest first."""
-    return aggregates.every(api.cells.api)
+    return aggregates.list_all(api.cells.api)
 
 
 def parse_id(text: str) -> int:
@@ -108,7 +108,7 @@ def create(api: ApiContext, name: str, zone: str | None) -> Aggregate:
             if zone is not None:
                 aggregates.set_metadata(connection, aggregate_id, {ZONE: zone})
     except Exception as error:
-        if not aggregates.taken(error):
+        if not aggregates.is_duplicate(error):
             raise
         raise AggregateExists(name=name) from None
     return find(api, aggregate_id)
@@ -119,18 +119,18 @@ def update(api: ApiContext, aggregate: Aggregate, name: str | None, changes: Map
     zone, what = changes.get(ZONE), f"update aggregate {aggregate.name}"
     if ZONE in changes:
         if not zone:
-            raise ZoneEmpty(aggregate=aggregate.name)
-        _check_servers_stay(api, aggregate, zone, aggregate.hosts, what)
+            raise ZoneNameInvalid(aggregate=aggregate.name)
+        _check_servers_keep_zone(api, aggregate, zone, aggregate.hosts, what)
     try:
         with api.cells.api.write() as connection:
-            current = _locked(connection, aggregate.id)
+            current = _lock_aggregate(connection, aggregate.id)
             if zone:
                 _check_one_zone(connection, current, zone, current.hosts, what)
             if name is not None and name != current.name:
                 aggregates.rename(connection, aggregate.id, name)
             aggregates.set_metadata(connection, aggregate.id, changes)
     except Exception as error:
-        if not aggregates.taken(error):
+        if not aggregates.is_duplicate(error):
             raise
         raise AggregateExists(name=name) from None
     hosts.notify_scheduler(api, aggregate.hosts)
@@ -149,27 +149,27 @@ def add_host(api: ApiContext, aggregate_id: int, host: str) -> Aggregate:
 
     Raises HostNotFound (checked first), AggregateNotFound, HostInAggregate and ZoneConflict.
     """
-    node = hosts.node_of(api, host)
+    node = hosts.get_node(api, host)
     aggregate = find(api, aggregate_id)
     if host in aggregate.hosts:
         raise HostInAggregate(aggregate=aggregate.name, host=host)
     what = f"add host {host} to aggregate {aggregate.name}"
     if aggregate.zone is not None:
-        _check_servers_stay(api, aggregate, aggregate.zone, [host], what)
+        _check_servers_keep_zone(api, aggregate, aggregate.zone, [host], what)
     try:
         with api.cells.api.write() as connection:
-            current = _locked(connection, aggregate.id)
+            current = _lock_aggregate(connection, aggregate.id)
             if current.zone is not None:
                 _check_one_zone(connection, current, current.zone, [host], what)
             aggregates.add_host(connection, aggregate.id, host)
             mirroring = None if node is None else _journal_mirroring(connection, api, node.uuid, host)
     except Exception as error:
-        if not aggregates.taken(error):
+        if not aggregates.is_duplicate(error):
             raise
         raise HostInAggregate(aggregate=aggregate.name, host=host) from None
     hosts.notify_scheduler(api, [host])
     if mirroring is not None:
-        _join_provider(api, mirroring, aggregate, host)
+        _add_in_placement(api, mirroring, aggregate, host)
     return find(api, aggregate_id)
 
 
@@ -182,10 +182,10 @@ def _journal_mirroring(connection: Connection, api: ApiContext, provider: str, h
     return hold(connection, api, ctx, API, workflow)
 
 
-def _join_provider(api: ApiContext, call: JournaledCall, aggregate: Aggregate, host: str) -> None:
+def _add_in_placement(api: ApiContext, call: JournaledCall, aggregate: Aggregate, host: str) -> None:
     """Mirror the new membership to Placement. The host stays in the aggregate even if that fails."""
     try:
-        with call.made():
+        with call.guard():
             hosts.change_aggregates(api, call.workflow.subject, lambda current_uuids: current_uuids | {aggregate.uuid})
         call.finish()
     except Unavailable as error:
@@ -211,7 +211,7 @@ def remove_host(api: ApiContext, aggregate_id: int, host: str) -> Aggregate:
         raise HostNotInAggregate(aggregate=aggregate.name, host=host)
     if aggregate.zone is not None:
         what = f"remove host {host} from aggregate {aggregate.name}"
-        _check_servers_stay(api, aggregate, None, [host], what)
+        _check_servers_keep_zone(api, aggregate, None, [host], what)
     drop_host(api, aggregate, host)
     return find(api, aggregate_id)
 
@@ -221,10 +221,10 @@ def drop_host(api: ApiContext, aggregate: Aggregate, host: str) -> None:
 
     Placement is updated first. Raises HostNotFound, HostNotInAggregate and ZoneConflict.
     """
-    node = hosts.node_of(api, host)
+    node = hosts.get_node(api, host)
 
     def drop(connection: Connection) -> None:
-        if not aggregates.drop_host(connection, aggregate.id, host):
+        if not aggregates.remove_host(connection, aggregate.id, host):
             raise HostNotInAggregate(aggregate=aggregate.name, host=host)
 
     if node is None:
@@ -233,13 +233,13 @@ def drop_host(api: ApiContext, aggregate: Aggregate, host: str) -> None:
     else:
         with api.cells.api.write() as connection:
             call = _journal_mirroring(connection, api, node.uuid, host)
-        with call.made():
-            _leave_provider(api, node.uuid, aggregate, host)
+        with call.guard():
+            _remove_in_placement(api, node.uuid, aggregate, host)
         call.finish(drop)
     hosts.notify_scheduler(api, [host])
 
 
-def _leave_provider(api: ApiContext, provider: str, aggregate: Aggregate, host: str) -> None:
+def _remove_in_placement(api: ApiContext, provider: str, aggregate: Aggregate, host: str) -> None:
     try:
         hosts.change_aggregates(api, provider, lambda current_uuids: current_uuids - {aggregate.uuid})
     except ProviderNotFound:
@@ -250,16 +250,16 @@ def _leave_provider(api: ApiContext, provider: str, aggregate: Aggregate, host: 
         ) from None
 
 
-def of_host(api: ApiContext, host: str) -> list[Aggregate]:
+def list_for_host(api: ApiContext, host: str) -> list[Aggregate]:
     """Return the aggregates that a host is in."""
-    return [find(api, aggregate_id) for aggregate_id in aggregates.with_host(api.cells.api, host)]
+    return [find(api, aggregate_id) for aggregate_id in aggregates.list_ids_for_host(api.cells.api, host)]
 
 
 # -- checks: a host is in one zone, and a host with servers does not change its zone
 
 
-def _locked(connection: Connection, aggregate_id: int) -> Aggregate:
-    aggregate = aggregates.locked(connection, aggregate_id)
+def _lock_aggregate(connection: Connection, aggregate_id: int) -> Aggregate:
+    aggregate = aggregates.read_for_update(connection, aggregate_id)
     if aggregate is None:
         raise AggregateNotFound(aggregate=aggregate_id)
     return aggregate
@@ -268,12 +268,14 @@ def _locked(connection: Connection, aggregate_id: int) -> Aggregate:
 def _check_one_zone(connection: Connection, aggregate: Aggregate, zone: str, members: Sequence[str], what: str) -> None:
     """Raise ZoneConflict when another aggregate puts one of the hosts in another zone."""
     aggregates.lock_hosts(connection, members)
-    for host, other_zone in sorted(aggregates.zones_by_other_aggregates(connection, members, aggregate.id).items()):
+    for host, other_zone in sorted(
+        aggregates.get_zones_from_other_aggregates(connection, members, aggregate.id).items()
+    ):
         if other_zone != zone:
             raise ZoneConflict(what=what, why=f"host {host} is in availability zone {other_zone}")
 
 
-def _check_servers_stay(
+def _check_servers_keep_zone(
     api: ApiContext, aggregate: Aggregate, zone: str | None, members: Sequence[str], what: str
 ) -> None:
     """Raise ZoneConflict if a host with servers would change its availability zone.
@@ -282,11 +284,13 @@ def _check_servers_stay(
     """
     default = api.settings.default_availability_zone
     with api.cells.api.read() as connection:
-        other_zones = aggregates.zones_by_other_aggregates(connection, members, aggregate.id)
+        other_zones = aggregates.get_zones_from_other_aggregates(connection, members, aggregate.id)
     old_zones = {
         host: other_zones.get(host) or (aggregate.zone if host in aggregate.hosts else None) or default
         for host in members
     }
     new_zones = {host: zone or other_zones.get(host) or default for host in members}
-    for host in sorted(hosts.with_servers(api, [host for host in members if old_zones[host] != new_zones[host]])):
+    for host in sorted(
+        hosts.filter_with_servers(api, [host for host in members if old_zones[host] != new_zones[host]])
+    ):
         raise ZoneConflict(what=what, why=f"host {host} has servers, which would be in another availability zone")

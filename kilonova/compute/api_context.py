@@ -17,15 +17,15 @@ from kilonova.clients.network import Network
 from kilonova.clients.placement import Placement
 from kilonova.clients.shares import Shares
 from kilonova.clients.volumes import Volumes
-from kilonova.compute.servers.password_seal import PasswordSeal
+from kilonova.compute.servers.password_seal import PasswordCipher
 from kilonova.compute.settings import ComputeSettings
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db import api_schema, cell_schema
-from kilonova.db.queries.journal import JournalTables, tables_in
+from kilonova.db.queries.journal import JournalTables, get_tables
 from kilonova.sql.engine import Database
 
-_API_JOURNAL = tables_in(api_schema.metadata)
-_CELL_JOURNAL = tables_in(cell_schema.metadata)
+_API_JOURNAL = get_tables(api_schema.metadata)
+_CELL_JOURNAL = get_tables(cell_schema.metadata)
 
 
 @dataclass(frozen=True)
@@ -50,7 +50,7 @@ class ApiContext:
     shares: Shares
     agent_of: Callable[[str], Any]
     resources_of: Callable[[RequestSpec], Mapping[str, int]]
-    passwords: PasswordSeal = field(default_factory=PasswordSeal)
+    passwords: PasswordCipher = field(default_factory=PasswordCipher)
     journals: tuple[str, ...] | None = None
     notifications: Notifications = field(default_factory=lambda: Notifications(None))
 

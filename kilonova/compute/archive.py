@@ -15,48 +15,48 @@ from kilonova.cells.cells import Cell, Cells
 from kilonova.db.queries import archive as queries
 from kilonova.db.queries import requests
 
-SERVERS_AT_ONCE: Final = 50
-ROWS_AT_ONCE: Final = 1000
+SERVER_BATCH_SIZE: Final = 50
+ROW_BATCH_SIZE: Final = 1000
 
-Pause = Callable[[], bool]
+PauseCallback = Callable[[], bool]
 """Called between two transactions. Returns True to stop."""
 
 
-def archive(cells: Cells, before: datetime, limit: int, pause: Pause = lambda: False) -> int:
+def archive(cells: Cells, before: datetime, limit: int, pause: PauseCallback = lambda: False) -> int:
     """Archive up to `limit` servers deleted before `before`, and return how many were archived."""
     count = 0
-    for cell in cells.every():
+    for cell in cells.list_all():
         while count < limit and not (count and pause()):
             with cell.database.read() as connection:
-                uuids = queries.deleted(connection, before, min(SERVERS_AT_ONCE, limit - count))
+                uuids = queries.list_archivable(connection, before, min(SERVER_BATCH_SIZE, limit - count))
             if not uuids:
                 break
-            _forget(cells, cell, uuids)
+            _delete_api_records(cells, cell, uuids)
             with cell.database.write() as connection:
-                count += queries.move(connection, uuids)
+                count += queries.move_to_archive(connection, uuids)
     return count
 
 
-def _forget(cells: Cells, cell: Cell, uuids: list[str]) -> None:
+def _delete_api_records(cells: Cells, cell: Cell, uuids: list[str]) -> None:
     """Delete the mappings, request specs and group memberships of servers.
 
     This runs before the servers are moved: if the process dies in between, the next run still finds them in the cell.
     """
     with cells.api.write() as connection:
-        mapped_to_cell, still_counted = queries.counted(connection, uuids, cell.uuid)
+        mapped_to_cell, still_counted = queries.list_mapped(connection, uuids, cell.uuid)
         for uuid in still_counted:
             requests.queue_delete(connection, uuid)
         if mapped_to_cell:
-            queries.forget(connection, mapped_to_cell)
+            queries.delete_api_rows(connection, mapped_to_cell)
 
 
-def purge(cells: Cells, before: datetime, pause: Pause = lambda: False) -> int:
+def purge(cells: Cells, before: datetime, pause: PauseCallback = lambda: False) -> int:
     """Delete the archived rows of servers deleted before `before`, and return the number of rows."""
     count = 0
-    for cell in cells.every():
+    for cell in cells.list_all():
         while not (count and pause()):
             with cell.database.write() as connection:
-                deleted = queries.purge(connection, before, ROWS_AT_ONCE)
+                deleted = queries.purge(connection, before, ROW_BATCH_SIZE)
             count += deleted
             if not deleted:
                 break

@@ -10,14 +10,14 @@ import msgspec
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions
-from kilonova.compute.servers.lookup import in_cells
+from kilonova.compute.servers.lookup import load_from_cells
 from kilonova.compute.waking import wake
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid
 from kilonova.core.server import Server
 from kilonova.db.queries import block_devices, journal
-from kilonova.db.queries.new_workflow import NewWorkflow, Order
+from kilonova.db.queries.new_workflow import ActionRecord, NewWorkflow
 
 
 class VolumeNotAttached(Invalid):
@@ -43,15 +43,15 @@ class AssistedSnapshot(msgspec.Struct, frozen=True, omit_defaults=True):
     into: str | None = None
 
 
-def begin(api: ApiContext, ctx: Context, parameters: AssistedSnapshot) -> None:
+def start_snapshot(api: ApiContext, ctx: Context, parameters: AssistedSnapshot) -> None:
     """Start the workflow that creates or merges an assisted volume snapshot.
 
     Raises VolumeNotAttached, VolumeSharedByServers, ServerHasNoHost, and WrongState while the server has a task.
     """
-    server, cell = _server_with(api, parameters.volume)
+    server, cell = _find_attached_server(api, parameters.volume)
     row = actions.ROWS["volume-snapshot"]
     actions.check(api, row, server, ctx)
-    order = Order(row.name, row.action, host=server.host)
+    order = ActionRecord(row.name, row.action, host=server.host)
     workflow = NewWorkflow(ids.new_uuid(), "assisted_snapshot", server.uuid, parameters, ctx.to_message(), order)
     database, tables = api.database(cell)
     with database.write() as connection:
@@ -59,12 +59,16 @@ def begin(api: ApiContext, ctx: Context, parameters: AssistedSnapshot) -> None:
     wake(api, cell, workflow.id, ctx)
 
 
-def _server_with(api: ApiContext, volume: str) -> tuple[Server, str]:
+def _find_attached_server(api: ApiContext, volume: str) -> tuple[Server, str]:
     """Return the server that the volume is attached to, and the server's cell."""
-    matches = [(uuid, cell.uuid) for cell in api.cells for uuid in block_devices.servers_with(cell.database, volume)]
+    matches = [
+        (uuid, cell.uuid)
+        for cell in api.cells
+        for uuid in block_devices.list_servers_with_volume(cell.database, volume)
+    ]
     if len(matches) > 1:
         raise VolumeSharedByServers(volume=volume)
-    live_servers = in_cells(api, [uuid for uuid, _ in matches])
+    live_servers = load_from_cells(api, [uuid for uuid, _ in matches])
     if not live_servers:
         raise VolumeNotAttached(volume=volume)
     return live_servers[0], matches[0][1]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from kilonova.clients.identity import compute_zones
+from kilonova.clients.identity import parse_compute_zones
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_each
 from kilonova.core.context import Context
@@ -25,27 +25,27 @@ class Zone:
     hosts: dict[str, list[Service]]
 
 
-def zone_of_host(api: ApiContext, host: str | None) -> str | None:
+def get_host_zone(api: ApiContext, host: str | None) -> str | None:
     """Return a host's availability zone: the default zone if no aggregate sets one, None if host is None."""
     if host is None:
         return None
-    return zones.of_host(api.cells.api, host) or api.settings.default_availability_zone
+    return zones.get_for_host(api.cells.api, host) or api.settings.default_availability_zone
 
 
-def allowed_zones(api: ApiContext, ctx: Context | None) -> frozenset[str]:
+def get_allowed_zones(api: ApiContext, ctx: Context | None) -> frozenset[str]:
     """Return the zones that the caller's project is restricted to (RestrictedZoneFilter); empty if it may use all."""
     if ctx is None or not ctx.project_id or not api.settings.restrict_zones:
         return frozenset()
-    return compute_zones(api.identity.project(ctx.project_id) or {})
+    return parse_compute_zones(api.identity.get_project(ctx.project_id) or {})
 
 
-def every_zone(api: ApiContext, ctx: Context | None = None) -> list[Zone]:
+def list_zones(api: ApiContext, ctx: Context | None = None) -> list[Zone]:
     """Return all availability zones, including the internal zone: available zones first, then by name.
 
     ctx: the caller. Zones that its project may not use are listed as unavailable.
     """
-    restriction = allowed_zones(api, ctx)
-    zones = _every_zone(api)
+    restriction = get_allowed_zones(api, ctx)
+    zones = _read_zones(api)
     if not restriction:
         return zones
     allowed = restriction | {api.settings.internal_service_availability_zone}
@@ -55,8 +55,8 @@ def every_zone(api: ApiContext, ctx: Context | None = None) -> list[Zone]:
     )
 
 
-def _every_zone(api: ApiContext) -> list[Zone]:
-    by_host = zones.by_host(api.cells.api)
+def _read_zones(api: ApiContext) -> list[Zone]:
+    by_host = zones.get_all_by_host(api.cells.api)
     settings = api.settings
     enabled: dict[str, dict[str, list[Service]]] = {}
     disabled: set[str] = set()
@@ -78,7 +78,7 @@ def _every_zone(api: ApiContext) -> list[Zone]:
     return available + [Zone(name, False, {}) for name in sorted(disabled - set(enabled))]
 
 
-def available_zones(api: ApiContext, ctx: Context | None = None) -> set[str]:
+def list_available_zones(api: ApiContext, ctx: Context | None = None) -> set[str]:
     """Return the zones that a new server can request; with ctx, those that the caller's project may use."""
     internal = api.settings.internal_service_availability_zone
-    return {zone.name for zone in every_zone(api, ctx) if zone.available and zone.name != internal}
+    return {zone.name for zone in list_zones(api, ctx) if zone.available and zone.name != internal}

@@ -10,7 +10,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.core.errors import NotFound
 
 
-class NoBareMetal(NotFound):
+class BareMetalServiceNotFound(NotFound):
     """The service catalog has no bare metal service."""
 
     code, message = "no_baremetal_service", "This cloud has no bare metal service."
@@ -24,12 +24,12 @@ class NodeWithPorts:
     addresses: tuple[str, ...] = ()
 
 
-def listed(api: ApiContext) -> list[NodeWithPorts]:
+def list_all(api: ApiContext) -> list[NodeWithPorts]:
     """Return all nodes, without their ports. Raises BareMetalServiceNotFound."""
     try:
         return [NodeWithPorts(node) for node in api.baremetal.list_nodes()]
     except EndpointNotFound:
-        raise NoBareMetal from None
+        raise BareMetalServiceNotFound from None
 
 
 def find(api: ApiContext, node_id: str) -> NodeWithPorts:
@@ -37,5 +37,5 @@ def find(api: ApiContext, node_id: str) -> NodeWithPorts:
     try:
         node = api.baremetal.show_node(node_id)
     except EndpointNotFound:
-        raise NoBareMetal from None
+        raise BareMetalServiceNotFound from None
     return NodeWithPorts(node, tuple(port["address"] for port in api.baremetal.list_ports(node["uuid"])))

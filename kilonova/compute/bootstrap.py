@@ -36,7 +36,7 @@ def bootstrap_flavors(api: Database) -> None:
 def bootstrap_cells(api: Database, cell0_url: str, cell1_url: str, transport_url: str) -> str:
     """Register cell0 and cell1, or update their URLs. Returns the UUID of cell1."""
     cell_mappings.ensure(api, CELL0, "cell0", "none:///", cell0_url)
-    known = {row.name: row.uuid for row in cell_mappings.every(api)}
+    known = {row.name: row.uuid for row in cell_mappings.list_all(api)}
     uuid = known.get("cell1") or ids.new_uuid()
     cell_mappings.ensure(api, uuid, "cell1", transport_url, cell1_url)
     return uuid

@@ -12,8 +12,8 @@ from typing import TypeVar
 from kilonova.cells.cells import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.sql.connection import Connection
-from kilonova.sql.connectivity import reason
-from kilonova.sql.engine import Database, unreachable
+from kilonova.sql.connectivity import format_error
+from kilonova.sql.engine import Database, is_unreachable
 from kilonova.sql.transient_errors import is_local
 
 LOG = logging.getLogger(__name__)
@@ -27,9 +27,9 @@ def read_cell(cell: Cell, read: Callable[[Connection], T]) -> T | None:
         with cell.database.read() as connection:
             return read(connection)
     except Exception as error:
-        if not unreachable(error):
+        if not is_unreachable(error):
             raise
-        _log(cell, error)
+        _log_unreachable(cell, error)
         return None
 
 
@@ -44,17 +44,17 @@ def query_cell(cell: Cell, query: Callable[[Database], T]) -> T | None:
     except Exception as error:
         if not is_down(error):
             raise
-        _log(cell, error)
+        _log_unreachable(cell, error)
         return None
 
 
-def _log(cell: Cell, error: Exception) -> None:
-    LOG.warning("Cell %s (%s) cannot be read and is left out: %s", cell.name, cell.uuid, reason(error))
+def _log_unreachable(cell: Cell, error: Exception) -> None:
+    LOG.warning("Cell %s (%s) cannot be read and is left out: %s", cell.name, cell.uuid, format_error(error))
 
 
 def is_down(error: Exception) -> bool:
     """Return whether an error means that a cell's database is unreachable, rather than a local resource shortage."""
-    return unreachable(error) and not is_local(error)
+    return is_unreachable(error) and not is_local(error)
 
 
 def read_each(api: ApiContext, read: Callable[[Connection], T]) -> Iterator[tuple[Cell, T | None]]:

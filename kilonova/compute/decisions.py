@@ -12,7 +12,7 @@ from kilonova.core.errors import Invalid, NotFound
 from kilonova.core.scheduling.decision import Decision
 from kilonova.db.queries import decisions
 from kilonova.db.queries.decisions import DecisionFilter as DecisionFilter
-from kilonova.db.queries.decisions import Listed
+from kilonova.db.queries.decisions import DecisionSummary
 
 _MAX_OLDER: Final = 20
 _MAX_DIGITS: Final = 18
@@ -40,27 +40,27 @@ class FoundDecision:
     older: tuple[int, ...] = ()
 
 
-def page(api: ApiContext, filters: DecisionFilter, limit: int, marker: str | None) -> list[Listed]:
+def list_page(api: ApiContext, filters: DecisionFilter, limit: int, marker: str | None) -> list[DecisionSummary]:
     """Return one page of the decisions that match, newest first. marker: the last number of the previous page.
 
     Raises DecisionMarkerInvalid.
     """
-    below = _number(marker) if marker is not None else None
+    below = _parse_number(marker) if marker is not None else None
     if marker is not None and below is None:
         raise DecisionMarkerInvalid(marker=marker)
-    return decisions.every(api.cells.api, filters, limit, below) if limit else []
+    return decisions.list_summaries(api.cells.api, filters, limit, below) if limit else []
 
 
 def find(api: ApiContext, reference: str) -> FoundDecision:
     """Find a decision by its number, or the newest one for a server or a request id. Raises DecisionNotFound."""
     database = api.cells.api
     numbers: tuple[int, ...]
-    if (number := _number(reference)) is not None:
+    if (number := _parse_number(reference)) is not None:
         numbers = (number,)
     elif ids.is_uuid_like(reference):
-        numbers = tuple(decisions.numbers_of_server(database, ids.canonical_uuid(reference), _MAX_OLDER + 1))
+        numbers = tuple(decisions.list_ids_for_server(database, ids.canonical_uuid(reference), _MAX_OLDER + 1))
     else:
-        numbers = tuple(decisions.numbers_of_request(database, reference[:64], _MAX_OLDER + 1))
+        numbers = tuple(decisions.list_ids_for_request(database, reference[:64], _MAX_OLDER + 1))
     decision = decisions.get(database, numbers[0]) if numbers else None
     if decision is None:
         raise DecisionNotFound(reference=reference)
@@ -78,5 +78,5 @@ def find_own(api: ApiContext, ctx: Context, reference: str) -> Decision:
     return decision
 
 
-def _number(text: str) -> int | None:
+def _parse_number(text: str) -> int | None:
     return int(text) if text.isascii() and text.isdigit() and len(text) <= _MAX_DIGITS else None

@@ -15,7 +15,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.flavors import FlavorFilter, FlavorUnusable
 from kilonova.compute.images import ImageUnusable
 from kilonova.compute.servers import destination, guest_rules
-from kilonova.compute.servers.group_membership import group_of_hint
+from kilonova.compute.servers.group_membership import resolve_group_hint
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid
@@ -25,20 +25,20 @@ from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, Request
 from kilonova.db.queries import requests
 
 
-class NothingAsked(Invalid):
+class DryRunRequestEmpty(Invalid):
     """The dry run names no flavor, request spec or server."""
 
     code = "nothing_asked"
     message = "There is nothing to schedule: name a flavor, a request spec or an existing server."
 
 
-class SpecUnreadable(Invalid):
+class RequestSpecInvalid(Invalid):
     """The given request spec is malformed."""
 
     code, message = "spec_unreadable", "The request spec cannot be read: {reason}."
 
 
-class RequestNotKept(Invalid):
+class RequestSpecNotFound(Invalid):
     """The server has no stored request spec."""
 
     code, message = "request_not_kept", "The request of server {server} was not found: there is no such server."
@@ -65,18 +65,18 @@ class DryRunRequest:
 
 def simulate(api: ApiContext, ctx: Context, request: DryRunRequest, count: int) -> Decision:
     """Return the decision that the scheduler would make now for `count` of these servers."""
-    spec = msgspec.structs.replace(spec_of(api, ctx, request), num_instances=count)
+    spec = msgspec.structs.replace(build_spec(api, ctx, request), num_instances=count)
     return api.bus.call(simulate_request, Simulate(spec, count, request.filters), ctx=ctx).decision
 
 
-def capacity(api: ApiContext, ctx: Context, request: DryRunRequest) -> Capacity:
+def get_capacity(api: ApiContext, ctx: Context, request: DryRunRequest) -> Capacity:
     """Return how many more servers of this description fit on the hosts."""
-    return api.bus.call(measure_capacity, MeasureCapacity(spec_of(api, ctx, request), request.filters), ctx=ctx)
+    return api.bus.call(measure_capacity, MeasureCapacity(build_spec(api, ctx, request), request.filters), ctx=ctx)
 
 
-def spec_of(api: ApiContext, ctx: Context, request: DryRunRequest) -> RequestSpec:
+def build_spec(api: ApiContext, ctx: Context, request: DryRunRequest) -> RequestSpec:
     """Build the request spec for a dry-run request."""
-    spec = _base_spec(api, ctx, request)
+    spec = _load_base_spec(api, ctx, request)
     changes: dict[str, Any] = {}
     if request.flavor is not None:
         changes["flavor"] = find_flavor(api, ctx, request.flavor)
@@ -92,37 +92,40 @@ def spec_of(api: ApiContext, ctx: Context, request: DryRunRequest) -> RequestSpe
             "requested_destination": target.destination,
         }
     if request.hints:
-        changes |= {"scheduler_hints": request.hints, "group": group_of_hint(api, ctx, request.hints.get("group"))}
+        changes |= {"scheduler_hints": request.hints, "group": resolve_group_hint(api, ctx, request.hints.get("group"))}
     if request.project_id is not None:
         changes["project_id"] = request.project_id
     spec = msgspec.structs.replace(spec, **changes)
-    return spec if request.flavor is None and request.image is None else with_devices(api, ctx, spec)
+    return spec if request.flavor is None and request.image is None else add_device_requests(api, ctx, spec)
 
 
-def with_devices(api: ApiContext, ctx: Context, spec: RequestSpec) -> RequestSpec:
+def add_device_requests(api: ApiContext, ctx: Context, spec: RequestSpec) -> RequestSpec:
     """Return the spec with the accelerators and PCI devices of its flavor.
 
     Raises Invalid if flavor and image conflict.
     """
-    groups = (*accelerators.without_profile(spec.requested_resources), *accelerators.groups_of(api, ctx, spec.flavor))
+    groups = (
+        *accelerators.exclude_profile_groups(spec.requested_resources),
+        *accelerators.fetch_resource_groups(api, ctx, spec.flavor),
+    )
     devices = guest_rules.check(spec.flavor, spec.image, api.settings.pci_aliases)
     return msgspec.structs.replace(spec, requested_resources=groups, pci_requests=devices)
 
 
-def _base_spec(api: ApiContext, ctx: Context, request: DryRunRequest) -> RequestSpec:
+def _load_base_spec(api: ApiContext, ctx: Context, request: DryRunRequest) -> RequestSpec:
     if request.spec is not None:
         try:
             return msgspec.convert(request.spec, RequestSpec)
         except msgspec.ValidationError as error:
-            raise SpecUnreadable(reason=str(error).replace("`", "")) from None
+            raise RequestSpecInvalid(reason=str(error).replace("`", "")) from None
     if request.server is not None:
         server = ids.canonical_uuid(request.server)
-        specs = requests.specs(api.cells.api, [server])
+        specs = requests.get_specs(api.cells.api, [server])
         if server not in specs:
-            raise RequestNotKept(server=server)
+            raise RequestSpecNotFound(server=server)
         return specs[server]
     if request.flavor is None:
-        raise NothingAsked
+        raise DryRunRequestEmpty
     placeholder = FlavorSpec(id=0, flavorid="", name="", memory_mb=0, vcpus=0, root_gb=0)  # set by `build_spec`
     return RequestSpec(project_id=ctx.project_id, user_id=ctx.user_id, flavor=placeholder)
 
@@ -130,13 +133,13 @@ def _base_spec(api: ApiContext, ctx: Context, request: DryRunRequest) -> Request
 def find_flavor(api: ApiContext, ctx: Context, reference: str) -> FlavorSpec:
     """Find a flavor by id, then by name. Raises FlavorUnusable."""
     try:
-        return flavors.for_boot(api, ctx, reference)
+        return flavors.get_for_boot(api, ctx, reference)
     except FlavorUnusable:
         name_filter = FlavorFilter(public=None, name=f"^{re.escape(reference)}$")
-        matches = [row for row in flavors.page(api, ctx, name_filter, 2, None) if row.name == reference]
+        matches = [row for row in flavors.list_page(api, ctx, name_filter, 2, None) if row.name == reference]
         if not matches:
             raise
-        return flavors.for_boot(api, ctx, matches[0].flavorid)
+        return flavors.get_for_boot(api, ctx, matches[0].flavorid)
 
 
 def find_image(api: ApiContext, ctx: Context, reference: str) -> ImageSpec:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from kilonova.bus.calls import ComputeBoard, ListFilters, compute_board, list_filters
 from kilonova.compute import dry_run, flavors, images
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.flavors import FlavorFilter, ProjectUnknown
+from kilonova.compute.flavors import FlavorFilter, ProjectInvalid
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid
 from kilonova.core.scheduling.eligibility import MOST_ROWS, Board, FilterSwitch, Subject
@@ -22,7 +22,7 @@ from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, Request
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class BoardRequest:
+class EligibilityRequest:
     """A request for the eligibility matrix.
 
     flavors, images, projects: the rows, by id or name. aggregates: the columns. None selects the first available
@@ -40,28 +40,28 @@ class BoardRequest:
     filters: dict[str, bool] = field(default_factory=dict)
 
 
-def filters(api: ApiContext, ctx: Context) -> tuple[FilterSwitch, ...]:
+def list_filter_switches(api: ApiContext, ctx: Context) -> tuple[FilterSwitch, ...]:
     """Return the scheduler's filters and request filters that a dry run can enable or disable."""
     return api.bus.call(list_filters, ListFilters(), ctx=ctx).filters
 
 
-def board(api: ApiContext, ctx: Context, request: BoardRequest) -> tuple[RequestSpec, Board]:
+def compute_eligibility(api: ApiContext, ctx: Context, request: EligibilityRequest) -> tuple[RequestSpec, Board]:
     """Compute the eligibility matrix, and return it with the base request spec.
 
     Raises Invalid for an unknown name, and BoardBusy.
     """
-    flavor = request.flavor or _plainest(_flavors(api, ctx, None))
+    flavor = request.flavor or _pick_simplest_flavor(_resolve_flavors(api, ctx, None))
     base_request = dry_run.DryRunRequest(flavor=flavor, image=request.image, project_id=request.project_id)
-    base = dry_run.spec_of(api, ctx, base_request)
+    base = dry_run.build_spec(api, ctx, base_request)
 
     def build_subject(kind: str, id: str, name: str | None, **part: Any) -> Subject:
         try:
-            return Subject(kind, id, name or id, dry_run.with_devices(api, ctx, replace(base, **part)))
+            return Subject(kind, id, name or id, dry_run.add_device_requests(api, ctx, replace(base, **part)))
         except (Invalid, Forbidden) as error:
             return Subject(kind, id, name or id, refusal=error.text)
 
-    by_flavor, by_image = _flavors(api, ctx, request.flavors), _images(api, ctx, request.images)
-    by_project = _projects(api, ctx, request.projects)
+    by_flavor, by_image = _resolve_flavors(api, ctx, request.flavors), _resolve_images(api, ctx, request.images)
+    by_project = _resolve_projects(api, ctx, request.projects)
     subjects = (
         *(build_subject("flavor", row.flavorid, row.name, flavor=row) for row in by_flavor[:MOST_ROWS]),
         *(build_subject("image", row.id or "", row.name, image=row) for row in by_image[:MOST_ROWS]),
@@ -72,42 +72,42 @@ def board(api: ApiContext, ctx: Context, request: BoardRequest) -> tuple[Request
     return base, replace(matrix, omitted=replace(matrix.omitted, rows=missing))
 
 
-def _plainest(choices: Sequence[FlavorSpec]) -> str | None:
+def _pick_simplest_flavor(choices: Sequence[FlavorSpec]) -> str | None:
     """Return the id of the smallest flavor among those with the fewest extra specs."""
     return min(choices, key=lambda row: (len(row.extra_specs), row.memory_mb)).flavorid if choices else None
 
 
-def _flavors(api: ApiContext, ctx: Context, references: Sequence[str] | None) -> list[FlavorSpec]:
+def _resolve_flavors(api: ApiContext, ctx: Context, references: Sequence[str] | None) -> list[FlavorSpec]:
     if references is not None:
         return [dry_run.find_flavor(api, ctx, reference) for reference in references]
     flavor_filter = FlavorFilter(public=None, disabled=False, sort="memory_mb")
     return [
         row
-        for row in flavors.page(api, ctx, flavor_filter, api.settings.max_limit, None)
-        if flavors.visible(api, ctx, row)
+        for row in flavors.list_page(api, ctx, flavor_filter, api.settings.max_limit, None)
+        if flavors.is_visible(api, ctx, row)
     ]
 
 
-def _images(api: ApiContext, ctx: Context, references: Sequence[str] | None) -> list[ImageSpec]:
+def _resolve_images(api: ApiContext, ctx: Context, references: Sequence[str] | None) -> list[ImageSpec]:
     if references is not None:
         return [dry_run.find_image(api, ctx, reference) for reference in references]
     records = api.images.as_user(ctx).list_images(status="active", limit=api.settings.max_limit)
     return [images.to_spec(record) for record in records]
 
 
-def _projects(api: ApiContext, ctx: Context, references: Sequence[str] | None) -> list[dict[str, Any]]:
+def _resolve_projects(api: ApiContext, ctx: Context, references: Sequence[str] | None) -> list[dict[str, Any]]:
     if references is not None:
-        return [_project(api, reference) for reference in references]
+        return [_find_project(api, reference) for reference in references]
     try:
         return api.identity.list_projects()
     except Forbidden:  # Keystone's policy may not let the service user list projects
         return [{"id": ctx.project_id}]
 
 
-def _project(api: ApiContext, reference: str) -> dict[str, Any]:
-    if (project := api.identity.project(reference)) is not None:
+def _find_project(api: ApiContext, reference: str) -> dict[str, Any]:
+    if (project := api.identity.get_project(reference)) is not None:
         return project
     matches = api.identity.list_projects(reference)
     if len(matches) != 1:
-        raise ProjectUnknown(project=reference)
+        raise ProjectInvalid(project=reference)
     return matches[0]

@@ -21,11 +21,11 @@ class ExtraSpecInvalid(Invalid):
     code, message = "extra_spec_invalid", "Validation failed; {why}"
 
 
-Check = Callable[[str], str | None]
+Validator = Callable[[str], str | None]
 """A validator: returns the reason why a value is rejected, or None if it is valid."""
 
 
-def integer(low: int | None = None, high: int | None = None) -> Check:
+def integer(low: int | None = None, high: int | None = None) -> Validator:
     """Return a validator that accepts integers from `low` to `high`."""
 
     def check(value: str) -> str | None:
@@ -50,22 +50,22 @@ def boolean(value: str) -> str | None:
     return None if value.strip().lower() in _BOOLEANS else "it is not a boolean-like value"
 
 
-def one_of(*values: str) -> Check:
+def one_of(*values: str) -> Validator:
     """Return a validator that accepts only the given values."""
     return lambda value: None if value in values else f"it is not one of {', '.join(values)}"
 
 
-def matching(pattern: str) -> Check:
+def matching(pattern: str) -> Validator:
     """Return a validator that accepts values that fully match a regular expression."""
     compiled = re.compile(pattern)
     return lambda value: None if compiled.fullmatch(value) else f"it does not match {pattern}"
 
 
-def free(_value: str) -> None:
+def any_value(_value: str) -> None:
     """Accept any extra spec value."""
 
 
-MASK: Final = matching(r"\^?\d+((-\d+)?(,\^?\d+(-\d+)?)?)*")
+CPU_MASK: Final = matching(r"\^?\d+((-\d+)?(,\^?\d+(-\d+)?)?)*")
 _SUFFIX = r"[a-zA-Z0-9_-]{0,64}"
 _CAPABILITY = (
     "id|uuid|service_id|host|vcpus|memory_mb|local_gb|vcpus_used|memory_mb_used|local_gb_used|hypervisor_type|"
@@ -85,11 +85,11 @@ class SpecRule:
     """The validation rule for an extra spec. key: the exact key, or a regular expression if `pattern` is set."""
 
     key: str
-    check: Check
+    check: Validator
     pattern: bool = False
 
 
-def _quota_rules() -> tuple[SpecRule, ...]:
+def _build_quota_rules() -> tuple[SpecRule, ...]:
     rows = []
     for resource in ("cpu", "memory", "disk_io", "vif"):
         rows += [
@@ -111,17 +111,17 @@ def _quota_rules() -> tuple[SpecRule, ...]:
 SPEC_RULES: Final[tuple[SpecRule, ...]] = (
     SpecRule("group_policy", one_of("isolate", "none")),
     SpecRule("hide_hypervisor_id", boolean),
-    SpecRule("accel:device_profile", free),
-    SpecRule(r"aggregate_instance_extra_specs:.+", free, pattern=True),
-    SpecRule(rf"capabilities:({_CAPABILITY})", free, pattern=True),
-    SpecRule(rf"capabilities:({_NESTED})(:\w+)*", free, pattern=True),
+    SpecRule("accel:device_profile", any_value),
+    SpecRule(r"aggregate_instance_extra_specs:.+", any_value, pattern=True),
+    SpecRule(rf"capabilities:({_CAPABILITY})", any_value, pattern=True),
+    SpecRule(rf"capabilities:({_NESTED})(:\w+)*", any_value, pattern=True),
     SpecRule("hw:boot_menu", boolean),
     SpecRule(r"hw:cpu_(max_)?(cores|sockets|threads)", integer(1), pattern=True),
     SpecRule("hw:cpu_policy", one_of("dedicated", "shared", "mixed")),
     SpecRule("hw:cpu_thread_policy", one_of("prefer", "isolate", "require")),
-    SpecRule("hw:cpu_dedicated_mask", MASK),
+    SpecRule("hw:cpu_dedicated_mask", CPU_MASK),
     SpecRule("hw:cpu_realtime", boolean),
-    SpecRule("hw:cpu_realtime_mask", MASK),
+    SpecRule("hw:cpu_realtime_mask", CPU_MASK),
     SpecRule("hw:emulator_threads_policy", one_of("isolate", "share")),
     SpecRule("hw:ephemeral_encryption", boolean),
     SpecRule("hw:ephemeral_encryption_format", one_of("plain", "luks", "luksv2")),
@@ -131,7 +131,7 @@ SPEC_RULES: Final[tuple[SpecRule, ...]] = (
     SpecRule("hw:mem_encryption_model", one_of("amd-sev", "amd-sev-es", "amd-sev-snp", "intel-tdx")),
     SpecRule("hw:mem_page_size", matching(r"(large|small|any|\d+([kKMGT]i?)?(b|bit|B)?)")),
     SpecRule("hw:numa_nodes", integer(1)),
-    SpecRule(r"hw:numa_cpus\.\d+", MASK, pattern=True),
+    SpecRule(r"hw:numa_cpus\.\d+", CPU_MASK, pattern=True),
     SpecRule(r"hw:numa_mem\.\d+", integer(1), pattern=True),
     SpecRule("hw:pci_numa_affinity_policy", one_of("required", "preferred", "legacy", "socket")),
     SpecRule("hw:pmem", matching(r"([a-zA-Z0-9_]+(,[a-zA-Z0-9_]+)*)")),
@@ -152,9 +152,9 @@ SPEC_RULES: Final[tuple[SpecRule, ...]] = (
     SpecRule("hw_video:ram_max_mb", integer(0)),
     SpecRule("os:secure_boot", one_of("disabled", "required")),
     SpecRule("pci_passthrough:alias", matching(r"[^:]+:\d+(?:\s*,\s*[^:]+:\d+)*")),
-    SpecRule("vmware:hw_version", free),
-    SpecRule("vmware:storage_policy", free),
-    *_quota_rules(),
+    SpecRule("vmware:hw_version", any_value),
+    SpecRule("vmware:storage_policy", any_value),
+    *_build_quota_rules(),
 )
 
 _NAMESPACES = re.compile(
@@ -167,17 +167,17 @@ _CUSTOM = re.compile(r"CUSTOM_[A-Z0-9_]+")
 
 
 @cache
-def _exact() -> dict[str, Check]:
+def _get_exact_validators() -> dict[str, Validator]:
     return {row.key: row.check for row in SPEC_RULES if not row.pattern}
 
 
 @cache
-def _patterns() -> tuple[tuple[re.Pattern[str], Check], ...]:
+def _get_pattern_validators() -> tuple[tuple[re.Pattern[str], Validator], ...]:
     return tuple((re.compile(row.key), row.check) for row in SPEC_RULES if row.pattern)
 
 
 @cache
-def _standard_names(kind: str) -> frozenset[str]:
+def _get_standard_names(kind: str) -> frozenset[str]:
     if kind == "trait":
         import os_traits
 
@@ -187,8 +187,8 @@ def _standard_names(kind: str) -> frozenset[str]:
     return frozenset(os_resource_classes.STANDARDS)
 
 
-def _check_of(key: str) -> Check | None:
-    validator = _exact().get(key)
+def _find_validator(key: str) -> Validator | None:
+    validator = _get_exact_validators().get(key)
     if validator is not None:
         return validator
     for kind, pattern, check in (
@@ -196,15 +196,15 @@ def _check_of(key: str) -> Check | None:
         ("trait", _TRAIT, one_of("required", "forbidden")),
     ):
         match = pattern.fullmatch(key)
-        if match and (match["name"] in _standard_names(kind) or _CUSTOM.fullmatch(match["name"])):
+        if match and (match["name"] in _get_standard_names(kind) or _CUSTOM.fullmatch(match["name"])):
             return check
-    return next((check for pattern, check in _patterns() if pattern.fullmatch(key)), None)
+    return next((check for pattern, check in _get_pattern_validators() if pattern.fullmatch(key)), None)
 
 
 def validate(specs: Mapping[str, Any]) -> None:
     """Raise ExtraSpecInvalid for the first extra spec that breaks a rule."""
     for key, value in specs.items():
-        check = _check_of(key)
+        check = _find_validator(key)
         if check is not None:
             why = check(str(value))
             if why is not None:

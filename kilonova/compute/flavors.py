@@ -34,7 +34,7 @@ class FlavorExists(Conflict):
     code, message = "flavor_exists", "Flavor with {what} {value} already exists."
 
 
-class SpecNotFound(NotFound):
+class ExtraSpecNotFound(NotFound):
     """The flavor has no such extra spec."""
 
     code, message = "spec_not_found", "Flavor {flavor} has no extra specs with key {key}."
@@ -52,59 +52,59 @@ class AccessNotFound(NotFound):
     code, message = "access_not_found", "Flavor access not found for {flavor} / {project} combination."
 
 
-class AccessToPublic(Conflict):
+class PublicFlavorAccessConflict(Conflict):
     """Project access cannot be added to a public flavor, from microversion 2.7 on."""
 
     code, message = "access_to_public", "Can not add access to a public flavor."
 
 
-class ProjectUnknown(Invalid):
+class ProjectInvalid(Invalid):
     """The identity service has no such project."""
 
     code, message = "project_unknown", "Project ID {project} is not a valid project."
 
 
-def for_boot(api: ApiContext, ctx: Context, reference: str | int) -> FlavorSpec:
+def get_for_boot(api: ApiContext, ctx: Context, reference: str | int) -> FlavorSpec:
     """Return the flavor for a new server. reference: its id, or a URL ending in the id. Raises FlavorUnusable."""
     flavorid = str(reference).rstrip("/").rpartition("/")[2]
     flavor = flavors.get(api.cells.api, flavorid)
-    if flavor is None or not visible(api, ctx, flavor):
+    if flavor is None or not is_visible(api, ctx, flavor):
         raise FlavorUnusable(flavor=flavorid, why="could not be found")
     if flavor.disabled:
         raise FlavorUnusable(flavor=flavorid, why="is disabled")
     return flavor
 
 
-def visible(api: ApiContext, ctx: Context, flavor: FlavorSpec) -> bool:
+def is_visible(api: ApiContext, ctx: Context, flavor: FlavorSpec) -> bool:
     """Return whether the flavor is public or granted to the caller's project, or the caller is an admin."""
     if flavor.is_public or ctx.is_admin:
         return True
-    return ctx.project_id in flavors.projects_of(api.cells.api, flavor.id)
+    return ctx.project_id in flavors.list_projects(api.cells.api, flavor.id)
 
 
 def find(api: ApiContext, ctx: Context, flavorid: str) -> FlavorSpec:
     """Return a flavor that the caller may see, by its id. Raises FlavorNotFound."""
-    flavor = _stored(api, flavorid)
-    if not visible(api, ctx, flavor):
+    flavor = _get_flavor(api, flavorid)
+    if not is_visible(api, ctx, flavor):
         raise FlavorNotFound(flavor=flavorid)
     return flavor
 
 
-def _stored(api: ApiContext, flavorid: str) -> FlavorSpec:
+def _get_flavor(api: ApiContext, flavorid: str) -> FlavorSpec:
     flavor = flavors.get(api.cells.api, flavorid)
     if flavor is None:
         raise FlavorNotFound(flavor=flavorid)
     return flavor
 
 
-def page(api: ApiContext, ctx: Context, filters: FlavorFilter, limit: int, marker: str | None) -> list[FlavorSpec]:
+def list_page(api: ApiContext, ctx: Context, filters: FlavorFilter, limit: int, marker: str | None) -> list[FlavorSpec]:
     """Return a page of the flavors that match. Raises MarkerNotFound."""
     after = None
     if marker is not None:
         after = flavors.get(api.cells.api, marker)
         if after is None:
             raise MarkerNotFound(marker=marker)
-    return flavors.page(api.cells.api, filters, limit, after) if limit else []
+    return flavors.list_page(api.cells.api, filters, limit, after) if limit else []
 
 
 def create(api: ApiContext, values: Mapping[str, Any]) -> FlavorSpec:
@@ -118,18 +118,18 @@ def create(api: ApiContext, values: Mapping[str, Any]) -> FlavorSpec:
         with api.cells.api.write() as connection:
             flavors.insert(connection, row)
     except Exception as error:
-        if not flavors.taken(error):
+        if not flavors.is_duplicate(error):
             raise
         existing = flavors.get(api.cells.api, row["flavorid"])
         what, value = ("ID", row["flavorid"]) if existing else ("name", row["name"])
         raise FlavorExists(what=what, value=value) from None
-    return _stored(api, row["flavorid"])
+    return _get_flavor(api, row["flavorid"])
 
 
 def set_description(api: ApiContext, ctx: Context, flavor: FlavorSpec, text: str | None) -> FlavorSpec:
     """Change a flavor's description and return the updated flavor."""
     with api.cells.api.write() as connection:
-        flavors.describe(connection, flavor.id, text)
+        flavors.set_description(connection, flavor.id, text)
     return find(api, ctx, flavor.flavorid)
 
 
@@ -157,15 +157,15 @@ def _lock(connection: Connection, flavor: FlavorSpec) -> None:
 def drop_spec(api: ApiContext, flavor: FlavorSpec, key: str) -> None:
     """Remove an extra spec. Raises ExtraSpecNotFound."""
     with api.cells.api.write() as connection:
-        if not flavors.drop_spec(connection, flavor.id, key):
-            raise SpecNotFound(flavor=flavor.flavorid, key=key)
+        if not flavors.delete_spec(connection, flavor.id, key):
+            raise ExtraSpecNotFound(flavor=flavor.flavorid, key=key)
 
 
-def access(api: ApiContext, flavor: FlavorSpec) -> list[str]:
+def list_access(api: ApiContext, flavor: FlavorSpec) -> list[str]:
     """Return the projects that may use a private flavor. Raises AccessNotFound if the flavor is public."""
     if flavor.is_public:
         raise AccessNotFound("Access list not available for public flavors.")
-    return flavors.projects_of(api.cells.api, flavor.id)
+    return flavors.list_projects(api.cells.api, flavor.id)
 
 
 def grant(api: ApiContext, flavor: FlavorSpec, project: str, *, refuse_public: bool) -> list[str]:
@@ -174,18 +174,18 @@ def grant(api: ApiContext, flavor: FlavorSpec, project: str, *, refuse_public: b
     Raises ProjectInvalid, PublicFlavorAccessConflict and AccessExists.
     """
     if refuse_public and flavor.is_public:
-        raise AccessToPublic
+        raise PublicFlavorAccessConflict
     if not api.identity.project_exists(project):
-        raise ProjectUnknown(project=project)
+        raise ProjectInvalid(project=project)
     try:
         with api.cells.api.write() as connection:
             _lock(connection, flavor)
             flavors.grant(connection, flavor.id, project)
     except Exception as error:
-        if not flavors.taken(error):
+        if not flavors.is_duplicate(error):
             raise
         raise AccessExists(flavor=flavor.flavorid, project=project) from None
-    return flavors.projects_of(api.cells.api, flavor.id)
+    return flavors.list_projects(api.cells.api, flavor.id)
 
 
 def revoke(api: ApiContext, flavor: FlavorSpec, project: str) -> list[str]:
@@ -193,4 +193,4 @@ def revoke(api: ApiContext, flavor: FlavorSpec, project: str) -> list[str]:
     with api.cells.api.write() as connection:
         if not flavors.revoke(connection, flavor.id, project):
             raise AccessNotFound(flavor=flavor.flavorid, project=project)
-    return flavors.projects_of(api.cells.api, flavor.id)
+    return flavors.list_projects(api.cells.api, flavor.id)

@@ -10,7 +10,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, NotFound
 
-_SERVERS = "compute:"
+_COMPUTE_OWNER_PREFIX = "compute:"
 """The `device_owner` prefix of ports that belong to servers."""
 
 
@@ -37,15 +37,15 @@ class FloatingIp:
     server: str | None
 
 
-def pools(api: ApiContext, ctx: Context) -> list[str]:
+def list_pools(api: ApiContext, ctx: Context) -> list[str]:
     """Return the names of the floating IP pools."""
-    return [_name(network) for network in _external(api.network.as_user(ctx))]
+    return [_get_pool_name(network) for network in _list_external_networks(api.network.as_user(ctx))]
 
 
-def listed(api: ApiContext, ctx: Context) -> list[FloatingIp]:
+def list_all(api: ApiContext, ctx: Context) -> list[FloatingIp]:
     """Return the floating IPs of the caller's project."""
     network = api.network.as_user(ctx)
-    return _described(network, network.list_floatingips(tenant_id=ctx.project_id))
+    return _to_floating_ips(network, network.list_floatingips(tenant_id=ctx.project_id))
 
 
 def find(api: ApiContext, ctx: Context, floating_ip: str) -> FloatingIp:
@@ -54,7 +54,7 @@ def find(api: ApiContext, ctx: Context, floating_ip: str) -> FloatingIp:
     rows = network.list_floatingips(id=floating_ip)
     if not rows:
         raise FloatingIpNotFound(floatingip=floating_ip)
-    return _described(network, rows)[0]
+    return _to_floating_ips(network, rows)[0]
 
 
 def allocate(api: ApiContext, ctx: Context, pool: str | None) -> FloatingIp:
@@ -64,13 +64,13 @@ def allocate(api: ApiContext, ctx: Context, pool: str | None) -> FloatingIp:
     """
     network = api.network.as_user(ctx)
     reference = pool or api.settings.default_floating_pool
-    networks = _external(network)
+    networks = _list_external_networks(network)
     matches = [candidate for candidate in networks if reference in (candidate["id"], candidate["name"])]
     if not matches:
-        raise PoolNotFound(pool=reference, known=", ".join(map(_name, networks)) or "none")
+        raise PoolNotFound(pool=reference, known=", ".join(map(_get_pool_name, networks)) or "none")
     if len(matches) > 1:
         raise PoolAmbiguous(pool=reference)
-    return _described(network, [network.create_floatingip({"floating_network_id": matches[0]["id"]})])[0]
+    return _to_floating_ips(network, [network.create_floatingip({"floating_network_id": matches[0]["id"]})])[0]
 
 
 def release(api: ApiContext, ctx: Context, floating_ip: str) -> None:
@@ -79,23 +79,26 @@ def release(api: ApiContext, ctx: Context, floating_ip: str) -> None:
         raise FloatingIpNotFound(floatingip=floating_ip)
 
 
-def _external(network: Network) -> list[dict[str, Any]]:
+def _list_external_networks(network: Network) -> list[dict[str, Any]]:
     external: dict[str, Any] = {"router:external": True}
     return network.list_networks(**external)
 
 
-def _name(network: dict[str, Any]) -> str:
+def _get_pool_name(network: dict[str, Any]) -> str:
     return str(network["name"] or network["id"])
 
 
-def _described(network: Network, rows: list[dict[str, Any]]) -> list[FloatingIp]:
+def _to_floating_ips(network: Network, rows: list[dict[str, Any]]) -> list[FloatingIp]:
     """Convert Neutron's floating IPs to FloatingIp objects, looking up network names and servers."""
     names = {
-        pool["id"]: _name(pool) for pool in network.list_networks(ids={row["floating_network_id"] for row in rows})
+        pool["id"]: _get_pool_name(pool)
+        for pool in network.list_networks(ids={row["floating_network_id"] for row in rows})
     }
     port_ids = sorted({row["port_id"] for row in rows if row["port_id"]})
     ports = network.list_ports(id=port_ids)
-    servers = {port["id"]: port["device_id"] for port in ports if port["device_owner"].startswith(_SERVERS)}
+    servers = {
+        port["id"]: port["device_id"] for port in ports if port["device_owner"].startswith(_COMPUTE_OWNER_PREFIX)
+    }
     return [
         FloatingIp(
             id=row["id"],

@@ -23,15 +23,15 @@ from kilonova.db.queries.host_map import HostRow, ServerRow
 
 Doc = dict[str, Any]
 
-MOST_HOSTS: Final = 1000
-_MOST_SERVERS: Final = 20_000  # per cell
+MAX_HOSTS: Final = 1000
+_MAX_SERVERS: Final = 20_000  # per cell
 _RESOURCES: Final = ("vcpus", "memory_mb", "disk_gb")
 _VERSION_SECONDS: Final = 15
 """Maximum lifetime of a version. Some changes, such as a missed heartbeat, update no timestamp in the tables."""
 
 
 @dataclass(frozen=True, slots=True)
-class Excerpt:
+class HostSelection:
     """The selection of hosts for the map: by zone, by a substring of the name, and from an offset.
 
     If the cloud has more than MAX_HOSTS hosts and neither `zone` nor `search` is given, the map is grouped by zone and
@@ -44,41 +44,44 @@ class Excerpt:
     named: Sequence[str] = ()
 
 
-def version(api: ApiContext) -> str:
+def get_version(api: ApiContext) -> str:
     """Return a version string that changes whenever the host map may have changed."""
-    changes = [cell_changes for _, cell_changes in read_each(api, host_map.last_changes)]
+    changes = [cell_changes for _, cell_changes in read_each(api, host_map.get_change_markers)]
     period = clock.utcnow().timestamp() // _VERSION_SECONDS
     return hashlib.sha256(repr((changes, period)).encode()).hexdigest()[:16]
 
 
-def read(api: ApiContext, selection: Excerpt) -> Doc:
+def read(api: ApiContext, selection: HostSelection) -> Doc:
     """Return the host map: totals for all zones, and the selected hosts sorted by zone and name.
 
     Cells that are down are skipped and listed in `cells_down`.
     """
-    zone_of = defaultdict(lambda: api.settings.default_availability_zone, zones.by_host(api.cells.api))
-    cells = list(read_each(api, host_map.hosts))
+    zone_of = defaultdict(lambda: api.settings.default_availability_zone, zones.get_all_by_host(api.cells.api))
+    cells = list(read_each(api, host_map.list_hosts))
     hosts = sorted((row for _, rows in cells for row in rows or ()), key=lambda row: (zone_of[row.name], row.name))
-    grouped = len(hosts) > MOST_HOSTS and not selection.zone and not selection.search
+    grouped = len(hosts) > MAX_HOSTS and not selection.zone and not selection.search
     text = selection.search.lower()
     matching = [row.name for row in hosts if selection.zone in ("", zone_of[row.name]) and text in row.name.lower()]
     if grouped:
         matching = sorted(set(selection.named).intersection(matching))
-    servers = _servers(api, matching[selection.offset : selection.offset + MOST_HOSTS])
-    if sum(map(len, servers.values())) < _MOST_SERVERS:
-        hosts = [_up_to_date(row, servers[row.name]) if row.name in servers else row for row in hosts]
-    listed, state_of = [row for row in hosts if row.name in servers], _states(api, hosts)
+    servers = _list_servers_by_host(api, matching[selection.offset : selection.offset + MAX_HOSTS])
+    if sum(map(len, servers.values())) < _MAX_SERVERS:
+        hosts = [_refresh_usage(row, servers[row.name]) if row.name in servers else row for row in hosts]
+    listed, state_of = [row for row in hosts if row.name in servers], _get_host_states(api, hosts)
     return {
         "grouped": grouped,
         "matching": len(matching),
-        "limit": MOST_HOSTS,
+        "limit": MAX_HOSTS,
         "cells_down": [cell.name for cell, rows in cells if rows is None],
-        "zones": [_zone(name, list(rows), state_of) for name, rows in groupby(hosts, lambda row: zone_of[row.name])],
-        "hosts": [_host(row, zone_of[row.name], state_of[row.name], servers[row.name]) for row in listed],
+        "zones": [
+            _build_zone_entry(name, list(rows), state_of)
+            for name, rows in groupby(hosts, lambda row: zone_of[row.name])
+        ],
+        "hosts": [_build_host_entry(row, zone_of[row.name], state_of[row.name], servers[row.name]) for row in listed],
     }
 
 
-def _states(api: ApiContext, hosts: list[HostRow]) -> dict[str, str]:
+def _get_host_states(api: ApiContext, hosts: list[HostRow]) -> dict[str, str]:
     now, down_time = clock.utcnow(), api.settings.service_down_time
     alive = {seen: liveness.is_up(seen, now, down_time) for seen in {row.last_seen for row in hosts}}
     return {
@@ -87,15 +90,15 @@ def _states(api: ApiContext, hosts: list[HostRow]) -> dict[str, str]:
     }
 
 
-def _servers(api: ApiContext, hosts: list[str]) -> dict[str, list[ServerRow]]:
+def _list_servers_by_host(api: ApiContext, hosts: list[str]) -> dict[str, list[ServerRow]]:
     by_host: dict[str, list[ServerRow]] = {name: [] for name in hosts}
-    for _, rows in read_each(api, partial(host_map.servers, names=hosts, limit=_MOST_SERVERS)):
+    for _, rows in read_each(api, partial(host_map.list_servers, names=hosts, limit=_MAX_SERVERS)):
         for row in rows or ():
             by_host[row.host].append(row)
     return by_host
 
 
-def _up_to_date(host: HostRow, servers: list[ServerRow]) -> HostRow:
+def _refresh_usage(host: HostRow, servers: list[ServerRow]) -> HostRow:
     """Return the host row with its usage recomputed from its servers' flavors, if the reported usage is stale.
 
     A host reports its usage only with its heartbeats.
@@ -110,34 +113,34 @@ def _up_to_date(host: HostRow, servers: list[ServerRow]) -> HostRow:
     )
 
 
-def _host(host: HostRow, zone: str, state: str, servers: list[ServerRow]) -> Doc:
+def _build_host_entry(host: HostRow, zone: str, state: str, servers: list[ServerRow]) -> Doc:
     entries = [{"id": row.id, "name": row.name, "status": status_of(row.vm_state, row.task_state)} for row in servers]
-    return {"name": host.name, "zone": zone, "state": state, "servers": entries, **_use([host])}
+    return {"name": host.name, "zone": zone, "state": state, "servers": entries, **_sum_usage([host])}
 
 
-def _zone(name: str, hosts: list[HostRow], state_of: dict[str, str]) -> Doc:
+def _build_zone_entry(name: str, hosts: list[HostRow], state_of: dict[str, str]) -> Doc:
     """Build the map entry of a zone.
 
     `hosts_by_fill` is a histogram: the number of hosts in each 10% band of utilization.
     """
-    tenths = Counter(min(int(10 * _fill(row)), 9) for row in hosts)
+    tenths = Counter(min(int(10 * _get_utilization(row)), 9) for row in hosts)
     return {
         "name": name,
         "host_count": len(hosts),
         "unavailable": sum(state_of[row.name] != "up" for row in hosts),
         "hosts_by_fill": [tenths[tenth] for tenth in range(10)],
-        **_use(hosts),
+        **_sum_usage(hosts),
     }
 
 
-def _use(hosts: list[HostRow]) -> Doc:
+def _sum_usage(hosts: list[HostRow]) -> Doc:
     """Return the hosts' total server count, and each resource as [used, total]."""
     column = dict(zip(HostRow._fields, zip(*hosts, strict=True), strict=True))
     amounts = {name: [sum(column[f"{name}_used"]), int(sum(column[name]))] for name in _RESOURCES}
     return {"server_count": sum(column["servers"]), **amounts}
 
 
-def _fill(row: HostRow) -> float:
+def _get_utilization(row: HostRow) -> float:
     """Return the used fraction of the host's most utilized resource."""
     pairs = ((row.vcpus_used, row.vcpus), (row.memory_mb_used, row.memory_mb), (row.disk_gb_used, row.disk_gb))
     return max(used / total if total else 1.0 for used, total in pairs)

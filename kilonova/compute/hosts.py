@@ -40,36 +40,36 @@ class ForgetHost(msgspec.Struct, frozen=True):
     providers: tuple[str, ...]
 
 
-def cell_of(api: ApiContext, host: str) -> Cell:
+def get_cell(api: ApiContext, host: str) -> Cell:
     """Return the cell that a host is mapped to. Raises HostNotFound."""
     with api.cells.api.read() as connection:
-        cell_uuid = hosts.cells_of(connection, [host]).get(host)
+        cell_uuid = hosts.get_cells(connection, [host]).get(host)
     if cell_uuid is None:
         raise HostNotFound(host=host)
     return api.cells.cell(cell_uuid)
 
 
-def node_of(api: ApiContext, host: str) -> ComputeNode | None:
+def get_node(api: ApiContext, host: str) -> ComputeNode | None:
     """Return the compute node of a host; None until it has one. Raises HostNotFound."""
-    with cell_of(api, host).database.read() as connection:
-        return next(iter(compute_nodes.nodes_of(connection, [host])), None)
+    with get_cell(api, host).database.read() as connection:
+        return next(iter(compute_nodes.list_for_hosts(connection, [host])), None)
 
 
-def agent_now(api: ApiContext, host: str) -> hosts.ServedBy | None:
+def get_agent_uncached(api: ApiContext, host: str) -> hosts.HostAgent | None:
     """Return a host's agent from the database, bypassing the cache in case the host was just forced down."""
     try:
-        with cell_of(api, host).database.read() as connection:
-            return hosts.agent_of(connection, host, api.settings.service_down_time)
+        with get_cell(api, host).database.read() as connection:
+            return hosts.find_agent(connection, host, api.settings.service_down_time)
     except HostNotFound:
         return None
 
 
-def with_servers(api: ApiContext, names: Sequence[str]) -> set[str]:
+def filter_with_servers(api: ApiContext, names: Sequence[str]) -> set[str]:
     """Return the subset of the named hosts that have servers, in any cell."""
     occupied: set[str] = set()
     for cell in api.cells:
         with cell.database.read() as connection:
-            occupied |= host_use.busy_hosts(connection, names)
+            occupied |= host_use.find_hosts_with_servers(connection, names)
     return occupied
 
 
@@ -105,7 +105,7 @@ def change_aggregates(api: ApiContext, provider: str, change: Callable[[set[str]
     Raises ProviderNotFound, and ProviderConflict after four attempts.
     """
     for attempt in range(1, _MAX_ATTEMPTS + 1):
-        before, generation = api.placement.aggregates(provider)
+        before, generation = api.placement.get_aggregates(provider)
         after = change(set(before))
         if after == set(before):
             return
@@ -123,7 +123,7 @@ def mirror_aggregates(api: ApiContext, provider: str, host: str) -> None:
     Aggregates that exist in Placement only are left alone. Raises ProviderNotFound, and ProviderConflict after four
     attempts.
     """
-    host_aggregates = aggregates.every(api.cells.api)
+    host_aggregates = aggregates.list_all(api.cells.api)
     managed, joined = (
         {aggregate.uuid for aggregate in host_aggregates},
         {aggregate.uuid for aggregate in host_aggregates if host in aggregate.hosts},
@@ -146,13 +146,13 @@ def _delete_provider(api: ApiContext, provider: str) -> None:
             del parents[leaf]
 
 
-def forget(api: ApiContext, cell: str, host: str, providers: Iterable[str]) -> None:
+def purge_deleted_host(api: ApiContext, cell: str, host: str, providers: Iterable[str]) -> None:
     """Remove a deleted host's resource providers from Placement and its mapping from the API database.
 
     A provider that cannot be deleted is logged and left in Placement. Does nothing if the host has registered again.
     """
     with api.cells.database(cell).read() as connection:
-        if compute_nodes.nodes_of(connection, [host]):
+        if compute_nodes.list_for_hosts(connection, [host]):
             return
     for provider in providers:
         try:

@@ -28,7 +28,7 @@ class HypervisorIdInvalid(Invalid):
     code, message = "hypervisor_id_invalid", "Invalid hypervisor id {value!r}: it must be a UUID."
 
 
-class PatternWithPages(Invalid):
+class PatternPagingInvalid(Invalid):
     """A search by hostname pattern was combined with pagination, which is not supported."""
 
     code = "pattern_with_pages"
@@ -74,7 +74,7 @@ class Hypervisor:
         return f" {now:%H:%M:%S} up {minutes // 1440} days, {minutes // 60 % 24:2d}:{minutes % 60:02d}"
 
 
-def page(
+def list_page(
     api: ApiContext, limit: int | None, marker: str | int | None, *, with_servers: bool = False
 ) -> list[Hypervisor]:
     """Return one page of hypervisors, by cell, then by id. Raises MarkerNotFound.
@@ -82,7 +82,7 @@ def page(
     limit: None for all. marker: the UUID or the numeric id of the last hypervisor on the previous page.
     """
     cells = list(api.cells)
-    first, after = (0, 0) if marker is None else _marker_position(api, marker)
+    first, after = (0, 0) if marker is None else _locate_marker(api, marker)
     hypervisors: list[Hypervisor] = []
     for cell in cells[first:]:
         remaining = None if limit is None else limit - len(hypervisors)
@@ -97,10 +97,10 @@ def _read_page(
     api: ApiContext, limit: int | None, after: int, with_servers: bool, connection: Connection
 ) -> list[Hypervisor]:
     nodes = compute_nodes.list_nodes(connection, limit=limit, after=after)
-    return _with_servers(api, connection, nodes, with_servers)
+    return _to_hypervisors(api, connection, nodes, with_servers)
 
 
-def _marker_position(api: ApiContext, marker: str | int) -> tuple[int, int]:
+def _locate_marker(api: ApiContext, marker: str | int) -> tuple[int, int]:
     """Return the index of the cell and the numeric id of the node that a marker names. Raises MarkerNotFound."""
     for index, (_, node) in enumerate(read_each(api, partial(compute_nodes.get_node, key=marker))):
         if node is not None:
@@ -108,11 +108,11 @@ def _marker_position(api: ApiContext, marker: str | int) -> tuple[int, int]:
     raise MarkerNotFound(marker=marker)
 
 
-def matching(api: ApiContext, pattern: str, *, with_servers: bool = False) -> list[Hypervisor]:
+def search_by_hostname(api: ApiContext, pattern: str, *, with_servers: bool = False) -> list[Hypervisor]:
     """Return all hypervisors whose hypervisor_hostname contains the pattern. Raises HypervisorNotFound."""
 
     def read(connection: Connection) -> list[Hypervisor]:
-        return _with_servers(api, connection, compute_nodes.search_nodes(connection, pattern), with_servers)
+        return _to_hypervisors(api, connection, compute_nodes.search_nodes(connection, pattern), with_servers)
 
     hypervisors = [hypervisor for _, in_cell in read_each(api, read) for hypervisor in in_cell or ()]
     if not hypervisors:
@@ -120,24 +120,24 @@ def matching(api: ApiContext, pattern: str, *, with_servers: bool = False) -> li
     return hypervisors
 
 
-def by_uuid(api: ApiContext, text: str, *, with_servers: bool = False) -> Hypervisor:
+def get_by_uuid(api: ApiContext, text: str, *, with_servers: bool = False) -> Hypervisor:
     """Return a hypervisor by its UUID. Raises HypervisorIdInvalid and HypervisorNotFound."""
     if not ids.is_uuid_like(text):
         raise HypervisorIdInvalid(value=text)
-    return _one(api, ids.canonical_uuid(text), with_servers)
+    return _get_hypervisor(api, ids.canonical_uuid(text), with_servers)
 
 
-def by_number(api: ApiContext, text: str) -> Hypervisor:
+def get_by_id(api: ApiContext, text: str) -> Hypervisor:
     """Return a hypervisor by its numeric id. Raises HypervisorNotFound, also if the text is not a number."""
     if not (text.isascii() and text.isdigit() and len(text) < 10):
         raise HypervisorNotFound(hypervisor=text)
-    return _one(api, int(text), False)
+    return _get_hypervisor(api, int(text), False)
 
 
-def _one(api: ApiContext, key: str | int, with_servers: bool) -> Hypervisor:
+def _get_hypervisor(api: ApiContext, key: str | int, with_servers: bool) -> Hypervisor:
     def read(connection: Connection) -> list[Hypervisor]:
         node = compute_nodes.get_node(connection, key)
-        return [] if node is None else _with_servers(api, connection, [node], with_servers)
+        return [] if node is None else _to_hypervisors(api, connection, [node], with_servers)
 
     for _, hypervisors in read_each(api, read):
         if hypervisors:
@@ -145,15 +145,15 @@ def _one(api: ApiContext, key: str | int, with_servers: bool) -> Hypervisor:
     raise HypervisorNotFound(hypervisor=key)
 
 
-def _with_servers(
+def _to_hypervisors(
     api: ApiContext, connection: Connection, nodes: Sequence[ComputeNode], with_servers: bool
 ) -> list[Hypervisor]:
-    servers_by_host = host_use.servers_on(connection, [node.host for node in nodes]) if with_servers else None
+    servers_by_host = host_use.list_servers(connection, [node.host for node in nodes]) if with_servers else None
     now, down_time = clock.utcnow(), api.settings.service_down_time
     return [
         Hypervisor(
             node,
-            node.up(now, down_time),
+            node.is_up(now, down_time),
             None
             if servers_by_host is None
             else tuple(
@@ -165,16 +165,16 @@ def _with_servers(
     ]
 
 
-def statistics(api: ApiContext) -> dict[str, int]:
+def get_statistics(api: ApiContext) -> dict[str, int]:
     """Return resource totals over the hypervisors of enabled services; `count` is the number of hypervisors."""
     total = dict.fromkeys(compute_nodes.SUMMED, 0)
-    for _, sums in read_each(api, compute_nodes.statistics):
+    for _, sums in read_each(api, compute_nodes.get_statistics):
         for name, value in (sums or {}).items():
             total[name] += value
     return total
 
 
-def uptime(hypervisor: Hypervisor) -> str:
+def get_uptime(hypervisor: Hypervisor) -> str:
     """Return the uptime of a hypervisor's host. Raises HypervisorDown and UptimeUnsupported."""
     if not hypervisor.up:
         raise HypervisorDown(host=hypervisor.node.host)

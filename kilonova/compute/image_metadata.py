@@ -11,20 +11,20 @@ from kilonova.core.context import Context
 from kilonova.core.errors import Invalid
 
 
-class NotMetadata(Invalid):
+class MetadataKeyReserved(Invalid):
     """The key is a reserved image attribute, such as `status` or `min_ram`, and cannot be used as metadata."""
 
     code, message = "not_metadata", "{key!r} is an attribute of the image itself, and cannot be a key of its metadata."
 
 
-def of(api: ApiContext, ctx: Context, image_id: str) -> dict[str, str]:
+def get_all(api: ApiContext, ctx: Context, image_id: str) -> dict[str, str]:
     """Return the metadata of an image. Raises ImageNotFound."""
-    return images.properties(images.record(api, ctx, image_id))
+    return images.get_properties(images.fetch_image(api, ctx, image_id))
 
 
-def item(api: ApiContext, ctx: Context, image_id: str, key: str) -> str:
+def get_item(api: ApiContext, ctx: Context, image_id: str, key: str) -> str:
     """Return the value of one image metadata key. Raises ImageNotFound and MetadataItemNotFound."""
-    metadata = of(api, ctx, image_id)
+    metadata = get_all(api, ctx, image_id)
     if key not in metadata:
         raise MetadataItemNotFound
     return metadata[key]
@@ -57,11 +57,11 @@ def remove(api: ApiContext, ctx: Context, image_id: str, key: str) -> None:
 def _change(
     api: ApiContext, ctx: Context, image_id: str, change: Callable[[dict[str, str]], dict[str, str]]
 ) -> dict[str, str]:
-    before = of(api, ctx, image_id)
+    before = get_all(api, ctx, image_id)
     after = change(before)
     changes = {key: value for key, value in after.items() if before.get(key) != value}
     for key in changes:
         if images.is_attribute(key):
-            raise NotMetadata(key=key)
+            raise MetadataKeyReserved(key=key)
     check_quota(api, ctx.project_id, after)
-    return images.properties(api.images.as_user(ctx).update(image_id, changes, before.keys() - after.keys()))
+    return images.get_properties(api.images.as_user(ctx).update(image_id, changes, before.keys() - after.keys()))

@@ -25,9 +25,11 @@ FILTERS = {
     "minRam": "min_ram", "minDisk": "min_disk",
 }  # fmt: skip
 """Maps the Compute API's image filters to Glance's query parameters."""
-_PROPERTY = "property-"
+_PROPERTY_PREFIX = "property-"
 
-NEVER_STORED = frozenset(("img_block_device_mapping", "img_mappings", "mappings", "block_device_mapping", "bdm_v2"))
+BLOCK_DEVICE_PROPERTIES = frozenset(
+    ("img_block_device_mapping", "img_mappings", "mappings", "block_device_mapping", "bdm_v2")
+)
 """Image properties that are not copied to a server: they describe block devices."""
 
 
@@ -57,7 +59,7 @@ def to_spec(record: dict[str, Any]) -> ImageSpec:
         container_format=record.get("container_format"),
         checksum=record.get("checksum"),
         owner=record.get("owner"),
-        properties=properties(record),
+        properties=get_properties(record),
     )
 
 
@@ -66,12 +68,12 @@ def is_attribute(key: str) -> bool:
     return key in _FIELDS
 
 
-def properties(record: dict[str, Any]) -> dict[str, Any]:
+def get_properties(record: dict[str, Any]) -> dict[str, Any]:
     """Return an image's custom properties: all keys that are not built-in Glance attributes."""
     return {key: value for key, value in record.items() if key not in _FIELDS and value is not None}
 
 
-def record(api: ApiContext, ctx: Context, image_id: str) -> dict[str, Any]:
+def fetch_image(api: ApiContext, ctx: Context, image_id: str) -> dict[str, Any]:
     """Fetch an image from Glance with the caller's token. Raises ImageNotFound."""
     return api.images.as_user(ctx).show(image_id)
 
@@ -90,26 +92,26 @@ def list_records(api: ApiContext, ctx: Context, filters: Mapping[str, Any], limi
     query: dict[str, Any] = {}
     for name, value in filters.items():
         if name in FILTERS:
-            query[FILTERS[name]] = _translated(name, str(value))
-        elif name.startswith(_PROPERTY):
-            query[name.removeprefix(_PROPERTY)] = value
+            query[FILTERS[name]] = _translate_filter_value(name, str(value))
+        elif name.startswith(_PROPERTY_PREFIX):
+            query[name.removeprefix(_PROPERTY_PREFIX)] = value
     query |= {"limit": limit, "marker": filters.get("marker")}
     return api.images.as_user(ctx).list_images(**query)
 
 
-def _translated(name: str, value: str) -> str:
+def _translate_filter_value(name: str, value: str) -> str:
     if name == "changes-since":
         return f"gte:{value}"
     return value.lower() if name == "status" else value.rpartition("/")[2] if name == "server" else value
 
 
-def auto_disk_config(record: dict[str, Any]) -> bool | None:
+def get_auto_disk_config(record: dict[str, Any]) -> bool | None:
     """Return the image's `auto_disk_config`, which is stored as text; None if it has none."""
     value = record.get("auto_disk_config")
     return None if value is None else str(value).lower() in ("true", "1", "auto", "yes")
 
 
-def for_boot(api: ApiContext, ctx: Context, image_id: str) -> ImageSpec:
+def get_for_boot(api: ApiContext, ctx: Context, image_id: str) -> ImageSpec:
     """Return the image for a new server. Raises ImageUnusable."""
     try:
         record = api.images.as_user(ctx).show(image_id)
@@ -128,7 +130,7 @@ def check_boot_images(api: ApiContext, ctx: Context, image: dict[str, Any]) -> N
     """
     for role, image_id in boot_images(image).items():
         try:
-            record(api, ctx, image_id)
+            fetch_image(api, ctx, image_id)
         except (ImageNotFound, Forbidden):
             raise ImageUnusable(
                 image=image["id"], why=f"names the {role} {image_id}, which could not be found"
@@ -160,12 +162,16 @@ def check_fits(image: ImageSpec, flavor: FlavorSpec, *, root_gb: int | None) -> 
         raise FlavorTooSmall(what="disk", image=image.id, need=f"{image.size} bytes", has=f"{root_gb} GiB")
 
 
-def system_metadata(image: ImageSpec) -> dict[str, Any]:
+def build_system_metadata(image: ImageSpec) -> dict[str, Any]:
     """Build a server's `image_*` system metadata from its image.
 
     It holds the properties, truncated to 255 characters, and the fields that a rebuild needs.
     """
-    metadata = {f"image_{key}": str(value)[:255] for key, value in image.properties.items() if key not in NEVER_STORED}
+    metadata = {
+        f"image_{key}": str(value)[:255]
+        for key, value in image.properties.items()
+        if key not in BLOCK_DEVICE_PROPERTIES
+    }
     fields = {
         "min_ram": image.min_ram,
         "min_disk": image.min_disk,

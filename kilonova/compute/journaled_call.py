@@ -27,8 +27,8 @@ import msgspec
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.actions import ROWS, Action, check
-from kilonova.compute.servers.begin import accept
-from kilonova.compute.servers.lookup import FoundServer, in_cell
+from kilonova.compute.servers.begin import accept_action
+from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.waking import wake
 from kilonova.core.concurrency import threads
 from kilonova.core.context import Context
@@ -47,7 +47,7 @@ HOLD_S: Final = 20.0
 _RENEW_S: Final = 5.0
 
 
-class RequestOverdue(Unavailable):
+class RequestHoldTimeout(Unavailable):
     """The request stalled for longer than HOLD_S, and a conductor has taken over its workflow."""
 
     code, message = "request_overdue", "The request was interrupted for too long; what it had begun is undone."
@@ -66,13 +66,13 @@ class JournaledCall:
     workflow: NewWorkflow
     row: Action | None = None
 
-    def params(self, kind: type[P]) -> P:
+    def get_params(self, kind: type[P]) -> P:
         """Return the parameters with which the workflow was journaled."""
         assert isinstance(self.workflow.params, kind)
         return self.workflow.params
 
     @contextmanager
-    def made(self, refused: Write | None = None) -> Iterator[None]:
+    def guard(self, refused: Write | None = None) -> Iterator[None]:
         """Return a context manager that wraps the call to the other service and handles its failure.
 
         If the service rejects the call (4xx), the claim is rolled back; on any other error the workflow is released.
@@ -80,7 +80,7 @@ class JournaledCall:
         rejection.
         """
         try:
-            with self.renewed():
+            with self.keep_hold():
                 yield
         except KilonovaError as error:
             if error.status < 500:
@@ -93,7 +93,7 @@ class JournaledCall:
             raise
 
     @contextmanager
-    def renewed(self) -> Iterator[None]:
+    def keep_hold(self) -> Iterator[None]:
         """Return a context manager that keeps renewing the workflow's hold in a background thread."""
         done = threading.Event()
         database, tables = self.api.database(self.database)
@@ -102,7 +102,7 @@ class JournaledCall:
             while not done.wait(_RENEW_S):
                 try:
                     with database.write() as connection:
-                        journal.put_off(connection, tables, self.workflow.id, HOLD_S)
+                        journal.postpone(connection, tables, self.workflow.id, HOLD_S)
                 except Exception as error:
                     LOG.warning("The hold on workflow %s could not be renewed: %s", self.workflow.id, error)
 
@@ -112,7 +112,7 @@ class JournaledCall:
         finally:
             done.set()
 
-    def go_on(
+    def proceed(
         self, params: msgspec.Struct, write: Write | None = None, *, remove: Callable[[], object] | None = None
     ) -> None:
         """Release the workflow to run with these parameters. write: extra SQL for the same transaction.
@@ -125,7 +125,7 @@ class JournaledCall:
             if remove is not None:
                 with suppress(KilonovaError):
                     remove()
-            raise RequestOverdue
+            raise RequestHoldTimeout
 
     def finish(self, write: Write | None = None) -> None:
         """Delete the workflow, because the request completed the work. write: extra SQL for the transaction."""
@@ -155,9 +155,9 @@ class JournaledCall:
             if not journal.discard(connection, tables, self.workflow.id):
                 return  # a conductor is running the workflow and will roll back
             if self.row is not None:
-                records.forget(connection, self.workflow.subject, self.row.action, self.ctx.request_id)
+                records.discard(connection, self.workflow.subject, self.row.action, self.ctx.request_id)
                 if self.row.task_state is not None:
-                    servers.change(
+                    servers.update(
                         connection, self.workflow.subject, {"task_state": None}, tasks=(self.row.task_state,)
                     )
             if refused is not None:
@@ -171,11 +171,11 @@ def begin_call(
 
     params: builds the workflow's parameters in the transaction that claims the server.
     """
-    server, cell = in_cell(found)
+    server, cell = require_cell(found)
     row = ROWS[name]
     check(api, row, server, ctx)
     with api.cells.database(cell).write() as connection:
-        workflow = accept(connection, api, ctx, cell, server, row, params(connection), held_s=HOLD_S)
+        workflow = accept_action(connection, api, ctx, cell, server, row, params(connection), held_s=HOLD_S)
     return JournaledCall(api, ctx, cell, workflow, row)
 
 

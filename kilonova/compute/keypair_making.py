@@ -14,16 +14,16 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from kilonova.core import clock
 
 _COMMENT = "Generated-by-Nova"  # as in keys that Nova generates
-_YEARS = 10
+_VALIDITY_YEARS = 10
 
 
-def _key() -> rsa.RSAPrivateKey:
+def _generate_rsa_key() -> rsa.RSAPrivateKey:
     return rsa.generate_private_key(public_exponent=65537, key_size=2048)
 
 
-def ssh_pair() -> tuple[str, str]:
+def generate_ssh_pair() -> tuple[str, str]:
     """Generate an SSH key pair: the private key in PEM and the public key in OpenSSH format."""
-    key = _key()
+    key = _generate_rsa_key()
     private = key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.TraditionalOpenSSL, serialization.NoEncryption()
     ).decode()
@@ -31,12 +31,12 @@ def ssh_pair() -> tuple[str, str]:
     return private, f"{public} {_COMMENT}"
 
 
-def x509_pair(user_id: str) -> tuple[str, str]:
+def generate_x509_pair(user_id: str) -> tuple[str, str]:
     """Generate a self-signed client certificate for WinRM, valid for ten years.
 
     Returns the base64 PKCS#12 bundle of key and certificate, and the certificate in PEM.
     """
-    key = _key()
+    key = _generate_rsa_key()
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, user_id[:64])])
     now = clock.utcnow()
     certificate = (
@@ -46,7 +46,7 @@ def x509_pair(user_id: str) -> tuple[str, str]:
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(now)
-        .not_valid_after(now + timedelta(days=365 * _YEARS))
+        .not_valid_after(now + timedelta(days=365 * _VALIDITY_YEARS))
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False)
         .sign(key, hashes.SHA256())
     )

@@ -51,7 +51,7 @@ class KeypairsOverQuota(OverQuota):
     )
 
 
-def for_boot(api: ApiContext, ctx: Context, name: str | None) -> Any | None:
+def get_for_boot(api: ApiContext, ctx: Context, name: str | None) -> Any | None:
     """Return the caller's key pair for a new server, or None if no name is given. Raises KeypairUnusable."""
     if not name:
         return None
@@ -69,11 +69,11 @@ def find(api: ApiContext, user_id: str, name: str) -> Any:
     return keypair
 
 
-def page(api: ApiContext, user_id: str, limit: int, marker: str | None) -> list[Any]:
+def list_page(api: ApiContext, user_id: str, limit: int, marker: str | None) -> list[Any]:
     """Return a page of a user's key pairs, by name. Raises MarkerNotFound."""
     if marker is not None and keypairs.get(api.cells.api, user_id, marker) is None:
         raise MarkerNotFound(marker=marker)
-    return keypairs.page(api.cells.api, user_id, limit, marker or "") if limit else []
+    return keypairs.list_page(api.cells.api, user_id, limit, marker or "") if limit else []
 
 
 def create(
@@ -84,17 +84,17 @@ def create(
     kind: ssh or x509. The quota is checked before the key, and again under the user's lock when the pair is stored.
     Raises KeypairsOverQuota, PublicKeyInvalid and KeypairExists.
     """
-    database, read_limits = api.cells.api, quotas.limits_reader(api, ctx.project_id)
+    database, read_limits = api.cells.api, quotas.build_limits_reader(api, ctx.project_id)
     with database.read() as connection:
         _check_quota(api, connection, read_limits(connection), ctx, user_id)
     private = None
     if public_key is None:
         if keypairs.get(database, user_id, name) is not None:  # before a pair is generated, which is expensive
             raise KeypairExists(name=name)
-        private, public_key, fingerprint = _generated(kind, user_id)
+        private, public_key, fingerprint = _generate_pair(kind, user_id)
     else:
         public_key = public_key.strip()
-        fingerprint = fingerprint_of(kind, public_key)
+        fingerprint = compute_fingerprint(kind, public_key)
     row = {"user_id": user_id, "name": name, "type": kind, "public_key": public_key, "fingerprint": fingerprint}
     try:
         with database.write() as connection:
@@ -102,7 +102,7 @@ def create(
             _check_quota(api, connection, read_limits(connection), ctx, user_id)
             keypairs.insert(connection, row)
     except Exception as error:
-        if not keypairs.taken(error):
+        if not keypairs.is_duplicate(error):
             raise
         raise KeypairExists(name=name) from None
     return find(api, user_id, name), private
@@ -111,7 +111,7 @@ def create(
 def _check_quota(api: ApiContext, connection: Connection, limits: quotas.Limits, ctx: Context, user_id: str) -> None:
     limit = limits["key_pairs"]
     if 0 <= limit <= keypairs.count(connection, user_id):
-        command = quotas.command_to_raise(api.settings, "key_pairs", ctx.project_id)
+        command = quotas.format_raise_command(api.settings, "key_pairs", ctx.project_id)
         raise KeypairsOverQuota(limit=limit, command=command)
 
 
@@ -122,16 +122,16 @@ def delete(api: ApiContext, user_id: str, name: str) -> None:
             raise KeypairNotFound(name=name, user=user_id)
 
 
-def _colons(digest: str) -> str:
+def _format_digest(digest: str) -> str:
     return ":".join(digest[index : index + 2] for index in range(0, len(digest), 2))
 
 
-def fingerprint_of(kind: str, public_key: str) -> str:
+def compute_fingerprint(kind: str, public_key: str) -> str:
     """Return the fingerprint of a public key: MD5 for SSH, SHA-1 for X.509. Raises PublicKeyInvalid."""
-    return _certificate_fingerprint(public_key) if kind == "x509" else _ssh_fingerprint(public_key)
+    return _compute_certificate_fingerprint(public_key) if kind == "x509" else _compute_ssh_fingerprint(public_key)
 
 
-def _ssh_fingerprint(public_key: str) -> str:
+def _compute_ssh_fingerprint(public_key: str) -> str:
     from cryptography.hazmat.primitives.serialization import load_ssh_public_key
 
     words = public_key.split(None, 2)
@@ -144,10 +144,10 @@ def _ssh_fingerprint(public_key: str) -> str:
             load_ssh_public_key(public_key.encode())
     except Exception:
         raise PublicKeyInvalid(why="it is not an SSH public key.") from None
-    return _colons(hashlib.md5(data, usedforsecurity=False).hexdigest())
+    return _format_digest(hashlib.md5(data, usedforsecurity=False).hexdigest())
 
 
-def _certificate_fingerprint(public_key: str) -> str:
+def _compute_certificate_fingerprint(public_key: str) -> str:
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes
 
@@ -155,11 +155,11 @@ def _certificate_fingerprint(public_key: str) -> str:
         certificate = x509.load_pem_x509_certificate(public_key.encode())
     except ValueError:
         raise PublicKeyInvalid(why="it is not a certificate in PEM form.") from None
-    return _colons(certificate.fingerprint(hashes.SHA1()).hex())  # SHA-1, as in Nova's API
+    return _format_digest(certificate.fingerprint(hashes.SHA1()).hex())  # SHA-1, as in Nova's API
 
 
-def _generated(kind: str, user_id: str) -> tuple[str, str, str]:
+def _generate_pair(kind: str, user_id: str) -> tuple[str, str, str]:
     from kilonova.compute import keypair_making
 
-    pair = keypair_making.x509_pair(user_id) if kind == "x509" else keypair_making.ssh_pair()
-    return pair[0], pair[1], fingerprint_of(kind, pair[1])
+    pair = keypair_making.generate_x509_pair(user_id) if kind == "x509" else keypair_making.generate_ssh_pair()
+    return pair[0], pair[1], compute_fingerprint(kind, pair[1])

@@ -14,7 +14,7 @@ from kilonova.db.queries.compute_nodes import ComputeNode
 from kilonova.db.queries.hosts import COMPUTE
 
 
-class ServiceOfHostDown(Invalid):
+class HostServiceDown(Invalid):
     """The host's compute service is down."""
 
     code, message = "service_of_host_down", "The compute service on host {host} is down."
@@ -27,7 +27,7 @@ class HostActionUnsupported(Unsupported):
 
 
 @dataclass(frozen=True, slots=True)
-class Resources:
+class HostResourceRow:
     """One row of a host's resource summary.
 
     project: a project id, or `(total)`, `(used_now)` or `(used_max)`. memory_mb is in MiB, disk_gb in GiB.
@@ -40,18 +40,18 @@ class Resources:
     disk_gb: int
 
 
-def resources(api: ApiContext, host: str) -> list[Resources]:
+def list_resources(api: ApiContext, host: str) -> list[HostResourceRow]:
     """Return a host's resource summary: total, used now, the sum over its servers, and one row per project.
 
     Raises HostNotFound.
     """
-    node = _node(api, host)
-    with hosts.cell_of(api, host).database.read() as connection:
-        projects = [Resources(host, *row) for row in host_use.by_project(connection, host)]
+    node = _get_node(api, host)
+    with hosts.get_cell(api, host).database.read() as connection:
+        projects = [HostResourceRow(host, *row) for row in host_use.sum_usage_by_project(connection, host)]
     return [
-        Resources(host, "(total)", node.vcpus, node.memory_mb, node.local_gb),
-        Resources(host, "(used_now)", node.vcpus_used, node.memory_mb_used, node.local_gb_used),
-        Resources(
+        HostResourceRow(host, "(total)", node.vcpus, node.memory_mb, node.local_gb),
+        HostResourceRow(host, "(used_now)", node.vcpus_used, node.memory_mb_used, node.local_gb_used),
+        HostResourceRow(
             host,
             "(used_max)",
             sum(usage.cpu for usage in projects),
@@ -62,8 +62,8 @@ def resources(api: ApiContext, host: str) -> list[Resources]:
     ]
 
 
-def _node(api: ApiContext, host: str) -> ComputeNode:
-    node = hosts.node_of(api, host)
+def _get_node(api: ApiContext, host: str) -> ComputeNode:
+    node = hosts.get_node(api, host)
     if node is None:
         raise HostNotFound(host=host)
     return node
@@ -71,16 +71,16 @@ def _node(api: ApiContext, host: str) -> ComputeNode:
 
 def set_enabled(api: ApiContext, host: str, *, enabled: bool) -> None:
     """Enable or disable the compute service of a host. Raises HostNotFound."""
-    service, cell = services.on_host(api, host, COMPUTE)
+    service, cell = services.get_by_host(api, host, COMPUTE)
     services.set_status(api, service, cell, enabled=enabled)
 
 
-def act(api: ApiContext, host: str, action: str) -> None:
+def reject_action(api: ApiContext, host: str, action: str) -> None:
     """Reject a host action, because no driver supports any.
 
     Raises HostNotFound, HostServiceDown, or otherwise HostActionUnsupported.
     """
-    node = _node(api, host)
-    if not node.up(clock.utcnow(), api.settings.service_down_time):
-        raise ServiceOfHostDown(host=host)
+    node = _get_node(api, host)
+    if not node.is_up(clock.utcnow(), api.settings.service_down_time):
+        raise HostServiceDown(host=host)
     raise HostActionUnsupported(kind=node.hypervisor_type, action=action)

@@ -25,36 +25,36 @@ class MigrationNotFound(NotFound):
     code, message = "migration_not_found", "Server {server} has no live migration {migration} in progress."
 
 
-def page(api: ApiContext, filters: Mapping[str, Any], marker: str | None, limit: int) -> list[Migration]:
+def list_page(api: ApiContext, filters: Mapping[str, Any], marker: str | None, limit: int) -> list[Migration]:
     """Return a page of migrations from all cells, newest first. filters: as for the database query.
 
     Raises MigrationMarkerNotFound.
     """
-    after = None if marker is None else _marker(api, marker)
+    after = None if marker is None else _find_marker(api, marker)
     merged: list[Migration] = []
-    for _, in_cell in read_each(api, lambda connection: migrations.page(connection, filters, after, limit)):
+    for _, in_cell in read_each(api, lambda connection: migrations.list_page(connection, filters, after, limit)):
         merged += in_cell or ()
-    return sorted(merged, key=lambda migration: migration.position, reverse=True)[:limit]
+    return sorted(merged, key=lambda migration: migration.sort_key, reverse=True)[:limit]
 
 
-def _marker(api: ApiContext, uuid: str) -> Migration:
-    for _, migration in read_each(api, lambda connection: migrations.by_uuid(connection, uuid)):
+def _find_marker(api: ApiContext, uuid: str) -> Migration:
+    for _, migration in read_each(api, lambda connection: migrations.get(connection, uuid)):
         if migration is not None:
             return migration
     raise MigrationMarkerNotFound(marker=uuid)
 
 
-def of_server(api: ApiContext, found: FoundServer) -> list[Migration]:
+def list_in_progress(api: ApiContext, found: FoundServer) -> list[Migration]:
     """Return a server's in-progress live migrations."""
     if found.cell is None:
         return []
     with api.cells.database(found.cell).read() as connection:
-        return migrations.live_migrations_of(connection, found.uuid)
+        return migrations.list_live_in_progress(connection, found.uuid)
 
 
-def one_of_server(api: ApiContext, found: FoundServer, number: str) -> Migration:
+def get_in_progress(api: ApiContext, found: FoundServer, number: str) -> Migration:
     """Return a server's in-progress live migration by its numeric id. Raises MigrationNotFound."""
-    for migration in of_server(api, found):
+    for migration in list_in_progress(api, found):
         if str(migration.id) == number:
             return migration
     raise MigrationNotFound(server=found.uuid, migration=number)

@@ -29,17 +29,17 @@ from kilonova.db.queries.new_workflow import NO_PARAMS, NewWorkflow
 from kilonova.db.queries.services import set_disabled
 from kilonova.sql.connection import Connection
 
-PARALLEL: Final = 2
+DEFAULT_PARALLEL: Final = 2
 """Default number of concurrent moves: one is prepared while the other transfers."""
 
 
-class NeverDrained(NotFound):
+class BatchNotFound(NotFound):
     """The host has no drain or restore batch."""
 
     code, message = "never_drained", "Host {host} has not been drained."
 
 
-class BatchInTheWay(Conflict):
+class BatchStatusConflict(Conflict):
     """The status of the host's latest drain or restore does not allow the request."""
 
     code, message = "batch_in_the_way", "Cannot {do}: the {kind} of host {host} is {status}."
@@ -52,7 +52,7 @@ class HostNotUp(Conflict):
 
 
 @dataclass(frozen=True, slots=True)
-class Way:
+class MoveMethod:
     """A method of moving a server: live or cold migration.
 
     action: the name of the server action. migration_type, status: initial values of the migration record.
@@ -65,7 +65,7 @@ class Way:
 
 
 @dataclass(frozen=True, slots=True)
-class Kind:
+class BatchKind:
     """The definition of a batch type: drain or restore.
 
     chosen(connection, host): returns the servers to move, as names by UUID; it is called again while the batch runs.
@@ -74,18 +74,18 @@ class Kind:
     """
 
     chosen: Callable[[Connection, str], dict[str, str]]
-    ways: Mapping[str, Way]
+    ways: Mapping[str, MoveMethod]
     inwards: bool = False
 
 
-def _on_host(connection: Connection, host: str) -> dict[str, str]:
-    return {server.uuid: server.display_name for server in host_use.servers_on(connection, [host]).get(host, ())}
+def _list_servers_on_host(connection: Connection, host: str) -> dict[str, str]:
+    return {server.uuid: server.display_name for server in host_use.list_servers(connection, [host]).get(host, ())}
 
 
-def _drained(connection: Connection, host: str) -> dict[str, str]:
+def _list_drained_servers(connection: Connection, host: str) -> dict[str, str]:
     """Return the servers that were drained from a host and not yet restored."""
     drained: dict[str, str] = {}
-    for batch in move_batches.of_host(connection, host):
+    for batch in move_batches.list_for_host(connection, host):
         for member in batch.servers:
             if batch.kind == "drain" and member.status in ("moving", "moved"):
                 drained[member.server] = member.name
@@ -94,18 +94,18 @@ def _drained(connection: Connection, host: str) -> dict[str, str]:
     return drained
 
 
-_LIVE: Final = Way("live", "os-migrateLive", "live-migration", "accepted")
-_COLD: Final = Way("cold", "migrate", "migration", "pre-migrating")
+_LIVE: Final = MoveMethod("live", "os-migrateLive", "live-migration", "accepted")
+_COLD: Final = MoveMethod("cold", "migrate", "migration", "pre-migrating")
 _WITHOUT_DOWNTIME: Final = {states.ACTIVE: _LIVE, states.PAUSED: _LIVE, states.STOPPED: _COLD}
 
 KINDS: Final = {
-    "drain": Kind(_on_host, _WITHOUT_DOWNTIME),
-    "restore": Kind(_drained, _WITHOUT_DOWNTIME, inwards=True),
+    "drain": BatchKind(_list_servers_on_host, _WITHOUT_DOWNTIME),
+    "restore": BatchKind(_list_drained_servers, _WITHOUT_DOWNTIME, inwards=True),
 }
-ORDERS: Final = {"pause": "paused", "resume": "running", "cancel": "cancelling"}
+STATUS_BY_COMMAND: Final = {"pause": "paused", "resume": "running", "cancel": "cancelling"}
 """Maps each command for an unfinished batch to the resulting status. Moves in progress run to completion."""
 
-_CURES: Final = {
+_REMEDIES: Final = {
     states.SUSPENDED: "resume it",
     states.RESCUED: "unrescue it",
     states.RESIZED: "confirm or revert its resize",
@@ -116,10 +116,10 @@ _CURES: Final = {
 }
 
 
-def obstacle(api: ApiContext, ctx: Context, kind: Kind, server: Server) -> str | None:
+def find_obstacle(api: ApiContext, ctx: Context, kind: BatchKind, server: Server) -> str | None:
     """Return the reason why a server cannot be moved, or None if it can be once its current task ends."""
     if server.vm_state not in kind.ways:
-        return f"Its vm_state is {server.vm_state}: {_CURES.get(server.vm_state, 'change that')} first."
+        return f"Its vm_state is {server.vm_state}: {_REMEDIES.get(server.vm_state, 'change that')} first."
     try:
         actions.check(api, actions.ROWS[kind.ways[server.vm_state].action], replace(server, task_state=None), ctx)
     except (Conflict, Invalid) as error:
@@ -132,11 +132,11 @@ def plan_drain(api: ApiContext, ctx: Context, host: str) -> list[Member]:
 
     The servers are scheduled in sequence. Raises HostNotFound.
     """
-    cell, kind = hosts.cell_of(api, host), KINDS["drain"]
-    host_servers = sorted(servers.on_host(cell.database, host), key=lambda server: server.id)
-    reasons = {server.uuid: obstacle(api, ctx, kind, server) for server in host_servers}
+    cell, kind = hosts.get_cell(api, host), KINDS["drain"]
+    host_servers = sorted(servers.list_on_host(cell.database, host), key=lambda server: server.id)
+    reasons = {server.uuid: find_obstacle(api, ctx, kind, server) for server in host_servers}
     specs = {
-        server.uuid: moves.request_spec(api, server, cell.uuid, Move())
+        server.uuid: moves.build_request_spec(api, server, cell.uuid, Move())
         for server in host_servers
         if reasons[server.uuid] is None
     }
@@ -156,25 +156,25 @@ def plan_drain(api: ApiContext, ctx: Context, host: str) -> list[Member]:
     ]
 
 
-def start(api: ApiContext, ctx: Context, host: str, kind: str, parallel: int = PARALLEL) -> Batch:
+def start(api: ApiContext, ctx: Context, host: str, kind: str, parallel: int = DEFAULT_PARALLEL) -> Batch:
     """Start a drain (which disables the host) or a restore (which enables it).
 
     Raises HostNotFound, HostNotUp, BatchNotFound and BatchStatusConflict.
     """
-    service, cell = services.on_host(api, host, COMPUTE)
-    if not services.listed(api, service).up:
+    service, cell = services.get_by_host(api, host, COMPUTE)
+    if not services.get_status(api, service).up:
         raise HostNotUp(host=host)
     batch, inwards = Batch(ids.new_uuid(), kind, service.host, "running", parallel), KINDS[kind].inwards
     with cell.database.write() as connection:
         # Update the service first: its row lock serializes concurrent requests.
         set_disabled(connection, service.id, disabled=not inwards, reason=service.disabled_reason or "drained")
-        earlier = move_batches.of_host(connection, batch.host)
+        earlier = move_batches.list_for_host(connection, batch.host)
         if earlier and earlier[-1].status in UNFINISHED:
-            raise BatchInTheWay(do=kind, kind=earlier[-1].kind, host=host, status=earlier[-1].status)
+            raise BatchStatusConflict(do=kind, kind=earlier[-1].kind, host=host, status=earlier[-1].status)
         if inwards and not earlier:
-            raise NeverDrained(host=host)
+            raise BatchNotFound(host=host)
         if earlier and not inwards and (earlier[-1].kind, earlier[-1].status) == ("restore", "done"):
-            move_batches.delete_of(connection, batch.host)
+            move_batches.delete_for_host(connection, batch.host)
         move_batches.insert(connection, batch)
         workflow = NewWorkflow(batch.uuid, "move_batch", batch.uuid, NO_PARAMS, ctx.to_message())
         journal.insert(connection, journal.CELL, workflow)
@@ -182,22 +182,22 @@ def start(api: ApiContext, ctx: Context, host: str, kind: str, parallel: int = P
     return batch
 
 
-def last(api: ApiContext, host: str) -> Batch:
+def get_latest(api: ApiContext, host: str) -> Batch:
     """Return a host's latest drain or restore batch. Raises HostNotFound and BatchNotFound."""
-    with hosts.cell_of(api, host).database.read() as connection:
-        batches = move_batches.of_host(connection, host)
+    with hosts.get_cell(api, host).database.read() as connection:
+        batches = move_batches.list_for_host(connection, host)
     if not batches:
-        raise NeverDrained(host=host)
+        raise BatchNotFound(host=host)
     return batches[-1]
 
 
-def steer(api: ApiContext, ctx: Context, host: str, command: str) -> Batch:
+def control_batch(api: ApiContext, ctx: Context, host: str, command: str) -> Batch:
     """Pause, resume or cancel a host's latest batch. Raises HostNotFound, BatchNotFound and BatchStatusConflict."""
-    batch, cell = last(api, host), hosts.cell_of(api, host)
+    batch, cell = get_latest(api, host), hosts.get_cell(api, host)
     with cell.database.write() as connection:
-        changed = move_batches.set_status(connection, batch.uuid, ORDERS[command], ("running", "paused"))
+        changed = move_batches.set_status(connection, batch.uuid, STATUS_BY_COMMAND[command], ("running", "paused"))
         batch = move_batches.read(connection, batch.uuid)
     if not changed:
-        raise BatchInTheWay(do=command, kind=batch.kind, host=host, status=batch.status)
+        raise BatchStatusConflict(do=command, kind=batch.kind, host=host, status=batch.status)
     wake(api, cell.uuid, batch.uuid, ctx)
     return batch

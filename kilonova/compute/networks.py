@@ -8,7 +8,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.core.context import Context
 
 
-def every(api: ApiContext, ctx: Context) -> list[dict[str, Any]]:
+def list_all(api: ApiContext, ctx: Context) -> list[dict[str, Any]]:
     """List the networks visible to the caller: own, shared and external networks, or all for an administrator."""
     return api.network.as_user(ctx).list_networks()
 

@@ -27,7 +27,7 @@ _MAX_CLASS_NAME: Final = 255
 Limits = dict[str, int]
 
 
-class ProjectUnknown(Invalid):
+class ProjectInvalid(Invalid):
     """The identity service has no such project."""
 
     code, message = "project_unknown", "Project ID {project} is not a valid project."
@@ -61,44 +61,44 @@ class Usage:
     in_use: int
 
 
-def limits(api: ApiContext, project: str, user: str | None = None) -> Limits:
+def get_limits(api: ApiContext, project: str, user: str | None = None) -> Limits:
     """Return the limits of a project, or of one user in it. Raises ProjectInvalid."""
     _check_project(api, project)
-    read_limits = quotas.limits_reader(api, project)
+    read_limits = quotas.build_limits_reader(api, project)
     with api.cells.api.read() as connection:
-        return _limits(api, connection, read_limits, project, user)
+        return _read_limits(api, connection, read_limits, project, user)
 
 
-def usage(api: ApiContext, project: str, user: str | None = None) -> dict[str, Usage]:
+def get_usage(api: ApiContext, project: str, user: str | None = None) -> dict[str, Usage]:
     """Return the limits and usage of a project, or of one of its users. Raises ProjectInvalid."""
     _check_project(api, project)
-    return own_usage(api, project, user)
+    return get_own_usage(api, project, user)
 
 
-def own_usage(api: ApiContext, project: str, user: str | None = None) -> dict[str, Usage]:
+def get_own_usage(api: ApiContext, project: str, user: str | None = None) -> dict[str, Usage]:
     """Return the limits and usage of a project or user, without verifying the project in Keystone."""
-    read_limits = quotas.limits_reader(api, project)
+    read_limits = quotas.build_limits_reader(api, project)
     with api.cells.api.read() as connection:
-        used = _used(connection, project, user)
-        effective = _limits(api, connection, read_limits, project, user)
+        used = _read_usage(connection, project, user)
+        effective = _read_limits(api, connection, read_limits, project, user)
     return {name: Usage(limit, used.get(name, 0)) for name, limit in effective.items()}
 
 
-def defaults(api: ApiContext, project: str) -> Limits:
+def get_defaults(api: ApiContext, project: str) -> Limits:
     """Return the limits that a project has by default. Raises ProjectInvalid."""
     _check_project(api, project)
-    return class_limits(api, "default")
+    return get_class_limits(api, "default")
 
 
-def class_limits(api: ApiContext, name: str) -> Limits:
+def get_class_limits(api: ApiContext, name: str) -> Limits:
     """Return the limits of a quota class, falling back to the configured values.
 
     With unified limits, returns the registered limits.
     """
     if api.settings.quota_driver == quotas.UNIFIED:
-        return _with_api_names(_configured(api) | unified_limits.defaults(api).as_quotas())
+        return _to_api_names(_get_configured_limits(api) | unified_limits.fetch_registered_limits(api).as_quotas())
     with api.cells.api.read() as connection:
-        return _with_api_names(_configured(api) | rows.class_limits(connection, name))
+        return _to_api_names(_get_configured_limits(api) | rows.get_class_limits(connection, name))
 
 
 def set_limits(
@@ -111,23 +111,23 @@ def set_limits(
     """
     _check_changeable(api)
     _check_project(api, project)
-    read_limits = quotas.limits_reader(api, project)
+    read_limits = quotas.build_limits_reader(api, project)
     with api.cells.api.write() as connection:
         rows.lock(connection, project)
         if user is not None:
-            _check_project_limits(_limits(api, connection, read_limits), new_limits)
+            _check_project_limits(_read_limits(api, connection, read_limits), new_limits)
         if not force:
             quota_usage.lock(connection, project)
-            _check_usage(_used(connection, project, user), new_limits)
+            _check_usage(_read_usage(connection, project, user), new_limits)
         stored = {_STORED_NAMES.get(name, name): limit for name, limit in new_limits.items()}
         if user is None:
             rows.set_limits(connection, project, stored)
         else:
             rows.set_user_limits(connection, project, user, stored)
-        return _limits(api, connection, read_limits, project, user)
+        return _read_limits(api, connection, read_limits, project, user)
 
 
-def drop(api: ApiContext, project: str, user: str | None) -> None:
+def reset_limits(api: ApiContext, project: str, user: str | None) -> None:
     """Delete the limits of a project and its users, or of one user, so that the defaults apply again.
 
     Raises LimitsManagedByKeystone.
@@ -135,9 +135,9 @@ def drop(api: ApiContext, project: str, user: str | None) -> None:
     _check_changeable(api)
     with api.cells.api.write() as connection:
         if user is None:
-            rows.drop_limits(connection, project)
+            rows.delete_limits(connection, project)
         else:
-            rows.drop_user_limits(connection, project, user)
+            rows.delete_user_limits(connection, project, user)
 
 
 def set_class_limits(api: ApiContext, name: str, new_limits: Mapping[str, int]) -> Limits:
@@ -150,24 +150,24 @@ def set_class_limits(api: ApiContext, name: str, new_limits: Mapping[str, int]) 
         rows.set_class_limits(
             connection, name, {_STORED_NAMES.get(key, key): limit for key, limit in new_limits.items()}
         )
-    return class_limits(api, name)
+    return get_class_limits(api, name)
 
 
 def _check_project(api: ApiContext, project: str) -> None:
     if not api.identity.project_exists(project):
-        raise ProjectUnknown(project=project)
+        raise ProjectInvalid(project=project)
 
 
 def _check_changeable(api: ApiContext) -> None:
     if api.settings.quota_driver == quotas.UNIFIED:
-        raise unified_limits.LimitsElsewhere
+        raise unified_limits.LimitsManagedByKeystone
 
 
-def _configured(api: ApiContext) -> Limits:
+def _get_configured_limits(api: ApiContext) -> Limits:
     return {name: api.settings.quotas[name] for name in QUOTA_RESOURCES} | dict.fromkeys(NETWORK_RESOURCES, -1)
 
 
-def _limits(
+def _read_limits(
     api: ApiContext,
     connection: Connection,
     read_limits: Callable[[Connection], Limits],
@@ -175,19 +175,19 @@ def _limits(
     user: str | None = None,
 ) -> Limits:
     """Return the limits of a project, or of one of its users."""
-    effective = _configured(api) | read_limits(connection)
+    effective = _get_configured_limits(api) | read_limits(connection)
     if user is not None and api.settings.quota_driver == quotas.DATABASE:
-        effective |= rows.user_limits(connection, project, user)
-    return _with_api_names(effective)
+        effective |= rows.get_user_limits(connection, project, user)
+    return _to_api_names(effective)
 
 
-def _with_api_names(effective: Limits) -> Limits:
+def _to_api_names(effective: Limits) -> Limits:
     return {_API_NAMES.get(name, name): limit for name, limit in effective.items()}
 
 
-def _used(connection: Connection, project: str, user: str | None) -> Limits:
-    used = quota_usage.used(connection, project, user or quota_usage.ALL_USERS)
-    groups = server_groups.count_of(connection, project)
+def _read_usage(connection: Connection, project: str, user: str | None) -> Limits:
+    used = quota_usage.get(connection, project, user or quota_usage.ALL_USERS)
+    groups = server_groups.count_for_project(connection, project)
     return {"instances": used.instances, "cores": used.cores, "ram": used.ram, "server_groups": groups}
 
 

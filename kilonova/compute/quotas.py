@@ -18,7 +18,7 @@ from kilonova.core.context import Context
 from kilonova.core.errors import OverQuota
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db.queries import quota_usage, quotas
-from kilonova.db.queries.quota_usage import Used
+from kilonova.db.queries.quota_usage import Usage
 from kilonova.sql.connection import Connection
 
 DATABASE, UNIFIED, NONE = "DbQuotaDriver", "UnifiedLimitsDriver", "NoopQuotaDriver"
@@ -46,29 +46,29 @@ class UserOverQuota(ServersOverQuota):
     )
 
 
-def limits_reader(api: ApiContext, project_id: str) -> Callable[[Connection], Limits]:
+def build_limits_reader(api: ApiContext, project_id: str) -> Callable[[Connection], Limits]:
     """Return a function that reads the limits of a project in a transaction; -1 for unlimited.
 
     Call this before the transaction begins: with unified limits it queries Keystone, and may raise Unavailable.
     """
     if api.settings.quota_driver == UNIFIED:
-        effective = unified_limits.of_project(api, project_id).as_quotas()
+        effective = unified_limits.fetch_project_limits(api, project_id).as_quotas()
         return lambda _connection: dict(effective)
     if api.settings.quota_driver == NONE:
         return lambda _connection: dict(_UNLIMITED)
-    return lambda connection: limits_of(connection, api.settings, project_id)
+    return lambda connection: read_project_limits(connection, api.settings, project_id)
 
 
-def command_to_raise(settings: ComputeSettings, resource: str, project_id: str) -> str:
+def format_raise_command(settings: ComputeSettings, resource: str, project_id: str) -> str:
     """Return the command with which an administrator raises a limit of a project."""
     if settings.quota_driver == UNIFIED:
-        return unified_limits.command_to_raise(unified_limits.NAMES[resource], project_id)
+        return unified_limits.format_raise_command(unified_limits.KEYSTONE_NAMES[resource], project_id)
     return f"openstack quota set --{resource.replace('_', '-')} <number> {project_id}"
 
 
-def server_fitter(
+def build_quota_check(
     api: ApiContext, ctx: Context, spec: RequestSpec, replaced: RequestSpec | None = None
-) -> unified_limits.Fit:
+) -> unified_limits.QuotaCheck:
     """Return a quota check `fit(connection, least, most)`, which returns how many servers the limits allow.
 
     Call this before the transaction begins, because it may query Keystone. The check raises ServersOverQuota or
@@ -76,12 +76,12 @@ def server_fitter(
     """
     if api.settings.quota_driver == UNIFIED:
         amounts = Counter(api.resources_of(spec)) - Counter(api.resources_of(replaced) if replaced else {})
-        return unified_limits.fit_servers(api, spec.project_id, 0 if replaced else 1, amounts)
+        return unified_limits.build_limit_check(api, spec.project_id, 0 if replaced else 1, amounts)
     if api.settings.quota_driver == NONE:
         return lambda _connection, _least, most: most
-    size = Used(1, spec.flavor.vcpus, spec.flavor.memory_mb)
+    size = Usage(1, spec.flavor.vcpus, spec.flavor.memory_mb)
     if replaced is not None:
-        size = Used(0, max(0, size.cores - replaced.flavor.vcpus), max(0, size.ram - replaced.flavor.memory_mb))
+        size = Usage(0, max(0, size.cores - replaced.flavor.vcpus), max(0, size.ram - replaced.flavor.memory_mb))
     return lambda connection, least, most: fit_servers(connection, api.settings, ctx, least, most, size)
 
 
@@ -92,33 +92,33 @@ def check_unshelve(api: ApiContext, spec: RequestSpec) -> None:
     """
     if api.settings.quota_driver == UNIFIED:
         amounts = {name: n for name, n in api.resources_of(spec).items() if name not in ("VCPU", "MEMORY_MB")}
-        fit = unified_limits.fit_servers(api, spec.project_id, 0, amounts)
+        fit = unified_limits.build_limit_check(api, spec.project_id, 0, amounts)
         with api.cells.api.write() as connection:
             fit(connection, 1, 1)
 
 
-def limits_of(connection: Connection, settings: ComputeSettings, project_id: str) -> dict[str, int]:
+def read_project_limits(connection: Connection, settings: ComputeSettings, project_id: str) -> dict[str, int]:
     """Return a project's limits: its own, else the default class's, else the configured; -1 is unlimited."""
     effective = dict(settings.quotas)
-    effective |= quotas.class_limits(connection, "default")
-    effective |= quotas.limits(connection, project_id)
+    effective |= quotas.get_class_limits(connection, "default")
+    effective |= quotas.get_limits(connection, project_id)
     return effective
 
 
-def limits_for(api: ApiContext, ctx: Context) -> Limits:
+def get_caller_limits(api: ApiContext, ctx: Context) -> Limits:
     """Return the caller's limits: the project's, or the user's where lower; -1 is unlimited."""
-    read = limits_reader(api, ctx.project_id)
+    read = build_limits_reader(api, ctx.project_id)
     with api.cells.api.read() as connection:
         effective = read(connection)
         has_user_limits = api.settings.quota_driver == DATABASE
-        user_limits = quotas.user_limits(connection, ctx.project_id, ctx.user_id) if has_user_limits else {}
+        user_limits = quotas.get_user_limits(connection, ctx.project_id, ctx.user_id) if has_user_limits else {}
     for resource, limit in user_limits.items():
         effective[resource] = min((bound for bound in (effective.get(resource, -1), limit) if bound >= 0), default=-1)
     return effective
 
 
 def fit_servers(
-    connection: Connection, settings: ComputeSettings, ctx: Context, least: int, most: int, each: Used
+    connection: Connection, settings: ComputeSettings, ctx: Context, least: int, most: int, each: Usage
 ) -> int:
     """Return how many identical servers, from `least` to `most`, fit the project's and the user's quotas.
 
@@ -128,19 +128,21 @@ def fit_servers(
     project, user = ctx.project_id, ctx.user_id
     used = quota_usage.lock(connection, project)
     per_server = each._asdict()
-    limits = limits_of(connection, settings, project)
+    limits = read_project_limits(connection, settings, project)
     make_error: Callable[..., OverQuota] = partial(ServersOverQuota, project=project)
-    fitting = _fit(limits, used, per_server, least, most, make_error)
-    user_limits = quotas.user_limits(connection, project, user)
+    fitting = _count_fitting(limits, used, per_server, least, most, make_error)
+    user_limits = quotas.get_user_limits(connection, project, user)
     if user_limits:
         make_error = partial(UserOverQuota, project=project, user=user)
-        fitting = _fit(user_limits, quota_usage.used(connection, project, user), per_server, least, fitting, make_error)
+        fitting = _count_fitting(
+            user_limits, quota_usage.get(connection, project, user), per_server, least, fitting, make_error
+        )
     return fitting
 
 
-def _fit(
+def _count_fitting(
     limits: Mapping[str, int],
-    used: Used,
+    used: Usage,
     per_server: Mapping[str, int],
     least: int,
     most: int,

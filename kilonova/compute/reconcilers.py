@@ -10,7 +10,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.core.context import Context
 
 
-def every(api: ApiContext, ctx: Context) -> tuple[ReconcilerRow, ...]:
+def list_all(api: ApiContext, ctx: Context) -> tuple[ReconcilerRow, ...]:
     """Return all reconcilers. Raises Unavailable without a conductor."""
     return api.bus.call(calls.list_reconcilers, ListReconcilers(), ctx=ctx).rows
 

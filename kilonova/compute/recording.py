@@ -27,7 +27,7 @@ FORMAT: Final = 1
 _TRAIT: Final = re.compile(r"\b(?:COMPUTE|CUSTOM|HW|OWNER|STORAGE)_[A-Z0-9_]+\b")
 
 
-class RecordingUnreadable(Invalid):
+class RecordingInvalid(Invalid):
     """The recording is malformed or has an unsupported format version."""
 
     code, message = "recording_unreadable", "The recording cannot be used: {reason}."
@@ -57,7 +57,7 @@ class Recording(msgspec.Struct, frozen=True):
 
 def record(api: ApiContext, limit: int) -> Recording:
     """Record the newest `limit` scheduling decisions and the hosts of all reachable cells."""
-    recent = list(reversed(decisions.newest(api.cells.api, limit)))
+    recent = list(reversed(decisions.list_newest(api.cells.api, limit)))
     requests = tuple(
         RecordedRequest(row.spec, row.server_count, bool(row.winners))
         for row in recent
@@ -66,14 +66,14 @@ def record(api: ApiContext, limit: int) -> Recording:
     hosts: list[HostRow] = []
     for cell, reachable in read_each(api, lambda _connection: True):
         if reachable:
-            heartbeats = host_states.agents_seen(cell.database)
-            hosts += [_without_agent(row, heartbeats) for row in host_states.all_hosts(cell.database, cell.uuid)]
-    traits = _traits(api, recent)
+            heartbeats = host_states.get_agent_heartbeats(cell.database)
+            hosts += [_inline_heartbeat(row, heartbeats) for row in host_states.list_hosts(cell.database, cell.uuid)]
+    traits = _get_hosts_by_trait(api, recent)
     aggregates = host_states.load_aggregates(api.cells.api)
     return Recording(FORMAT, clock.utcnow(), requests, tuple(hosts), aggregates, traits)
 
 
-def _without_agent(row: HostRow, heartbeats: Mapping[str, datetime]) -> HostRow:
+def _inline_heartbeat(row: HostRow, heartbeats: Mapping[str, datetime]) -> HostRow:
     """Replace a host's agent reference with the agent's last heartbeat time, as recordings omit agents."""
     last = heartbeats.get(row.agent or "", row.last_seen_up)
     return msgspec.structs.replace(row, agent=None, last_seen_up=last)
@@ -82,26 +82,26 @@ def _without_agent(row: HostRow, heartbeats: Mapping[str, datetime]) -> HostRow:
 def read(document: Any) -> Recording:
     """Read a recording from its JSON document. Raises RecordingInvalid."""
     if not isinstance(document, dict) or document.get("format") != FORMAT:
-        raise RecordingUnreadable(reason="it was not written by this version of `kilonova record`")
+        raise RecordingInvalid(reason="it was not written by this version of `kilonova record`")
     try:
         return msgspec.convert(document, Recording)
     except msgspec.ValidationError as error:
-        raise RecordingUnreadable(reason=str(error).replace("`", "")) from None
+        raise RecordingInvalid(reason=str(error).replace("`", "")) from None
 
 
-def _traits(api: ApiContext, recent: Iterable[Decision]) -> dict[str, tuple[str, ...]]:
+def _get_hosts_by_trait(api: ApiContext, recent: Iterable[Decision]) -> dict[str, tuple[str, ...]]:
     import os_traits  # takes 20 ms, and few processes need it
 
     requested_traits = {trait for row in recent for trait in _TRAIT.findall(unquote_plus(row.query))}
     hosts_by_trait = {}
     for trait in sorted({*os_traits.get_traits("COMPUTE_"), *requested_traits}):
-        hosts = _hosts_with(api, trait)
+        hosts = _list_hosts_with_trait(api, trait)
         if hosts:
             hosts_by_trait[trait] = tuple(hosts)
     return hosts_by_trait
 
 
-def _hosts_with(api: ApiContext, trait: str) -> Sequence[str]:
+def _list_hosts_with_trait(api: ApiContext, trait: str) -> Sequence[str]:
     """Return the UUIDs of the root providers with a trait; empty if Placement does not know the trait."""
     try:
         rows = api.placement.list_providers(required=trait)

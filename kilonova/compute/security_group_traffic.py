@@ -11,9 +11,9 @@ from typing import Any, Final
 
 from kilonova.core.errors import Invalid
 
-_EVERYWHERE: Final = "0.0.0.0/0"
+_DEFAULT_CIDR: Final = "0.0.0.0/0"
 _ICMP: Final = "icmp"
-_LIMITS: Final = {"tcp": (1, 65535), "udp": (1, 65535), _ICMP: (-1, 255)}
+_PORT_RANGES: Final = {"tcp": (1, 65535), "udp": (1, 65535), _ICMP: (-1, 255)}
 """The valid port range of each protocol. For ICMP it applies to type and code, and -1 means all."""
 
 
@@ -42,7 +42,7 @@ class CidrInvalid(Invalid):
     code, message = "cidr_invalid", "Invalid cidr {cidr}. Examples: 192.0.2.0/24, or 0.0.0.0/0 for everybody."
 
 
-def traffic(
+def to_neutron_rule(
     protocol: str | None, low: int | None, high: int | None, *, cidr: str | None, source: str | None
 ) -> dict[str, Any]:
     """Convert a nova-network style rule to the attributes of a Neutron security group rule.
@@ -51,34 +51,34 @@ def traffic(
     source security group, used instead of `cidr`. Raises RuleIncomplete, ProtocolInvalid, PortsInvalid and CidrInvalid.
     """
     if source is not None and low is None and high is None:
-        attributes = {"protocol": _protocol(protocol)} if protocol else {}
+        attributes = {"protocol": _parse_protocol(protocol)} if protocol else {}
     elif not protocol or low is None or high is None:
         raise RuleIncomplete
     else:
-        attributes = _ports(_protocol(protocol), low, high)
-    return attributes | ({"ethertype": "IPv4", "remote_group_id": source} if source is not None else _range(cidr))
+        attributes = _parse_ports(_parse_protocol(protocol), low, high)
+    return attributes | ({"ethertype": "IPv4", "remote_group_id": source} if source is not None else _parse_cidr(cidr))
 
 
-def _protocol(given: str) -> str:
-    if given.lower() not in _LIMITS:
+def _parse_protocol(given: str) -> str:
+    if given.lower() not in _PORT_RANGES:
         raise ProtocolInvalid(protocol=given)
     return given.lower()
 
 
-def _ports(protocol: str, low: int, high: int) -> dict[str, Any]:
-    least, most = _LIMITS[protocol]
+def _parse_ports(protocol: str, low: int, high: int) -> dict[str, Any]:
+    least, most = _PORT_RANGES[protocol]
     if not (least <= low <= most and least <= high <= most) or (protocol != _ICMP and low > high):
         raise PortsInvalid(low=low, high=high, protocol=protocol, limits=f"{least}:{most}")
     bounds = {"port_range_min": low, "port_range_max": high}
     return {"protocol": protocol} | {key: value for key, value in bounds.items() if value != -1}
 
 
-def _range(cidr: str | None) -> dict[str, str]:
+def _parse_cidr(cidr: str | None) -> dict[str, str]:
     """Validate a CIDR and return the rule's ethertype and remote_ip_prefix.
 
     The CIDR is not normalized, even with host bits set (192.0.2.7/24), because clients compare it.
     """
-    given = cidr or _EVERYWHERE
+    given = cidr or _DEFAULT_CIDR
     try:
         interface = ipaddress.ip_interface(given)
     except ValueError:

@@ -42,7 +42,7 @@ class SecurityGroups:
     sources: dict[str, Group]
 
 
-def with_sources(network: Network, groups: list[Group]) -> SecurityGroups:
+def load_remote_groups(network: Network, groups: list[Group]) -> SecurityGroups:
     """Return the groups together with the remote groups of their rules that this Neutron client can see."""
     remote_ids = {rule["remote_group_id"] for group in groups for rule in group.get("security_group_rules") or ()} - {
         None
@@ -55,27 +55,27 @@ def with_sources(network: Network, groups: list[Group]) -> SecurityGroups:
     return SecurityGroups(ordered, {group: groups_by_id[group] for group in remote_ids if group in groups_by_id})
 
 
-def listed(api: ApiContext, ctx: Context, start: int, size: int, *, everywhere: bool) -> SecurityGroups:
+def list_page(api: ApiContext, ctx: Context, start: int, size: int, *, everywhere: bool) -> SecurityGroups:
     """Return a page of the security groups in the caller's project. everywhere: list all projects."""
     network = api.network.as_user(ctx)
     groups = network.list_security_groups(None if everywhere else ctx.project_id)
     groups.sort(key=lambda group: (group["project_id"], group["name"]))
-    return with_sources(network, groups[start : start + size])
+    return load_remote_groups(network, groups[start : start + size])
 
 
 def find(api: ApiContext, ctx: Context, group_id: str) -> SecurityGroups:
     """Return one security group. Raises IdInvalid and GroupNotFound."""
     network = api.network.as_user(ctx)
-    matches = network.list_security_groups(id=_checked(group_id))
+    matches = network.list_security_groups(id=_validate_id(group_id))
     if not matches:
         raise GroupNotFound(id=group_id)
-    return with_sources(network, matches)
+    return load_remote_groups(network, matches)
 
 
 def create(api: ApiContext, ctx: Context, name: str, description: str) -> SecurityGroups:
     """Create a security group. Raises QuotaExceeded."""
     network = api.network.as_user(ctx)
-    return with_sources(network, [network.create_security_group({"name": name, "description": description})])
+    return load_remote_groups(network, [network.create_security_group({"name": name, "description": description})])
 
 
 def change(api: ApiContext, ctx: Context, group_id: str, name: str, description: str) -> SecurityGroups:
@@ -85,12 +85,12 @@ def change(api: ApiContext, ctx: Context, group_id: str, name: str, description:
     """
     network = api.network.as_user(ctx)
     body = {"name": name, "description": description}
-    return with_sources(network, [network.update_security_group(_checked(group_id), body)])
+    return load_remote_groups(network, [network.update_security_group(_validate_id(group_id), body)])
 
 
 def delete(api: ApiContext, ctx: Context, group_id: str) -> None:
     """Delete a security group. Raises IdInvalid, GroupNotFound, and RemoteConflict if ports use it."""
-    if not api.network.as_user(ctx).delete_security_group(_checked(group_id)):
+    if not api.network.as_user(ctx).delete_security_group(_validate_id(group_id)):
         raise GroupNotFound(id=group_id)
 
 
@@ -100,7 +100,7 @@ def add_rule(api: ApiContext, ctx: Context, group_id: str, traffic: Mapping[str,
     traffic: from `security_group_rules`. Raises IdInvalid, GroupNotFound, QuotaExceeded and RemoteConflict.
     """
     source = traffic.get("remote_group_id")
-    group_ids = {_checked(uuid) for uuid in (group_id, source) if uuid is not None}
+    group_ids = {_validate_id(uuid) for uuid in (group_id, source) if uuid is not None}
     network = api.network.as_user(ctx)
     groups_by_id = {group["id"]: group for group in network.list_security_groups(id=sorted(group_ids))}
     for missing in sorted(group_ids - groups_by_id.keys()):
@@ -111,11 +111,11 @@ def add_rule(api: ApiContext, ctx: Context, group_id: str, traffic: Mapping[str,
 
 def delete_rule(api: ApiContext, ctx: Context, rule_id: str) -> None:
     """Delete a rule. Raises IdInvalid and RuleNotFound."""
-    if not api.network.as_user(ctx).delete_security_group_rule(_checked(rule_id)):
+    if not api.network.as_user(ctx).delete_security_group_rule(_validate_id(rule_id)):
         raise RuleNotFound(id=rule_id)
 
 
-def _checked(uuid: str) -> str:
+def _validate_id(uuid: str) -> str:
     if not ids.is_uuid_like(uuid):
         raise IdInvalid(id=uuid)
     return uuid

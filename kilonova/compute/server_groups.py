@@ -52,9 +52,9 @@ class ServerGroup:
     members: tuple[str, ...]
 
 
-def every(api: ApiContext, project_id: str | None, start: int, size: int) -> list[ServerGroup]:
+def list_page(api: ApiContext, project_id: str | None, start: int, size: int) -> list[ServerGroup]:
     """List up to `size` server groups from offset `start`, oldest first. project_id: None for all projects."""
-    return _groups(api, server_groups.every(api.cells.api, project_id)[start : start + size])
+    return _to_server_groups(api, server_groups.list_all(api.cells.api, project_id)[start : start + size])
 
 
 def find(api: ApiContext, uuid: str) -> ServerGroup:
@@ -62,12 +62,12 @@ def find(api: ApiContext, uuid: str) -> ServerGroup:
     row = server_groups.get(api.cells.api, ids.canonical_uuid(uuid)) if ids.is_uuid_like(uuid) else None
     if row is None:
         raise GroupNotFound(group=uuid)
-    return _groups(api, [row])[0]
+    return _to_server_groups(api, [row])[0]
 
 
-def _groups(api: ApiContext, rows: Sequence[Any]) -> list[ServerGroup]:
-    members = server_groups.members_of(api.cells.api, [row.id for row in rows]) if rows else {}
-    alive = _not_deleted(api, [server for uuids in members.values() for server in uuids])
+def _to_server_groups(api: ApiContext, rows: Sequence[Any]) -> list[ServerGroup]:
+    members = server_groups.get_members_by_group(api.cells.api, [row.id for row in rows]) if rows else {}
+    alive = _exclude_deleted(api, [server for uuids in members.values() for server in uuids])
     return [
         ServerGroup(
             row.uuid,
@@ -82,19 +82,19 @@ def _groups(api: ApiContext, rows: Sequence[Any]) -> list[ServerGroup]:
     ]
 
 
-def _not_deleted(api: ApiContext, uuids: Sequence[str]) -> set[str]:
+def _exclude_deleted(api: ApiContext, uuids: Sequence[str]) -> set[str]:
     """Return the subset of the given servers that are not deleted."""
     if not uuids:
         return set()
     with api.cells.api.read() as connection:
-        mapped = requests.mappings(connection, uuids)
+        mapped = requests.get_mappings(connection, uuids)
     in_cell: dict[str, list[str]] = {}
     for mapping in mapped.values():
         if mapping.cell_uuid is not None:
             in_cell.setdefault(mapping.cell_uuid, []).append(mapping.uuid)
     existing = {uuid for uuid, mapping in mapped.items() if mapping.cell_uuid is None}
     for cell, names in in_cell.items():
-        hosts = query_cell(api.cells.cell(cell), partial(servers.hosts_of, uuids=names))
+        hosts = query_cell(api.cells.cell(cell), partial(servers.get_hosts, uuids=names))
         existing |= set(names if hosts is None else hosts)  # while a cell is down, all of its servers count
     return existing
 
@@ -102,12 +102,12 @@ def _not_deleted(api: ApiContext, uuids: Sequence[str]) -> set[str]:
 def create(api: ApiContext, ctx: Context, name: str, policy: str, rules: Mapping[str, int]) -> ServerGroup:
     """Create a group. Raises GroupsOverQuota, which is checked first, and RulesInvalid."""
     uuid, project = ids.new_uuid(), ctx.project_id
-    read_limits = quotas.limits_reader(api, project)
+    read_limits = quotas.build_limits_reader(api, project)
     with api.cells.api.write() as connection:
         quota_rows.lock(connection, project)
         limit = read_limits(connection)["server_groups"]
-        if 0 <= limit <= server_groups.count_of(connection, project):
-            command = quotas.command_to_raise(api.settings, "server_groups", project)
+        if 0 <= limit <= server_groups.count_for_project(connection, project):
+            command = quotas.format_raise_command(api.settings, "server_groups", project)
             raise GroupsOverQuota(limit=limit, command=command)
         if rules and policy != "anti-affinity":
             raise RulesInvalid(policy=policy)

@@ -37,7 +37,7 @@ class ServiceIdAmbiguous(Invalid):
     code, message = "service_id_ambiguous", "Service id {value} is not unique; use its UUID with version 2.53 or later."
 
 
-class NotCompute(Invalid):
+class NotComputeService(Invalid):
     """The service is not nova-compute, the only kind that can be updated."""
 
     code, message = "not_compute", "Updating a {binary} service is not supported; only nova-compute services are."
@@ -70,7 +70,7 @@ class ServiceInUse(Conflict):
 
 
 @dataclass(frozen=True, slots=True)
-class ListedService:
+class ServiceStatus:
     """A service, its availability zone, and whether it is up. service: None if its cell is unreachable."""
 
     binary: str
@@ -80,43 +80,45 @@ class ListedService:
     service: Service | None = None
 
 
-def every(api: ApiContext, host: str | None = None, binary: str | None = None) -> list[ListedService]:
+def list_all(api: ApiContext, host: str | None = None, binary: str | None = None) -> list[ServiceStatus]:
     """List the services of all cells, optionally filtered by exact host and binary.
 
     For a cell that is down, only the host names are returned.
     """
-    zone_by_host = zones.by_host(api.cells.api)
-    statuses: list[ListedService] = []
+    zone_by_host = zones.get_all_by_host(api.cells.api)
+    statuses: list[ServiceStatus] = []
     for cell, cell_services in read_each(api, partial(services.list_services, host=host, binary=binary)):
         if cell_services is None:
-            statuses += _hosts_of_unreadable_cell(api, cell, host, binary)
+            statuses += _list_down_cell_hosts(api, cell, host, binary)
             continue
         statuses += [
-            _listed(api, service, zone_by_host) for service in cell_services if service.binary not in HIDDEN_SERVICES
+            _build_status(api, service, zone_by_host)
+            for service in cell_services
+            if service.binary not in HIDDEN_SERVICES
         ]
     return statuses
 
 
-def _hosts_of_unreadable_cell(api: ApiContext, cell: Cell, host: str | None, binary: str | None) -> list[ListedService]:
+def _list_down_cell_hosts(api: ApiContext, cell: Cell, host: str | None, binary: str | None) -> list[ServiceStatus]:
     if binary not in (None, COMPUTE):
         return []
     with api.cells.api.read() as connection:
         mapped = host_rows.list_mappings(connection)
-    return [ListedService(COMPUTE, name) for name, uuid in mapped if uuid == cell.uuid and host in (None, name)]
+    return [ServiceStatus(COMPUTE, name) for name, uuid in mapped if uuid == cell.uuid and host in (None, name)]
 
 
-def _listed(api: ApiContext, service: Service, zone_by_host: dict[str, str]) -> ListedService:
+def _build_status(api: ApiContext, service: Service, zone_by_host: dict[str, str]) -> ServiceStatus:
     settings = api.settings
     zone = settings.internal_service_availability_zone
     if service.binary == COMPUTE:
         zone = zone_by_host.get(service.host, settings.default_availability_zone)
-    up = service.up(clock.utcnow(), settings.service_down_time)
-    return ListedService(service.binary, service.host, zone, up, service)
+    up = service.is_up(clock.utcnow(), settings.service_down_time)
+    return ServiceStatus(service.binary, service.host, zone, up, service)
 
 
-def listed(api: ApiContext, service: Service) -> ListedService:
+def get_status(api: ApiContext, service: Service) -> ServiceStatus:
     """Return a service together with its availability zone and whether it is up."""
-    return _listed(api, service, zones.by_host(api.cells.api))
+    return _build_status(api, service, zones.get_all_by_host(api.cells.api))
 
 
 # -- look-up
@@ -125,26 +127,26 @@ def listed(api: ApiContext, service: Service) -> ListedService:
 FoundService = tuple[Service, Cell]
 
 
-def by_uuid(api: ApiContext, text: str) -> FoundService:
+def get_by_uuid(api: ApiContext, text: str) -> FoundService:
     """Return a service by its UUID. Raises ServiceIdInvalid and ServiceNotFound."""
     if not ids.is_uuid_like(text):
         raise ServiceIdInvalid(value=text, what="a UUID")
-    return _only(_with_key(api, ids.canonical_uuid(text)), text)
+    return _require_one(_find_in_cells(api, ids.canonical_uuid(text)), text)
 
 
-def by_number(api: ApiContext, text: str) -> FoundService:
+def get_by_id(api: ApiContext, text: str) -> FoundService:
     """Return a service by its numeric id. Raises ServiceIdInvalid, ServiceIdAmbiguous and ServiceNotFound."""
     number = ids.row_number(text)
     if number is None:
         raise ServiceIdInvalid(value=text, what="a whole number")
-    return _only(_with_key(api, number), text)
+    return _require_one(_find_in_cells(api, number), text)
 
 
-def _with_key(api: ApiContext, key: str | int) -> list[tuple[Service, Cell]]:
+def _find_in_cells(api: ApiContext, key: str | int) -> list[tuple[Service, Cell]]:
     return [(service, cell) for cell, service in read_each(api, partial(services.get_service, key=key)) if service]
 
 
-def _only(matches: list[tuple[Service, Cell]], text: str) -> FoundService:
+def _require_one(matches: list[tuple[Service, Cell]], text: str) -> FoundService:
     if not matches:
         raise ServiceNotFound(service=text)
     if len(matches) > 1:
@@ -152,13 +154,13 @@ def _only(matches: list[tuple[Service, Cell]], text: str) -> FoundService:
     return matches[0]
 
 
-def on_host(api: ApiContext, host: str, binary: str) -> FoundService:
+def get_by_host(api: ApiContext, host: str, binary: str) -> FoundService:
     """Return a host's compute service and its cell. binary: must be nova-compute.
 
     Raises HostNotFound and NotComputeService.
     """
     if binary != COMPUTE:
-        raise NotCompute(binary=binary)
+        raise NotComputeService(binary=binary)
     for cell, matches in read_each(api, partial(services.list_services, host=host, binary=binary)):
         if matches:
             return matches[0], cell
@@ -191,7 +193,7 @@ def set_forced_down(api: ApiContext, service: Service, cell: Cell, *, forced_dow
 
 def update(
     api: ApiContext, service: Service, cell: Cell, status: str | None, reason: str | None, forced_down: bool | None
-) -> ListedService:
+) -> ServiceStatus:
     """Change the status (enabled or disabled) and forced_down of a compute service; None changes nothing.
 
     Raises ReasonWithoutDisabling, NothingToUpdate, NotComputeService and EvacuationsPending.
@@ -206,12 +208,12 @@ def update(
     if status is not None:
         set_status(api, service, cell, enabled=status == "enabled", reason=reason)
     with cell.database.read() as connection:
-        return listed(api, services.show_service(connection, service.uuid))
+        return get_status(api, services.require_service(connection, service.uuid))
 
 
 def _check_compute(service: Service) -> None:
     if service.binary != COMPUTE:
-        raise NotCompute(binary=service.binary)
+        raise NotComputeService(binary=service.binary)
 
 
 def _notify(api: ApiContext, host: str) -> None:
@@ -230,19 +232,19 @@ def delete(api: ApiContext, service: Service, cell: Cell) -> None:
             services.delete_service(connection, service)
         return
     _check_unused(api, cell, host)
-    for aggregate in aggregates.of_host(api, host):
+    for aggregate in aggregates.list_for_host(api, host):
         aggregates.drop_host(api, aggregate, host)
     ctx = service_context(overwrite=False)
     with cell.database.write() as connection:
-        providers = [node.uuid for node in compute_nodes.nodes_of(connection, [host])]
+        providers = [node.uuid for node in compute_nodes.list_for_hosts(connection, [host])]
         services.delete_service(connection, service)
         compute_nodes.delete_node(connection, host)
         params = hosts.ForgetHost(host, tuple(providers))
         workflow = NewWorkflow(ids.new_uuid(), "forget_host", service.uuid, params, ctx.to_message())
         call = hold(connection, api, ctx, cell.uuid, workflow)
     try:
-        with call.made():
-            hosts.forget(api, cell.uuid, host, providers)
+        with call.guard():
+            hosts.purge_deleted_host(api, cell.uuid, host, providers)
         call.finish()
     except Unavailable as error:
         LOG.warning("Failed to remove host %s from Placement; will retry: %s", host, error.text)
@@ -251,7 +253,7 @@ def delete(api: ApiContext, service: Service, cell: Cell) -> None:
 
 def _check_unused(api: ApiContext, cell: Cell, host: str) -> None:
     with cell.database.read() as connection:
-        if host_use.busy_hosts(connection, [host]):
+        if host_use.find_hosts_with_servers(connection, [host]):
             raise ServiceInUse(host=host, what="servers")
-    if any(moving for _, moving in read_each(api, lambda connection: host_use.is_moving(connection, host))):
+    if any(moving for _, moving in read_each(api, lambda connection: host_use.has_active_migration(connection, host))):
         raise ServiceInUse(host=host, what="migrations in progress")

@@ -11,7 +11,7 @@ from kilonova.compute.cell_fanout import read_each
 from kilonova.core import clock
 from kilonova.core.errors import Invalid
 from kilonova.db.queries import server_usage
-from kilonova.db.queries.server_usage import Marker, RanServer
+from kilonova.db.queries.server_usage import LaunchedServer, Marker
 
 _FORMATS = ("%Y-%m-%dT%H:%M:%S", "%Y-%m-%dT%H:%M:%S.%f", "%Y-%m-%d %H:%M:%S.%f")
 
@@ -47,7 +47,7 @@ class Period:
 class ServerUsage:
     """The usage of one server during a reporting period."""
 
-    server: RanServer
+    server: LaunchedServer
     period: Period
 
     @property
@@ -76,25 +76,25 @@ class ProjectUsage:
     period: Period
     servers: list[ServerUsage]
 
-    def total(self, amount: Callable[[ServerUsage], float]) -> float:
+    def sum_resource_hours(self, amount: Callable[[ServerUsage], float]) -> float:
         """Return the project's resource hours: the sum of `amount(server)` times each server's hours."""
         return sum(amount(usage) * usage.hours for usage in self.servers)
 
 
-def period_of(start: str | None, end: str | None) -> Period:
+def parse_period(start: str | None, end: str | None) -> Period:
     """Parse a reporting period. A missing time defaults to now, and a future end is capped at now.
 
     Raises UsageTimeInvalid and PeriodInvalid.
     """
     now = clock.utcnow()
-    first = now if start is None else _time("start", start)
-    last = now if end is None else _time("end", end)
+    first = now if start is None else _parse_time("start", start)
+    last = now if end is None else _parse_time("end", end)
     if first > last or (first == last and (start, end) != (None, None)):
         raise PeriodInvalid
     return Period(first, min(last, now), now)
 
 
-def _time(name: str, text: str) -> datetime:
+def _parse_time(name: str, text: str) -> datetime:
     for form in _FORMATS:
         try:
             return datetime.strptime(text, form)
@@ -103,32 +103,34 @@ def _time(name: str, text: str) -> datetime:
     raise UsageTimeInvalid(name=name, value=text)
 
 
-def of_servers(
+def list_server_usages(
     api: ApiContext, period: Period, project: str | None, marker: str | None, limit: int
 ) -> list[ServerUsage]:
     """Return a page of the usage of servers that ran in the period, oldest first.
 
     project: None for all projects. Raises UsageMarkerNotFound.
     """
-    after = None if marker is None else _position(api, marker, project)
-    merged: list[RanServer] = []
+    after = None if marker is None else _find_marker(api, marker, project)
+    merged: list[LaunchedServer] = []
     for _, servers in read_each(
         api,
-        lambda connection: server_usage.ran_between(connection, period.start, period.end, project, after, limit),
+        lambda connection: server_usage.list_active_between(
+            connection, period.start, period.end, project, after, limit
+        ),
     ):
         merged += servers or ()
     merged.sort(key=lambda server: (server.created_at, server.uuid))
     return [ServerUsage(server, period) for server in merged[:limit]]
 
 
-def _position(api: ApiContext, marker: str, project: str | None) -> Marker:
-    for _, position in read_each(api, lambda connection: server_usage.marker(connection, marker, project)):
+def _find_marker(api: ApiContext, marker: str, project: str | None) -> Marker:
+    for _, position in read_each(api, lambda connection: server_usage.find_marker(connection, marker, project)):
         if position is not None:
             return position
     raise UsageMarkerNotFound(marker=marker)
 
 
-def by_project(usages: Iterable[ServerUsage]) -> list[ProjectUsage]:
+def group_by_project(usages: Iterable[ServerUsage]) -> list[ProjectUsage]:
     """Group server usages by project."""
     projects: dict[str, ProjectUsage] = {}
     for usage in usages:

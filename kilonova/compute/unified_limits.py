@@ -17,7 +17,7 @@ from kilonova.core.errors import Invalid, OverQuota
 from kilonova.db.queries import quota_usage
 from kilonova.sql.connection import Connection
 
-NAMES: Final = {
+KEYSTONE_NAMES: Final = {
     "instances": "servers",
     "cores": "class:VCPU",
     "ram": "class:MEMORY_MB",
@@ -31,7 +31,7 @@ NAMES: Final = {
 }
 """Maps quota resource names to their names in Keystone."""
 
-Fit = Callable[[Connection, int, int], int]
+QuotaCheck = Callable[[Connection, int, int], int]
 
 
 class LimitExceeded(OverQuota):
@@ -44,12 +44,12 @@ class LimitExceeded(OverQuota):
     )
 
 
-def command_to_raise(resource: str, project: str) -> str:
+def format_raise_command(resource: str, project: str) -> str:
     """Return the CLI command that sets a project's limit. resource: the limit's name in Keystone."""
     return f"openstack limit create --service compute --project {project} --resource-limit <number> {resource}"
 
 
-class LimitsElsewhere(Invalid):
+class LimitsManagedByKeystone(Invalid):
     """Quotas cannot be changed through the Compute API because unified limits are in use."""
 
     code = "limits_elsewhere"
@@ -67,34 +67,34 @@ class UnifiedLimits:
     found: Mapping[str, int]
     settings: ComputeSettings
 
-    def of(self, resource: str) -> int:
+    def get_limit(self, resource: str) -> int:
         """Return the limit of a resource."""
         needed = (self.settings.limits_strategy == "require") == (resource in self.settings.limits_list)
         return self.found.get(resource, 0 if needed else -1)
 
     def as_quotas(self) -> dict[str, int]:
         """Return the limits keyed by Nova's quota resource names."""
-        return {quota: self.of(name) for quota, name in NAMES.items()}
+        return {quota: self.get_limit(name) for quota, name in KEYSTONE_NAMES.items()}
 
 
-def of_project(api: ApiContext, project: str) -> UnifiedLimits:
+def fetch_project_limits(api: ApiContext, project: str) -> UnifiedLimits:
     """Return the limits of a project. Raises Unavailable."""
-    return UnifiedLimits(api.identity.limits(project, api.settings.region, "compute"), api.settings)
+    return UnifiedLimits(api.identity.get_limits(project, api.settings.region, "compute"), api.settings)
 
 
-def defaults(api: ApiContext) -> UnifiedLimits:
+def fetch_registered_limits(api: ApiContext) -> UnifiedLimits:
     """Fetch the registered (default) limits from Keystone. Raises Unavailable."""
-    return UnifiedLimits(api.identity.registered_limits(api.settings.region, "compute"), api.settings)
+    return UnifiedLimits(api.identity.get_registered_limits(api.settings.region, "compute"), api.settings)
 
 
-def fit_servers(api: ApiContext, project: str, servers: int, amounts: Mapping[str, int]) -> Fit:
+def build_limit_check(api: ApiContext, project: str, servers: int, amounts: Mapping[str, int]) -> QuotaCheck:
     """Fetch limits and usage, and return a check `fit(connection, least, most)` for how many servers fit.
 
     The check locks the project's usage until the transaction ends, and raises LimitExceeded if `least` servers do not
     fit. servers: 1 for a new server, 0 for a server that is already counted. amounts: each server's needs, by resource
     class.
     """
-    limits, allocated = of_project(api, project), api.placement.usages(project)
+    limits, allocated = fetch_project_limits(api, project), api.placement.get_usages(project)
     per_server = {"servers": servers} | {f"class:{name}": amount for name, amount in amounts.items()}
 
     def fit(connection: Connection, least: int, most: int) -> int:
@@ -105,13 +105,13 @@ def fit_servers(api: ApiContext, project: str, servers: int, amounts: Mapping[st
         in_use["class:MEMORY_MB"] = max(allocated.get("MEMORY_MB", 0), used.ram)
         fitting = most
         for resource, amount in per_server.items():
-            limit = limits.of(resource)
+            limit = limits.get_limit(resource)
             if limit < 0 or amount == 0:
                 continue
             room = max(0, (limit - in_use.get(resource, 0)) // amount)
             if room < least:
                 values = {"requested": amount * least, "used": in_use.get(resource, 0), "limit": limit}
-                raise LimitExceeded(resource=resource, command=command_to_raise(resource, project), **values)
+                raise LimitExceeded(resource=resource, command=format_raise_command(resource, project), **values)
             fitting = min(fitting, room)
         return fitting
 

@@ -30,7 +30,7 @@ class UsageAuditLog:
     hosts: list[str]
     records: list[UsageAudit]
 
-    def in_state(self, state: str) -> int:
+    def count_in_state(self, state: str) -> int:
         """Return the number of hosts whose audit is in this state."""
         return sum(record.state == state for record in self.records)
 
@@ -43,12 +43,12 @@ class UsageAuditLog:
     @property
     def running(self) -> int:
         """The number of hosts whose audit is running."""
-        return self.in_state(RUNNING)
+        return self.count_in_state(RUNNING)
 
     @property
     def done(self) -> int:
         """The number of hosts whose audit has ended."""
-        return self.in_state(DONE)
+        return self.count_in_state(DONE)
 
     @property
     def errors(self) -> int:
@@ -67,17 +67,18 @@ class UsageAuditLog:
         return f"{done} hosts done. {self.errors} errors."
 
 
-def before(api: ApiContext, text: str | None = None) -> UsageAuditLog:
+def get_log_before(api: ApiContext, text: str | None = None) -> UsageAuditLog:
     """Return the audit log of the last period that ended before a timestamp, by default now.
 
     Raises AuditTimeInvalid.
     """
-    moment = clock.utcnow() if text is None else _time(text)
+    moment = clock.utcnow() if text is None else _parse_time(text)
     start, end = api.settings.usage_audit_period.last_before(moment)
     hosts: list[str] = []
     records: list[UsageAudit] = []
     for _, in_cell in read_each(
-        api, lambda connection: (usage_audits.hosts(connection), usage_audits.of_period(connection, start, end))
+        api,
+        lambda connection: (usage_audits.list_hosts(connection), usage_audits.list_for_period(connection, start, end)),
     ):
         if in_cell is not None:
             hosts += in_cell[0]
@@ -85,7 +86,7 @@ def before(api: ApiContext, text: str | None = None) -> UsageAuditLog:
     return UsageAuditLog(start, end, hosts, records)
 
 
-def _time(text: str) -> datetime:
+def _parse_time(text: str) -> datetime:
     for form in _FORMATS:
         try:
             return datetime.strptime(text, form)

@@ -48,9 +48,9 @@ def follow(cell: Database, change: GuestChanged, *, resume: bool = False) -> Fol
     if server.vm_state in VM_STATES.values():  # other states, such as rescued, are kept
         values["vm_state"] = VM_STATES.get(change.power_state, server.vm_state)
     with cell.write() as connection:
-        if not servers.change(connection, server.uuid, values, tasks=(None,), version=server.version):
+        if not servers.update(connection, server.uuid, values, tasks=(None,), version=server.version):
             return Followed(settled=False)
         if values.get("vm_state") == states.STOPPED:
-            actions.finished(connection, server.uuid, "stop", service_context(overwrite=False))
+            actions.record_finished(connection, server.uuid, "stop", service_context(overwrite=False))
     LOG.info("Server %s is %s: %s", server.uuid, values.get("vm_state", server.vm_state), change.reason)
     return Followed(settled=True)

@@ -51,7 +51,7 @@ class Heartbeat:
         A failure is recorded as an outage, during which the heartbeats of hosts cannot be stored either.
         """
         try:
-            services.beat_own(self._cell, self._rows)
+            services.record_heartbeat(self._cell, self._rows)
         except Exception:
             clock.set_outage((self._stored, clock.utcnow()))
             raise

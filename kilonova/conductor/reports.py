@@ -88,23 +88,23 @@ class AgentReports:
         }
 
     def _beat(self, _ctx: Context, message: AgentBeat) -> BeatReply:
-        beat = hosts.agent_beat(self._cell, message.agent, message.epoch)
+        beat = hosts.record_heartbeat(self._cell, message.agent, message.epoch)
         if not beat.known:
             return BeatReply(unknown=True, time=clock.utcnow())
         if beat.restarted:
             LOG.info("Agent %s has restarted with epoch %s and %s hosts", message.agent, message.epoch, message.hosts)
             if self._directory is not None:
-                self._directory.forget()
+                self._directory.clear_cache()
         if self._agent_seen is not None:
             self._agent_seen(message.agent, message.epoch, message.in_hand)
         if message.silent is not None:
-            self._tell_scheduler(hosts.disable_silent(self._cell, message.agent, message.silent))
-        unknown = message.first and not hosts.release_unless(self._cell, message.agent, message.hosts)
+            self._tell_scheduler(hosts.disable_unreachable(self._cell, message.agent, message.silent))
+        unknown = message.first and not hosts.check_host_count(self._cell, message.agent, message.hosts)
         if not message.ask:
             return BeatReply(unknown=unknown, time=clock.utcnow())
         with self._cell.read() as connection:
-            disabled = hosts.disabled_hosts(connection, message.agent)
-            evacuated = tuple(migrations.evacuated_from(connection, message.agent))
+            disabled = hosts.list_disabled_hosts(connection, message.agent)
+            evacuated = tuple(migrations.list_evacuated_guests(connection, message.agent))
         return BeatReply(unknown=unknown, disabled=disabled, time=clock.utcnow(), evacuated=evacuated)
 
     def _guest_changed(self, _ctx: Context, message: GuestChanged) -> None:
@@ -123,10 +123,10 @@ class AgentReports:
         order, status = ("preparing", *_STATUSES.values()), _STATUSES[message.progress.phase]
         values = {"status": status, **(msgspec.to_builtins(message.progress.amounts) or {})}
         with self._cell.write() as connection:
-            amounts, migration = message.progress.amounts, migrations.by_uuid(connection, message.migration)
+            amounts, migration = message.progress.amounts, migrations.get(connection, message.migration)
             if amounts is not None and migration is not None and migration.status in order:
-                servers.change(connection, migration.instance_uuid, {"progress": amounts.percent}, tasks=("migrating",))
-            migrations.change(connection, message.migration, values, statuses=order[: order.index(status) + 1])
+                servers.update(connection, migration.instance_uuid, {"progress": amounts.percent}, tasks=("migrating",))
+            migrations.update(connection, message.migration, values, statuses=order[: order.index(status) + 1])
 
     def _reports(self, _ctx: Context, message: HostReports) -> BeatReply:
         nodes = [node_row(report) for report in message.reports]
@@ -145,7 +145,7 @@ class AgentReports:
             LOG.error("Host %s reports a node uuid that is not the one on record; it is not taken into service", host)
         names = [report.host for report in message.reports if report.host not in set(result.refused)]
         if result.new and self._directory is not None:
-            self._directory.forget()
+            self._directory.clear_cache()
         if self._new_hosts.discover:
             self._map(names, set(result.new))
         self._tell_scheduler(names)

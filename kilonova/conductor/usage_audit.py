@@ -15,7 +15,7 @@ from typing import Final
 from kilonova.bus.notification_sender import Sender
 from kilonova.bus.notifications import Notifications
 from kilonova.compute.servers import notifications as of_servers
-from kilonova.compute.servers.notifications import NOTIFICATIONS, Occasion
+from kilonova.compute.servers.notifications import NOTIFICATIONS, NotificationContext
 from kilonova.core import clock, context, ids
 from kilonova.core.audit_period import AuditPeriod
 from kilonova.core.concurrency import threads
@@ -55,8 +55,8 @@ class UsageAuditor:
         """Audit the hosts that have no record of the last period yet."""
         start, end = self._period.last_before(clock.utcnow())
         with self._cell.read() as connection:
-            records = {record.host: record for record in usage_audits.of_period(connection, start, end)}
-            hosts = usage_audits.hosts(connection)
+            records = {record.host: record for record in usage_audits.list_for_period(connection, start, end)}
+            hosts = usage_audits.list_hosts(connection)
         pending = [host for host in hosts if host not in records or self._is_abandoned(records[host])]
         if not pending:
             return
@@ -88,7 +88,7 @@ class UsageAuditor:
         stored, after = first, 0
         while record is not None and record.state == RUNNING and not self._stop.is_set():
             with self._cell.read() as connection:
-                servers = usage_audits.servers_on(connection, first.host, start, end, after, _BATCH)
+                servers = usage_audits.list_servers(connection, first.host, start, end, after, _BATCH)
             errors = sum(not self._send(sender, server, (start, end)) for server in servers)
             record = record._replace(instances=record.instances + len(servers), errors=record.errors + errors)
             if len(servers) < _BATCH:
@@ -101,11 +101,13 @@ class UsageAuditor:
 
     def _send(self, sender: Sender, server: Server, period: tuple[datetime, datetime]) -> bool:
         """Send `instance.exists` for a server in the configured formats. Returns whether it was sent."""
-        details = Occasion(server, context.service_context(), period=period)
+        details = NotificationContext(server, context.service_context(), period=period)
         try:
             for in_versions in (False, True):
                 if self._notifications.wants(versioned=in_versions):
-                    sender.send(of_servers.made(NOTIFICATIONS["exists"], details, in_versions=in_versions))
+                    sender.send(
+                        of_servers.build_notification(NOTIFICATIONS["exists"], details, in_versions=in_versions)
+                    )
         except Exception as error:
             LOG.warning("instance.exists could not be sent for server %s: %s", server.uuid, error)
             return False

@@ -22,7 +22,7 @@ from kilonova.core import clock, context, ids
 from kilonova.core.concurrency import threads
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import volume_usages
-from kilonova.db.queries.volume_usages import VolumeUser
+from kilonova.db.queries.volume_usages import ServerWithVolumes
 from kilonova.sql.engine import Database
 from kilonova.sql.transient_errors import log_failure
 
@@ -71,11 +71,11 @@ class VolumeUsage:
             except Exception as error:
                 log_failure(LOG, error, "The usage of volumes could not be sent and will be next time")
 
-    def _servers(self) -> Iterator[VolumeUser]:
+    def _servers(self) -> Iterator[ServerWithVolumes]:
         after = 0
         while True:
             with self._cell.read() as connection:
-                batch = volume_usages.servers(connection, after)
+                batch = volume_usages.list_server_page(connection, after)
             for server in batch:
                 if self._stop.is_set():
                     return
@@ -84,7 +84,7 @@ class VolumeUsage:
                 return
             after = batch[-1].id
 
-    def _of_server(self, sender: Sender, server: VolumeUser) -> int:
+    def _of_server(self, sender: Sender, server: ServerWithVolumes) -> int:
         agent = self._api.agent_of(server.host)
         if agent is None or not agent.up:
             return 0
@@ -95,7 +95,7 @@ class VolumeUsage:
             return 0
         return sum(self._of_volume(sender, server, disk) for disk in diagnostics.disks if disk.volume_id)
 
-    def _of_volume(self, sender: Sender, server: VolumeUser, disk: DiskUse) -> bool:
+    def _of_volume(self, sender: Sender, server: ServerWithVolumes, disk: DiskUse) -> bool:
         counters = {
             "reads": disk.read_requests or 0,
             "read_bytes": disk.read_bytes or 0,

@@ -42,9 +42,9 @@ def cell0_address(conf: Any) -> str:
     """Return the URL of cell0: that of the cell with `_cell0` after the database's name."""
     if not is_named(conf, "database"):
         return _file(conf, CELL0_FILE)
-    from kilonova.sql.address import sibling
+    from kilonova.sql.address import derive_url
 
-    return sibling(conf.database.connection, "_cell0")
+    return derive_url(conf.database.connection, "_cell0")
 
 
 def embedded_address(conf: Any, service: str) -> str:

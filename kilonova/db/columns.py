@@ -10,7 +10,7 @@ from kilonova.core import clock
 from kilonova.sql.types import Timestamp
 
 
-def stamps() -> tuple[sa.Column[Any], sa.Column[Any]]:
+def timestamps() -> tuple[sa.Column[Any], sa.Column[Any]]:
     """Return the columns created_at and updated_at. updated_at is NULL until the first update."""
     return (
         sa.Column("created_at", Timestamp, nullable=False, default=clock.utcnow),

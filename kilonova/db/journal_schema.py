@@ -11,7 +11,7 @@ import sqlalchemy as sa
 from kilonova.sql.types import BigId, LongText, Timestamp, Uuid
 
 
-def journal_tables(metadata: sa.MetaData) -> tuple[sa.Table, sa.Table, sa.Table]:
+def define_journal_tables(metadata: sa.MetaData) -> tuple[sa.Table, sa.Table, sa.Table]:
     """Define the tables (workflows, workflow_events, conductors) in `metadata`."""
     workflows = sa.Table(
         "workflows",

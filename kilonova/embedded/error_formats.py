@@ -38,36 +38,36 @@ class EmbeddedErrorFormat:
         return status, (*headers, ("Allow", ", ".join(allow))), body
 
 
-def _title(status: int) -> str:
+def _get_title(status: int) -> str:
     return REASONS.get(status, "Error")
 
 
-def _identity(status: int, text: str, error: KilonovaError | None) -> dict[str, Any]:
-    return {"error": {"code": status, "message": text, "title": _title(status)}}
+def _render_keystone_error(status: int, text: str, error: KilonovaError | None) -> dict[str, Any]:
+    return {"error": {"code": status, "message": text, "title": _get_title(status)}}
 
 
-def _images(status: int, text: str, error: KilonovaError | None) -> dict[str, Any]:
-    return {"code": f"{status} {_title(status)}", "title": _title(status), "message": text}
+def _render_glance_error(status: int, text: str, error: KilonovaError | None) -> dict[str, Any]:
+    return {"code": f"{status} {_get_title(status)}", "title": _get_title(status), "message": text}
 
 
-def _network(status: int, text: str, error: KilonovaError | None) -> dict[str, Any]:
+def _render_neutron_error(status: int, text: str, error: KilonovaError | None) -> dict[str, Any]:
     # The type is the error's class name: clients tell errors apart by it.
-    kind = type(error).__name__ if error is not None else "HTTP" + _title(status).replace(" ", "")
+    kind = type(error).__name__ if error is not None else "HTTP" + _get_title(status).replace(" ", "")
     return {"NeutronError": {"type": kind, "message": text, "detail": ""}}
 
 
-def _volumes(status: int, text: str, error: KilonovaError | None) -> dict[str, Any]:
+def _render_cinder_error(status: int, text: str, error: KilonovaError | None) -> dict[str, Any]:
     return {COMPUTE_FAULTS.get(status, "computeFault"): {"code": status, "message": text}}
 
 
-IDENTITY = EmbeddedErrorFormat(_identity)
+IDENTITY = EmbeddedErrorFormat(_render_keystone_error)
 IMAGES = EmbeddedErrorFormat(
-    _images,
+    _render_glance_error,
     (
         "application/json",
         "application/openstack-images-v2.1-json-patch",
         "application/openstack-images-v2.0-json-patch",
     ),
 )
-NETWORK = EmbeddedErrorFormat(_network)
-VOLUMES = EmbeddedErrorFormat(_volumes)
+NETWORK = EmbeddedErrorFormat(_render_neutron_error)
+VOLUMES = EmbeddedErrorFormat(_render_cinder_error)

@@ -19,11 +19,11 @@ LOG = logging.getLogger(__name__)
 
 Event = dict[str, str]
 """An event in the form of `POST /os-server-external-events`."""
-MOST_WAITING: Final = 20_000
+MAX_QUEUED_EVENTS: Final = 20_000
 """Maximum number of queued events; on overflow the oldest are dropped."""
 
-_BATCH = 100  # events in one POST /os-server-external-events
-_WAITS = (0.1, 0.3, 1.0, 2.0, 5.0, 10.0, 20.0, 30.0)  # seconds between attempts; then the batch is dropped
+_BATCH_SIZE = 100  # events in one POST /os-server-external-events
+_RETRY_DELAYS = (0.1, 0.3, 1.0, 2.0, 5.0, 10.0, 20.0, 30.0)  # seconds between attempts; then the batch is dropped
 
 
 class Notifier(Protocol):
@@ -50,7 +50,7 @@ class Outbox:
 
     def __init__(self, notifier: Notifier, sent: Callable[[Sequence[Event]], None] = lambda _events: None) -> None:
         self._notifier, self._sent = notifier, sent
-        self._waiting: deque[Event] = deque(maxlen=MOST_WAITING)
+        self._queue: deque[Event] = deque(maxlen=MAX_QUEUED_EVENTS)
         self._changed = threading.Condition()
         self._stopping = False
         self._thread: threading.Thread | None = None
@@ -60,9 +60,9 @@ class Outbox:
         if not events:
             return
         with self._changed:
-            if len(self._waiting) + len(events) > MOST_WAITING:
-                LOG.error("The queue of events for compute exceeds %s; dropping the oldest", MOST_WAITING)
-            self._waiting.extend(events)
+            if len(self._queue) + len(events) > MAX_QUEUED_EVENTS:
+                LOG.error("The queue of events for compute exceeds %s; dropping the oldest", MAX_QUEUED_EVENTS)
+            self._queue.extend(events)
             self._changed.notify()
 
     def start(self, first: Sequence[Event]) -> None:
@@ -86,16 +86,16 @@ class Outbox:
     def _run(self) -> None:
         while True:
             with self._changed:
-                while not self._waiting and not self._stopping:
+                while not self._queue and not self._stopping:
                     self._changed.wait()
-                batch = [self._waiting.popleft() for _ in range(min(_BATCH, len(self._waiting)))]
+                batch = [self._queue.popleft() for _ in range(min(_BATCH_SIZE, len(self._queue)))]
             if not batch:
                 return
             self._deliver(batch)
             self._sent(batch)
 
     def _deliver(self, batch: list[Event]) -> None:
-        for wait in (*_WAITS, None):
+        for wait in (*_RETRY_DELAYS, None):
             try:
                 with run_token.turn():
                     self._notifier.send(batch)

@@ -20,7 +20,7 @@ ONE: Final = ""
 _PROJECT = sa.bindparam("project", type_=sa.String)
 
 
-class Difference(NamedTuple):
+class UsageMismatch(NamedTuple):
     """A usage counter that disagrees with the actual rows; `missing` is the amount to add to correct it."""
 
     project_id: str
@@ -28,7 +28,7 @@ class Difference(NamedTuple):
     missing: int
 
 
-def usage_table(metadata: sa.MetaData) -> sa.Table:
+def define_usage_table(metadata: sa.MetaData) -> sa.Table:
     """Define the `quota_usages` table, which has one counter per project and resource."""
     return sa.Table(
         "quota_usages",
@@ -61,7 +61,7 @@ class ProjectUsage:
         if project:
             c.add(self.table, (project, resource), amount)
 
-    def of(self, c: Connection, project: str) -> dict[str, int]:
+    def get_usage(self, c: Connection, project: str) -> dict[str, int]:
         """Return a project's usage by resource, including this transaction's pending changes."""
         used = dict.fromkeys((name for names in self.counted.values() for name in names), 0)
         used |= {resource: int(amount) for resource, amount in c.execute(self._used, {"project": project})}
@@ -70,11 +70,11 @@ class ProjectUsage:
                 used[key[1]] += amount
         return used
 
-    def differences(self, c: Connection, project: str | None = None) -> list[Difference]:
+    def find_mismatches(self, c: Connection, project: str | None = None) -> list[UsageMismatch]:
         """Return the usage counters that disagree with the actual rows, for one project or for all."""
         if project is None:
-            return [_difference(row) for row in c.execute(self._wrong)]
-        return [_difference(row) for row in c.execute(self._wrong_of_project, {"project": project})]
+            return [_to_mismatch(row) for row in c.execute(self._wrong)]
+        return [_to_mismatch(row) for row in c.execute(self._wrong_of_project, {"project": project})]
 
     @cached_property
     def _used(self) -> sa.Select[Any]:
@@ -82,16 +82,16 @@ class ProjectUsage:
 
     @cached_property
     def _wrong(self) -> sa.Select[Any]:
-        return self._differences(lambda project: project != "")
+        return self._build_mismatch_query(lambda project: project != "")
 
     @cached_property
     def _wrong_of_project(self) -> sa.Select[Any]:
-        return self._differences(lambda project: project == _PROJECT)
+        return self._build_mismatch_query(lambda project: project == _PROJECT)
 
-    def _differences(self, project_filter: Any) -> sa.Select[Any]:
+    def _build_mismatch_query(self, project_filter: Any) -> sa.Select[Any]:
         """Build a query that compares the counters with the rows; being one statement, it sees one snapshot."""
         counted = [
-            sa.select(table.c.project_id, _text(name), _total(table, column))
+            sa.select(table.c.project_id, _to_literal(name), _build_total(table, column))
             .where(project_filter(table.c.project_id))
             .group_by(table.c.project_id)
             for table, names in self.counted.items()
@@ -107,13 +107,13 @@ class ProjectUsage:
         return sa.select(*key, missing).group_by(*key).having(missing != 0).order_by(*key)
 
 
-def _total(table: sa.Table, column: str) -> sa.ColumnElement[Any]:
+def _build_total(table: sa.Table, column: str) -> sa.ColumnElement[Any]:
     return sa.func.count() if column == ONE else sa.func.sum(table.c[column])
 
 
-def _text(name: str) -> sa.ColumnElement[str]:
+def _to_literal(name: str) -> sa.ColumnElement[str]:
     return sa.literal_column(f"'{name}'", sa.String)
 
 
-def _difference(row: Any) -> Difference:
-    return Difference(row[0], row[1], int(row[2]))
+def _to_mismatch(row: Any) -> UsageMismatch:
+    return UsageMismatch(row[0], row[1], int(row[2]))

@@ -76,12 +76,14 @@ class Rows:
         transaction ends.
         """
         where = where or {}
-        result = run(connection, _select(self.table, _shape(where), lock, tests), _params(where) | values)
+        result = run(
+            connection, _build_select(self.table, _get_shape(where), lock, tests), _build_params(where) | values
+        )
         return result.mappings()
 
     def any(self, connection: Connection, where: Mapping[str, Any]) -> bool:
         """Return whether any row matches `where`, reading at most one row."""
-        return run(connection, _any(self.table, _shape(where)), _params(where)).first() is not None
+        return run(connection, _build_exists(self.table, _get_shape(where)), _build_params(where)).first() is not None
 
     def insert(self, connection: Connection, values: Mapping[str, Any]) -> None:
         """Insert a row. Raises Duplicate if it violates a primary key or unique constraint."""
@@ -94,23 +96,25 @@ class Rows:
         where = {self.key: where} if isinstance(where, str) else where
         if not values:
             return len(self.find(connection, where))
-        return run(connection, _update(self.table, _shape(where)), {**_params(where), **values}).rowcount
+        return run(
+            connection, _build_update(self.table, _get_shape(where)), {**_build_params(where), **values}
+        ).rowcount
 
     def delete(self, connection: Connection, where: str | Mapping[str, Any]) -> int:
         """Delete the row with a key, or all rows matching a condition, and return the count."""
         where = {self.key: where} if isinstance(where, str) else where
         if self._usage is not None:
             self._usage.add(connection, self.table, self.find(connection, where, lock=True), -1)
-        return run(connection, _delete(self.table, _shape(where)), _params(where)).rowcount
+        return run(connection, _build_delete(self.table, _get_shape(where)), _build_params(where)).rowcount
 
     def remove(self, connection: Connection, row: Row) -> None:
         """Delete a row that this transaction has already read; unlike `delete`, this does not read it again."""
         where = {self.key: row[self.key]}
-        removed = run(connection, _delete(self.table, _shape(where)), _params(where)).rowcount
+        removed = run(connection, _build_delete(self.table, _get_shape(where)), _build_params(where)).rowcount
         if self._usage is not None and removed:
             self._usage.add(connection, self.table, [row], -1)
 
-    def conditions(self, arguments: Mapping[str, str | Sequence[str]]) -> dict[str, Any]:
+    def parse_filters(self, arguments: Mapping[str, str | Sequence[str]]) -> dict[str, Any]:
         """Convert the query parameters that name a column into a `where` mapping with the columns' types.
 
         Raises BadFilter for a value that is invalid for its column.
@@ -120,12 +124,12 @@ class Rows:
             column = self.table.columns.get(name)
             if column is not None:
                 texts = [raw] if isinstance(raw, str) else list(raw)
-                values = [_read(name, column.type, text) for text in texts]
+                values = [_parse_value(name, column.type, text) for text in texts]
                 where[name] = values[0] if len(values) == 1 else values
         return where
 
 
-def page(
+def paginate(
     rows: Iterable[Row],
     *,
     sort: Sequence[tuple[str, str]] = (("created_at", "desc"), ("id", "desc")),
@@ -163,7 +167,7 @@ def run(connection: Connection, statement: sa.Executable, params: Mapping[str, A
         raise Unstorable from error
 
 
-def _read(name: str, kind: sa.types.TypeEngine[Any], text: str) -> Any:
+def _parse_value(name: str, kind: sa.types.TypeEngine[Any], text: str) -> Any:
     if isinstance(kind, sa.DateTime | sa.JSON):
         raise BadFilter(name=name, value=text)
     if isinstance(kind, sa.Boolean):
@@ -180,14 +184,14 @@ def _read(name: str, kind: sa.types.TypeEngine[Any], text: str) -> Any:
 _Shape = tuple[tuple[str, str], ...]
 
 
-def _shape(where: Mapping[str, Any]) -> _Shape:
+def _get_shape(where: Mapping[str, Any]) -> _Shape:
     return tuple(
         (name, "null" if value is None else "in" if isinstance(value, list | tuple | set) else "is")
         for name, value in where.items()
     )
 
 
-def _params(where: Mapping[str, Any]) -> dict[str, Any]:
+def _build_params(where: Mapping[str, Any]) -> dict[str, Any]:
     return {
         f"w_{name}": list(value) if isinstance(value, tuple | set) else value
         for name, value in where.items()
@@ -195,7 +199,7 @@ def _params(where: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def _where(table: sa.Table, shape: _Shape) -> list[sa.ColumnElement[bool]]:
+def _build_where(table: sa.Table, shape: _Shape) -> list[sa.ColumnElement[bool]]:
     tests: list[sa.ColumnElement[bool]] = []
     for name, kind in shape:
         column = table.c[name]
@@ -209,24 +213,26 @@ def _where(table: sa.Table, shape: _Shape) -> list[sa.ColumnElement[bool]]:
 
 
 @lru_cache(512)
-def _select(table: sa.Table, shape: _Shape, lock: bool, tests: tuple[sa.ColumnElement[bool], ...]) -> sa.Select[Any]:
-    statement = sa.select(table).where(*_where(table, shape), *tests)
+def _build_select(
+    table: sa.Table, shape: _Shape, lock: bool, tests: tuple[sa.ColumnElement[bool], ...]
+) -> sa.Select[Any]:
+    statement = sa.select(table).where(*_build_where(table, shape), *tests)
     return statement.with_for_update() if lock else statement
 
 
 @lru_cache(512)
-def _any(table: sa.Table, shape: _Shape) -> sa.Select[Any]:
-    return sa.select(sa.literal(1)).select_from(table).where(*_where(table, shape)).limit(1)
+def _build_exists(table: sa.Table, shape: _Shape) -> sa.Select[Any]:
+    return sa.select(sa.literal(1)).select_from(table).where(*_build_where(table, shape)).limit(1)
 
 
 @lru_cache(512)
-def _update(table: sa.Table, shape: _Shape) -> sa.Update:
-    return sa.update(table).where(*_where(table, shape))
+def _build_update(table: sa.Table, shape: _Shape) -> sa.Update:
+    return sa.update(table).where(*_build_where(table, shape))
 
 
 @lru_cache(512)
-def _delete(table: sa.Table, shape: _Shape) -> sa.Delete:
-    return sa.delete(table).where(*_where(table, shape))
+def _build_delete(table: sa.Table, shape: _Shape) -> sa.Delete:
+    return sa.delete(table).where(*_build_where(table, shape))
 
 
 def transact(database: Database, work: Callable[[Connection], T], attempts: int = 6) -> T:
@@ -246,12 +252,12 @@ def transact(database: Database, work: Callable[[Connection], T], attempts: int 
             if not remaining:
                 raise Duplicate from error
         except sa.exc.OperationalError as error:
-            if not remaining or not _deadlock(error.orig):
+            if not remaining or not _is_deadlock(error.orig):
                 raise
     raise Duplicate
 
 
-def _deadlock(error: BaseException | None) -> bool:
+def _is_deadlock(error: BaseException | None) -> bool:
     # PostgreSQL: serialization_failure, deadlock_detected; MariaDB: ER_LOCK_WAIT_TIMEOUT, ER_LOCK_DEADLOCK.
     if error is None:
         return False

@@ -107,7 +107,7 @@ class App:
                 check(request)
                 if intercept and check is choose_operation and (response := intercept(request)):
                     return response
-            return _response(deadlocks.repeated(lambda: request.op.handler(request)), request.compiled.ok)
+            return _response(deadlocks.retry(lambda: request.op.handler(request)), request.compiled.ok)
         except KilonovaError as error:
             return faults.refusal(request, error)
         except Exception as error:

@@ -269,12 +269,12 @@ def _protocol(conf: Any, transport: Transport | None, overrides: dict[str, Any])
         """keystonemiddleware's auth_token, with its requests sent through `transport`."""
 
         def _create_session(self, **options: Any) -> Any:
-            from kilonova.clients.adapter import session, without_rate
+            from kilonova.clients.adapter import create_session, disable_rate_limit
 
             made = super()._create_session(**options)
             if transport is not None:
-                made.session = session(transport)
-            return without_rate(made)
+                made.session = create_session(transport)
+            return disable_rate_limit(made)
 
     options = {
         "cache": CACHE_KEY,

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
-from kilonova.clients.rest import Response, explain
+from kilonova.clients.rest import Response, parse_error
 from kilonova.core import clock
 from kilonova.core.context import Context
 from kilonova.http.delayed_response import LATE
@@ -144,7 +144,7 @@ def _error(exchange: Exchange) -> str | None:
         return None
     if exchange.status == 400 and ((body := _body(exchange)) == _BODY_NOT_KEPT or MASK.encode() in body):
         return None
-    return explain(Response(exchange.status, {}, b"".join(exchange.response)))[1][:_LONGEST_ERROR] or None
+    return parse_error(Response(exchange.status, {}, b"".join(exchange.response)))[1][:_LONGEST_ERROR] or None
 
 
 def _body(exchange: Exchange) -> bytes:

@@ -12,12 +12,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 from urllib.parse import unquote_to_bytes, urlsplit
 
-from kilonova.clients.rest import Body, NoAnswer, Transport
+from kilonova.clients.rest import Body, Transport, TransportError
 from kilonova.core.context import preserved
 from kilonova.http.client_address import IN_PROCESS
 from kilonova.http.server.environ import LogErrors
 from kilonova.sql import deadlocks
-from kilonova.sql.engine import transaction_open
+from kilonova.sql.engine import in_transaction
 
 LOG = logging.getLogger(__name__)
 
@@ -30,7 +30,7 @@ _NO_INPUT = b""
 
 
 def _before_call(method: str) -> None:
-    if transaction_open():
+    if in_transaction():
         raise RuntimeError("A remote call inside a database transaction would hold its locks for the call's time.")
     if method not in ("GET", "HEAD"):
         deadlocks.note_effect()
@@ -66,7 +66,7 @@ class WsgiTransport:
                 pieces = _pieces(result, written, started)
             except Exception as error:
                 LOG.exception("The application broke on %s %s", method, url)
-                raise NoAnswer(f"{type(error).__name__} in the application") from error
+                raise TransportError(f"{type(error).__name__} in the application") from error
         status, fields = started
         return int(status[:3]), _lowered(fields), pieces
 
@@ -207,7 +207,7 @@ class SocketTransport:
             response = self._pool.request(method, url, body=body, headers=headers, redirect=False)
             return response.status, _lowered(response.headers.iteritems()), response.data
         except self._failures as error:
-            raise NoAnswer(str(error)) from error
+            raise TransportError(str(error)) from error
 
     def open(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> StreamedAnswer:
         _before_call(method)
@@ -216,14 +216,14 @@ class SocketTransport:
                 method, url, body=body, headers=headers, redirect=False, preload_content=False
             )
         except self._failures as error:
-            raise NoAnswer(str(error)) from error
+            raise TransportError(str(error)) from error
         return response.status, _lowered(response.headers.iteritems()), self._read(response)
 
     def _read(self, response: Any) -> Iterator[bytes]:
         try:
             yield from response.stream(1 << 16)
         except self._failures as error:
-            raise NoAnswer(str(error)) from error
+            raise TransportError(str(error)) from error
         finally:
             response.release_conn()
 
@@ -251,7 +251,7 @@ class RoutedTransport:
             if url.startswith(prefix) and url[len(prefix) : len(prefix) + 1] in ("", "/", "?"):
                 return transport
         if self._remote is None:
-            raise NoAnswer("the address is not one of this process, and it is set up to call no other")
+            raise TransportError("the address is not one of this process, and it is set up to call no other")
         return self._remote
 
     def send(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> Answer:

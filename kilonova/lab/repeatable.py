@@ -52,4 +52,4 @@ class Repeatable:
 
     def _steps(self) -> set[tuple[str, int]]:
         api = self._api
-        return {step for name in api.databases() for step in workflow_progress.unfinished(*api.database(name))}
+        return {step for name in api.databases() for step in workflow_progress.get_current_steps(*api.database(name))}

@@ -16,11 +16,11 @@ from kilonova.core.server import Server
 
 LOG = logging.getLogger(__name__)
 
-_PATIENCE: Final = 3.0  # seconds; cloud-init gives up after ten
-_open_calls = threading.BoundedSemaphore(32)
+_TIMEOUT_S: Final = 3.0  # seconds; cloud-init gives up after ten
+_call_slots = threading.BoundedSemaphore(32)
 
 
-def ask(api: ApiContext, server: Server) -> tuple[DeviceAddress, ...]:
+def fetch(api: ApiContext, server: Server) -> tuple[DeviceAddress, ...]:
     """Fetch the bus addresses of a server's devices from its host's agent.
 
     Returns no addresses if the agent or broker does not respond within a few seconds, since the guest needs the rest of
@@ -31,12 +31,12 @@ def ask(api: ApiContext, server: Server) -> tuple[DeviceAddress, ...]:
     def call() -> None:
         request, ctx = DiagnosticsOf(server.host or "", server.uuid), service_context(overwrite=False)
         try:
-            addresses.extend(host_agent.ask(api, ctx, server, guest_diagnostics, request).addresses)
+            addresses.extend(host_agent.call_agent(api, ctx, server, guest_diagnostics, request).addresses)
         except Exception as error:
             LOG.warning("Failed to get the device bus addresses for the metadata of server %s: %s", server.uuid, error)
         finally:
-            _open_calls.release()
+            _call_slots.release()
 
-    if _open_calls.acquire(blocking=False):
-        threads.start("bus-addresses", call).join(_PATIENCE)
+    if _call_slots.acquire(blocking=False):
+        threads.start("bus-addresses", call).join(_TIMEOUT_S)
     return tuple(addresses)

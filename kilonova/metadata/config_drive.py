@@ -13,27 +13,27 @@ from kilonova.compute.servers import instance_metadata
 from kilonova.core import json
 from kilonova.core.context import Context
 from kilonova.metadata import ec2, openstack
-from kilonova.metadata.server_data import LATEST, Reading
+from kilonova.metadata.server_data import LATEST, ServerMetadata
 from kilonova.metadata.settings import MetadataSettings
 
 
-def handlers(api: ApiContext, settings: MetadataSettings) -> dict[str, Handler]:
+def build_handlers(api: ApiContext, settings: MetadataSettings) -> dict[str, Handler]:
     """Return the conductor's RPC handlers for config drives."""
 
     def handle(_ctx: Context, request: ConfigDriveOf) -> ConfigDrive:
-        data = instance_metadata.by_id(api, request.server)
-        return ConfigDrive(files(Reading(api, settings, data, request.admin_password, request.addresses)))
+        data = instance_metadata.load(api, request.server)
+        return ConfigDrive(build_files(ServerMetadata(api, settings, data, request.admin_password, request.addresses)))
 
     return {calls.config_drive.name: handle}
 
 
-def files(source: Reading) -> dict[str, bytes]:
+def build_files(source: ServerMetadata) -> dict[str, bytes]:
     """Return the config drive's files by path. The password that the guest posts is not included."""
-    contents = {f"ec2/{LATEST}/meta-data.json": json.dumps(ec2.document(source))}
+    contents = {f"ec2/{LATEST}/meta-data.json": json.dumps(ec2.build_document(source))}
     if source.data.user_data is not None:
         contents[f"ec2/{LATEST}/user-data"] = source.data.user_data
     for version in (*openstack.VERSIONS, LATEST):
-        for name in openstack.names(source, version):
+        for name in openstack.list_file_names(source, version):
             content = openstack.read(source, (version, name)) if name != openstack.PASSWORD else None
             if content is not None:
                 contents[f"openstack/{version}/{name}"] = content

@@ -4,23 +4,23 @@ from __future__ import annotations
 
 from typing import Any
 
-from kilonova.metadata.server_data import Reading
+from kilonova.metadata.server_data import ServerMetadata
 
 Doc = dict[str, Any]
 
 _NO_ADDRESS = {"bus": "none", "address": "none"}
 
 
-def devices(source: Reading, version: str) -> list[Doc]:
+def list_devices(source: ServerMetadata, version: str) -> list[Doc]:
     """Build the `devices` list of meta_data.json for a metadata version."""
     entries = [
-        {"type": "nic", **_address(source, vif["id"]), **_interface(vif, version)}
+        {"type": "nic", **_get_bus_address(source, vif["id"]), **_describe_interface(vif, version)}
         for vif in source.server.network_info
-        if vif.get("tag") or _vlan(vif, version)
+        if vif.get("tag") or _get_vlan(vif, version)
     ]
     for device in source.data.devices:
         if device.tag:
-            disk = {"type": "disk", **_address(source, device.device_name), "path": device.device_name}
+            disk = {"type": "disk", **_get_bus_address(source, device.device_name), "path": device.device_name}
             entries.append(disk | {"tags": [device.tag]} | ({"serial": device.volume_id} if device.volume_id else {}))
     if version >= "2025-04-04":
         for share in source.data.shares:
@@ -28,13 +28,13 @@ def devices(source: Reading, version: str) -> list[Doc]:
     return entries
 
 
-def _address(source: Reading, device: str | None) -> Doc:
+def _get_bus_address(source: ServerMetadata, device: str | None) -> Doc:
     address = source.device_addresses.get(device or "")
     return {"bus": address.bus, "address": address.address or "none"} if address else _NO_ADDRESS
 
 
-def _interface(vif: Doc, version: str) -> Doc:
-    entry = {"mac": vif["mac"], **_vlan(vif, version)}
+def _describe_interface(vif: Doc, version: str) -> Doc:
+    entry = {"mac": vif["mac"], **_get_vlan(vif, version)}
     if vif.get("tag"):
         entry["tags"] = [vif["tag"]]
     if version >= "2018-08-27":
@@ -42,7 +42,7 @@ def _interface(vif: Doc, version: str) -> Doc:
     return entry
 
 
-def _vlan(vif: Doc, version: str) -> Doc:
+def _get_vlan(vif: Doc, version: str) -> Doc:
     """Return the VLAN of an SR-IOV port, which the guest may have to set itself."""
     vlan = int((vif.get("details") or {}).get("vlan") or 0)
     return {"vlan": vlan} if vlan and version >= "2017-02-22" else {}

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from kilonova.compute.servers import instance_metadata
-from kilonova.metadata.server_data import LATEST, Reading, listing
+from kilonova.metadata.server_data import LATEST, ServerMetadata, format_listing
 
 VERSIONS = (
     "1.0", "2007-01-19", "2007-03-01", "2007-08-29", "2007-10-10", "2007-12-15", "2008-02-01", "2008-09-01",
@@ -22,12 +22,12 @@ An entry `0=label` is listed with its label, and is found as `0`.
 """
 
 
-def _for_all(source: Reading) -> bool:
+def _is_always_present(source: ServerMetadata) -> bool:
     return True
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class MetadataEntry:
     """The definition of an entry below EC2's `meta-data/`.
 
     since: the first version that has it. value: computes a file's text. entries: used instead of `value` for a
@@ -36,26 +36,26 @@ class Row:
 
     path: str
     since: str
-    value: Callable[[Reading], str] | None = None
-    entries: Callable[[Reading], Tree] | None = None
-    present: Callable[[Reading], bool] = _for_all
+    value: Callable[[ServerMetadata], str] | None = None
+    entries: Callable[[ServerMetadata], Tree] | None = None
+    present: Callable[[ServerMetadata], bool] = _is_always_present
 
 
-def _identifier(prefix: str, uuid: str) -> str:
+def _format_ec2_id(prefix: str, uuid: str) -> str:
     """Return a UUID in the form of EC2's long ids: a prefix and 17 hexadecimal digits."""
     return f"{prefix}-{uuid.replace('-', '')[:17]}" if uuid else ""
 
 
-def _first_ipv4(source: Reading, kind: str) -> str:
-    return next((str(entry["address"]) for entry in source.addresses(kind) if entry["version"] == 4), "")
+def _get_first_ipv4(source: ServerMetadata, kind: str) -> str:
+    return next((str(entry["address"]) for entry in source.list_addresses(kind) if entry["version"] == 4), "")
 
 
-def _keys(source: Reading) -> Tree:
+def _build_public_keys(source: ServerMetadata) -> Tree:
     server = source.server
     return {f"0={server.key_name}": {"openssh-key": lambda: server.key_data}} if server.key_data else {}
 
 
-def _block_devices(source: Reading) -> Tree:
+def _build_block_devices(source: ServerMetadata) -> Tree:
     """Build the `block-device-mapping` directory of device names.
 
     `ami` and `root` are the root disk, `ebsN` are volumes, and `ephemeralN` and `swap` are local disks.
@@ -76,30 +76,30 @@ def _block_devices(source: Reading) -> Tree:
 
 
 ROWS = (
-    Row("ami-id", "1.0", lambda r: _identifier("ami", r.server.image_ref)),
-    Row("ami-launch-index", "1.0", lambda r: str(r.server.launch_index)),
-    Row("ami-manifest-path", "1.0", lambda r: "(unknown)"),
-    Row("instance-id", "1.0", lambda r: _identifier("i", r.server.uuid)),
-    Row("hostname", "1.0", lambda r: r.hostname),
-    Row("local-ipv4", "1.0", lambda r: _first_ipv4(r, "fixed_ips")),
-    Row("reservation-id", "1.0", lambda r: r.server.reservation_id),
-    Row("security-groups", "1.0", lambda r: "\n".join(instance_metadata.security_groups_of(r.api, r.data))),
-    Row("public-keys", "1.0", entries=_keys, present=lambda r: bool(r.server.key_data)),
-    Row("local-hostname", "2007-01-19", lambda r: r.hostname),
-    Row("public-hostname", "2007-01-19", lambda r: r.hostname),
-    Row("public-ipv4", "2007-01-19", lambda r: _first_ipv4(r, "floating_ips")),
-    Row("instance-type", "2007-08-29", lambda r: str(r.server.flavor["name"])),
-    Row("block-device-mapping", "2007-12-15", entries=_block_devices),
-    Row("kernel-id", "2007-12-15", lambda r: _identifier("aki", r.server.kernel_id),
+    MetadataEntry("ami-id", "1.0", lambda r: _format_ec2_id("ami", r.server.image_ref)),
+    MetadataEntry("ami-launch-index", "1.0", lambda r: str(r.server.launch_index)),
+    MetadataEntry("ami-manifest-path", "1.0", lambda r: "(unknown)"),
+    MetadataEntry("instance-id", "1.0", lambda r: _format_ec2_id("i", r.server.uuid)),
+    MetadataEntry("hostname", "1.0", lambda r: r.hostname),
+    MetadataEntry("local-ipv4", "1.0", lambda r: _get_first_ipv4(r, "fixed_ips")),
+    MetadataEntry("reservation-id", "1.0", lambda r: r.server.reservation_id),
+    MetadataEntry("security-groups", "1.0", lambda r: "\n".join(instance_metadata.list_security_groups(r.api, r.data))),
+    MetadataEntry("public-keys", "1.0", entries=_build_public_keys, present=lambda r: bool(r.server.key_data)),
+    MetadataEntry("local-hostname", "2007-01-19", lambda r: r.hostname),
+    MetadataEntry("public-hostname", "2007-01-19", lambda r: r.hostname),
+    MetadataEntry("public-ipv4", "2007-01-19", lambda r: _get_first_ipv4(r, "floating_ips")),
+    MetadataEntry("instance-type", "2007-08-29", lambda r: str(r.server.flavor["name"])),
+    MetadataEntry("block-device-mapping", "2007-12-15", entries=_build_block_devices),
+    MetadataEntry("kernel-id", "2007-12-15", lambda r: _format_ec2_id("aki", r.server.kernel_id),
         present=lambda r: bool(r.server.kernel_id)),
-    Row("ramdisk-id", "2007-12-15", lambda r: _identifier("ari", r.server.ramdisk_id),
+    MetadataEntry("ramdisk-id", "2007-12-15", lambda r: _format_ec2_id("ari", r.server.ramdisk_id),
         present=lambda r: bool(r.server.ramdisk_id)),
-    Row("placement/availability-zone", "2008-02-01", lambda r: r.data.zone or ""),
-    Row("instance-action", "2008-09-01", lambda r: "none"),
+    MetadataEntry("placement/availability-zone", "2008-02-01", lambda r: r.data.zone or ""),
+    MetadataEntry("instance-action", "2008-09-01", lambda r: "none"),
 )  # fmt: skip
 
 
-def read(source: Reading, segments: Sequence[str]) -> bytes | None:
+def read(source: ServerMetadata, segments: Sequence[str]) -> bytes | None:
     """Return the EC2 metadata file or directory listing at a path, or None if it does not exist.
 
     segments: the path's segments, starting with the version.
@@ -110,27 +110,27 @@ def read(source: Reading, segments: Sequence[str]) -> bytes | None:
     user_data = source.data.user_data
     if list(segments[1:]) == ["user-data"]:
         return user_data
-    tree: Tree = {"meta-data": _meta_data(source, version)}
+    tree: Tree = {"meta-data": _build_meta_data_tree(source, version)}
     if user_data is not None:
         tree["user-data"] = bytes
     return _walk(tree, segments[1:])
 
 
-def document(source: Reading) -> dict[str, Any]:
+def build_document(source: ServerMetadata) -> dict[str, Any]:
     """Return the latest EC2 `meta-data/` tree as one document, with directories as dicts and files as strings."""
-    return _document(_meta_data(source, VERSIONS[-1]))
+    return _to_document(_build_meta_data_tree(source, VERSIONS[-1]))
 
 
-def _document(tree: Tree) -> dict[str, Any]:
+def _to_document(tree: Tree) -> dict[str, Any]:
     converted: dict[str, Any] = {}
     for name, child in tree.items():
         key, labelled, _ = name.partition("=")
-        content = _document(child) if isinstance(child, dict) else child()
+        content = _to_document(child) if isinstance(child, dict) else child()
         converted[key] = {"_name": name, **content} if labelled else content
     return converted
 
 
-def _meta_data(source: Reading, version: str) -> Tree:
+def _build_meta_data_tree(source: ServerMetadata, version: str) -> Tree:
     tree: Tree = {}
     for row in ROWS:
         if row.since > version or not row.present(source):
@@ -139,11 +139,11 @@ def _meta_data(source: Reading, version: str) -> Tree:
         folder = tree
         for part in parents:
             folder = folder.setdefault(part, {})
-        folder[name] = row.entries(source) if row.entries else partial(_text, row, source)
+        folder[name] = row.entries(source) if row.entries else partial(_get_text, row, source)
     return tree
 
 
-def _text(row: Row, source: Reading) -> str:
+def _get_text(row: MetadataEntry, source: ServerMetadata) -> str:
     assert row.value is not None
     return row.value(source)
 
@@ -156,9 +156,9 @@ def _walk(node: Any, segments: Sequence[str]) -> bytes | None:
     if node is None:
         return None
     if isinstance(node, dict):
-        return listing(sorted(_label(name, child) for name, child in node.items()))
+        return format_listing(sorted(_format_entry_name(name, child) for name, child in node.items()))
     return str(node()).encode()
 
 
-def _label(name: str, child: Any) -> str:
+def _format_entry_name(name: str, child: Any) -> str:
     return f"{name}/" if isinstance(child, dict) and "=" not in name else name

@@ -19,7 +19,7 @@ LATEST = "latest"
 
 
 @dataclass(frozen=True)
-class Reading:
+class ServerMetadata:
     """The data from which a server's metadata is rendered; values from other services are fetched lazily.
 
     The metadata service caches this object. given_addresses: the devices' bus addresses, for a config drive; if None,
@@ -37,7 +37,7 @@ class Reading:
     @property
     def subnets(self) -> dict[str, dict[str, Any]]:
         """The subnets of the server's addresses by id, fetched from Neutron on first use."""
-        return self._once("subnets", lambda: instance_metadata.subnets_of(self.api, self.data))
+        return self._fetch_once("subnets", lambda: instance_metadata.get_subnets(self.api, self.data))
 
     @property
     def device_addresses(self) -> dict[str, DeviceAddress]:
@@ -47,10 +47,10 @@ class Reading:
             given = self.given_addresses
             return {
                 address.device: address
-                for address in (bus_addresses.ask(self.api, self.server) if given is None else given)
+                for address in (bus_addresses.fetch(self.api, self.server) if given is None else given)
             }
 
-        return self._once("addresses", fetch)
+        return self._fetch_once("addresses", fetch)
 
     @property
     def vendor_data(self) -> dict[str, Any]:
@@ -65,9 +65,9 @@ class Reading:
             "metadata": server.metadata,
             "boot-roles": server.system_metadata.get("boot_roles"),
         }
-        return self._once("vendor_data", lambda: self.settings.vendor_services.ask(payload))
+        return self._fetch_once("vendor_data", lambda: self.settings.vendor_services.fetch(payload))
 
-    def _once(self, name: str, fetch: Callable[[], dict[str, Any]]) -> dict[str, Any]:
+    def _fetch_once(self, name: str, fetch: Callable[[], dict[str, Any]]) -> dict[str, Any]:
         """Return a value from another service, fetching it on first use.
 
         `cached_property` is not used because its shared lock would make all guests wait for one.
@@ -88,11 +88,11 @@ class Reading:
         domain = self.settings.dhcp_domain
         return f"{self.server.hostname}.{domain}" if domain else self.server.hostname
 
-    def addresses(self, kind: str) -> list[dict[str, Any]]:
+    def list_addresses(self, kind: str) -> list[dict[str, Any]]:
         """Return the `fixed_ips` or the `floating_ips` of all interfaces."""
         return [entry for vif in self.server.network_info for entry in vif[kind]]
 
 
-def listing(names: list[str]) -> bytes:
+def format_listing(names: list[str]) -> bytes:
     """Format a directory listing as text, one name per line."""
     return "\n".join(names).encode()

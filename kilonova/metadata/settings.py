@@ -44,12 +44,12 @@ def from_conf(conf: Any) -> MetadataSettings:
     return read_settings(
         MetadataSettings,
         conf,
-        static=_vendor_data(conf.api.vendordata_jsonfile_path) if _STATIC in providers else None,
+        static=_load_static_vendor_data(conf.api.vendordata_jsonfile_path) if _STATIC in providers else None,
         vendor_services=vendor_services.from_conf(conf) if _DYNAMIC in providers else VendorServices(),
     )
 
 
-def _vendor_data(path: str | None) -> dict[str, Any]:
+def _load_static_vendor_data(path: str | None) -> dict[str, Any]:
     if not path:
         return {}
     try:

@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from kilonova.clients.auth import has_credentials, service_tokens
-from kilonova.clients.rest import RemoteUnavailable, RestClient, TokenSource, failure
+from kilonova.clients.auth import has_credentials, load_service_tokens
+from kilonova.clients.rest import RemoteUnavailable, RestClient, TokenSource, to_exception
 from kilonova.conf.load import ConfigError
 from kilonova.core import clock, json
 from kilonova.core.errors import KilonovaError, Unavailable
@@ -23,11 +23,11 @@ from kilonova.http.transport import SocketTransport
 
 LOG = logging.getLogger(__name__)
 
-AUTH: Final = "vendordata_dynamic_auth"
+AUTH_GROUP: Final = "vendordata_dynamic_auth"
 STATIC: Final = "static"
 """The key of the StaticJSON data in `vendor_data2.json`."""
-_MOST_FAILURES: Final = 3
-_REST: Final = 10.0
+_MAX_FAILURES: Final = 3
+_RETRY_INTERVAL_S: Final = 10.0
 """Seconds between requests to a service that has reached the maximum of consecutive failures."""
 
 
@@ -58,7 +58,7 @@ class VendorService:
     _failures: int = 0
     _next_try: float = 0.0
 
-    def ask(self, server: Mapping[str, Any]) -> Any:
+    def fetch(self, server: Mapping[str, Any]) -> Any:
         """Fetch this service's vendor data for a server; {} if the body is empty. Raises VendorServiceFailed."""
         if not self._may_try():
             raise VendorServiceFailed(name=self.name, reason="it has not answered lately, and will be asked again.")
@@ -71,20 +71,20 @@ class VendorService:
             raise VendorServiceFailed(name=self.name, reason=error.text) from error
         self._failures = 0
         if response.status >= 300:
-            raise VendorServiceFailed(name=self.name, reason=failure(self.name, response).text)
+            raise VendorServiceFailed(name=self.name, reason=to_exception(self.name, response).text)
         try:
             return json.loads(response.body) if response.body else {}
         except ValueError as error:
             raise VendorServiceFailed(name=self.name, reason=f"its answer is not JSON: {error}") from error
 
     def _may_try(self) -> bool:
-        if self._failures < _MOST_FAILURES:
+        if self._failures < _MAX_FAILURES:
             return True
         with self._lock:
             now = clock.monotonic()
             if now < self._next_try:
                 return False
-            self._next_try = now + _REST
+            self._next_try = now + _RETRY_INTERVAL_S
             return True
 
 
@@ -98,7 +98,7 @@ class VendorServices:
     services: Sequence[VendorService] = ()
     fatal: bool = False
 
-    def ask(self, server: Mapping[str, Any]) -> dict[str, Any]:
+    def fetch(self, server: Mapping[str, Any]) -> dict[str, Any]:
         """Fetch a server's vendor data from all services, keyed by service name.
 
         Raises VendorServiceFailed if a service fails and `fatal` is set.
@@ -106,7 +106,7 @@ class VendorServices:
         responses: dict[str, Any] = {}
         for service in self.services:
             try:
-                responses[service.name] = service.ask(server)
+                responses[service.name] = service.fetch(server)
             except VendorServiceFailed as error:
                 if self.fatal:
                     raise
@@ -117,7 +117,7 @@ class VendorServices:
 
 def from_conf(conf: Any) -> VendorServices:
     """Return the services that `[api] vendordata_dynamic_targets` names. Raises ConfigError, CredentialsUnusable."""
-    targets = [_target(text) for text in conf.api.vendordata_dynamic_targets]
+    targets = [_parse_target(text) for text in conf.api.vendordata_dynamic_targets]
     if not targets:
         return VendorServices()
     names = [name for name, _, _ in targets]
@@ -125,16 +125,16 @@ def from_conf(conf: Any) -> VendorServices:
         raise ConfigError(f"[api] vendordata_dynamic_targets needs different names, and none may be {STATIC}.")
     if not conf.api.vendordata_dynamic_read_timeout:
         raise ConfigError("[api] vendordata_dynamic_read_timeout cannot be 0: no service answers in no time.")
-    tokens = _tokens(conf)
-    cafile = conf.api.vendordata_dynamic_ssl_certfile or conf[AUTH].cafile
-    transport = _transport(conf, cafile, conf.api.vendordata_dynamic_read_timeout)
+    tokens = _build_token_source(conf)
+    cafile = conf.api.vendordata_dynamic_ssl_certfile or conf[AUTH_GROUP].cafile
+    transport = _build_transport(conf, cafile, conf.api.vendordata_dynamic_read_timeout)
     services = [
         VendorService(name, RestClient(name, origin, transport, tokens), path) for name, origin, path in targets
     ]
     return VendorServices(services, conf.api.vendordata_dynamic_failure_fatal)
 
 
-def _target(text: str) -> tuple[str, str, str]:
+def _parse_target(text: str) -> tuple[str, str, str]:
     """Parse `name@URL` into name, origin and path."""
     name, _, url = text.strip().partition("@")
     parts = urlsplit(url)
@@ -143,17 +143,17 @@ def _target(text: str) -> tuple[str, str, str]:
     return name, f"{parts.scheme}://{parts.netloc}", (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
 
 
-def _tokens(conf: Any) -> TokenSource:
+def _build_token_source(conf: Any) -> TokenSource:
     """Return the token source for the credentials in `[vendordata_dynamic_auth]`, if any."""
-    if not has_credentials(conf, AUTH):
-        LOG.warning("[%s] has no auth_type: vendor data services get requests without a token", AUTH)
+    if not has_credentials(conf, AUTH_GROUP):
+        LOG.warning("[%s] has no auth_type: vendor data services get requests without a token", AUTH_GROUP)
         return _NoToken()
-    seconds = conf[AUTH].timeout or conf.api.vendordata_dynamic_read_timeout  # guests wait for the token too
-    return service_tokens(conf, (AUTH,), _transport(conf, conf[AUTH].cafile, seconds))
+    seconds = conf[AUTH_GROUP].timeout or conf.api.vendordata_dynamic_read_timeout  # guests wait for the token too
+    return load_service_tokens(conf, (AUTH_GROUP,), _build_transport(conf, conf[AUTH_GROUP].cafile, seconds))
 
 
-def _transport(conf: Any, cafile: str | None, seconds: float) -> SocketTransport:
-    options = conf[AUTH]
+def _build_transport(conf: Any, cafile: str | None, seconds: float) -> SocketTransport:
+    options = conf[AUTH_GROUP]
     return SocketTransport(
         timeout=seconds,
         connect_timeout=conf.api.vendordata_dynamic_connect_timeout,

@@ -43,7 +43,7 @@ class ReplayPlacement:
         self._traits = {trait: frozenset(uuids) for trait, uuids in traits.items()}
         self._allocations: dict[str, dict[str, Any]] = {}
 
-    def allocation_candidates(self, query: str, version: str = "1.36") -> Candidates | None:
+    def get_allocation_candidates(self, query: str, version: str = "1.36") -> Candidates | None:
         """Return the hosts with enough free resources, in the order of the recording."""
         parameters = parse_qsl(query)
         wanted = _amounts(parameters)
@@ -114,7 +114,7 @@ class ReplayPlacement:
                 raise AllocationRefused(consumer=consumer, reason="there is no room")
             allocated.append(consumer)
 
-    def allocations(self, consumer: str) -> dict[str, Any]:
+    def get_allocations(self, consumer: str) -> dict[str, Any]:
         """Return the allocations of a server."""
         return {"allocations": self._allocations.get(consumer, {}).get("allocations", {})}
 

@@ -76,7 +76,7 @@ class Cloud:
     def find_suspects(self, pages: Iterable[list[ConsumerAllocations]]) -> FirstPass:
         """Compare all consumers with all servers."""
         found = FirstPass()
-        known = self.servers.every()
+        known = self.servers.list_all()
         found.servers = len(known)
         unknown: dict[str, ConsumerAllocations] = {}
         with_allocations: set[str] = set()
@@ -115,7 +115,7 @@ class Cloud:
             if server is None or self._is_moving(server):
                 continue
             if one.allocations is None:
-                if server.settled and not self.placement.allocations(server.id)["allocations"]:
+                if server.settled and not self.placement.get_allocations(server.id)["allocations"]:
                     yield _missing(server)
             elif self._unchanged(one.allocations):
                 yield from (again for again in _mismatches(server, one.allocations) if again.check == one.check)
@@ -137,7 +137,7 @@ class Cloud:
             return error.text
 
     def _is_moving(self, server: Server) -> bool:
-        return any(move.status not in _ENDED | _FAILED for move in self.servers.migrations(server.id))
+        return any(move.status not in _ENDED | _FAILED for move in self.servers.list_migrations(server.id))
 
     def _is_new(self, server: Server) -> bool:
         return server.created_at is not None and clock.utcnow() - server.created_at < self.age
@@ -145,7 +145,7 @@ class Cloud:
     def _orphans(self, unknown: dict[str, ConsumerAllocations]) -> Iterator[Suspect]:
         """Consumers that are neither a server nor a migration in progress."""
         left = dict(unknown)
-        for move in self.servers.migrations() if left else ():
+        for move in self.servers.list_migrations() if left else ():
             allocations = left.pop(move.uuid, None)
             if allocations is not None and move.status in _ENDED | _FAILED:
                 text = f"held by a migration of server {move.server} that has ended: {move.status}"
@@ -165,7 +165,7 @@ class Cloud:
 
         If not, they have changed, or the API uses another database.
         """
-        found = self.placement.allocations(allocations.consumer)
+        found = self.placement.get_allocations(allocations.consumer)
         held = {uuid: row["resources"] for uuid, row in found["allocations"].items()}
         return held == allocations.by_provider() and found.get("consumer_generation") == allocations.generation
 

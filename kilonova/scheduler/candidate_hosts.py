@@ -171,7 +171,7 @@ def listed_hosts(
 
 def _changes(lists: HostLists, since: int | None, trace: Trace) -> Answer | None:
     with trace.timed("candidates"):
-        return lists.client.candidate_changes(trace.query, since, VERSION)
+        return lists.client.get_candidate_changes(trace.query, since, VERSION)
 
 
 def _updated(

@@ -32,12 +32,12 @@ def query_candidates(
     last.
     """
     query = to_query(spec, additions, in_tree=in_tree, limit=limit)
-    response = client.allocation_candidates(query, VERSION)
+    response = client.get_allocation_candidates(query, VERSION)
     if not pins_all_cpus(spec) or settings.disable_fallback_pcpu_query:
         return query, response
     LOG.debug("Also querying for VCPU, because hosts of an older release report pinned CPUs as VCPU")
     fallback = to_query(spec, additions, in_tree=in_tree, limit=limit, pinned=False)
-    return query, _merged(response, client.allocation_candidates(fallback, VERSION))
+    return query, _merged(response, client.get_allocation_candidates(fallback, VERSION))
 
 
 def _merged(first: Answer | None, second: Answer | None) -> Answer | None:

@@ -22,7 +22,7 @@ Doc = dict[str, Any]
 class PlacementClient(Protocol):
     """The Placement calls that the scheduler uses; implemented by `clients.placement`."""
 
-    def allocation_candidates(self, query: str, version: str = ...) -> Answer | None: ...
+    def get_allocation_candidates(self, query: str, version: str = ...) -> Answer | None: ...
 
     def claim(
         self,
@@ -36,7 +36,7 @@ class PlacementClient(Protocol):
         merge: bool = ...,
     ) -> bool: ...
 
-    def allocations(self, consumer: str) -> Doc: ...
+    def get_allocations(self, consumer: str) -> Doc: ...
 
     def put_allocations(
         self,
@@ -97,7 +97,7 @@ class Claims:
         concurrently, in which case another host would not help.
         """
         client, spec = self._client, self._spec
-        before = client.allocations(server).get("allocations", {}) if self._moving else {}
+        before = client.get_allocations(server).get("allocations", {}) if self._moving else {}
         self._previous[server] = before
         try:
             claimed = client.claim(
@@ -144,7 +144,7 @@ class Claims:
         if not before:
             self._client.delete_allocations(server)
             return
-        current = self._client.allocations(server)
+        current = self._client.get_allocations(server)
         allocations = {uuid: {"resources": part["resources"]} for uuid, part in before.items()}
         self._client.put_allocations(
             server,

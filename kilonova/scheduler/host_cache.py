@@ -43,7 +43,7 @@ class _Cell:
     """The cached rows of one cell."""
 
     def __init__(self) -> None:
-        self.mark: queries.Mark = ()  # of `queries.host_mark`: differs when a host or service changed
+        self.mark: queries.ChangeMarker = ()  # of `queries.host_mark`: differs when a host or service changed
         self.loaded = float("-inf")  # monotonic time at which all rows were read
         self.newest: datetime | None = None  # latest change among the rows
         self.checked: datetime | None = None
@@ -83,7 +83,7 @@ class HostCache:
         self._lock = threading.Lock()
         self._cells: dict[str, _Cell] = {}
         self._aggregates = Aggregates()
-        self._aggregate_mark: queries.Mark = ()
+        self._aggregate_mark: queries.ChangeMarker = ()
         self._checked = float("-inf")
         self._interrupted = False  # an error has ended a refresh, so the snapshot may lack rows that were read
         self._stale: set[str] = set()  # names of hosts to be read before the next request
@@ -167,7 +167,7 @@ class HostCache:
         uuids, host_by_server = sorted(set(servers)), dict[str, str]()
         for uuid in self._cell_uuids() if uuids else ():
             with skip_unreadable_cell(uuid):
-                hosts = server_rows.hosts_of(self._databases.database(uuid), uuids)
+                hosts = server_rows.get_hosts(self._databases.database(uuid), uuids)
                 host_by_server |= {server: host for server, host in hosts.items() if host is not None}
         return host_by_server
 
@@ -176,7 +176,7 @@ class HostCache:
             return list(self._cells)
 
     def _refresh_aggregates(self) -> bool:
-        mark = queries.aggregate_mark(self._databases.api)
+        mark = queries.get_aggregate_marker(self._databases.api)
         if mark == self._aggregate_mark:
             return False
         self._aggregates = Aggregates(queries.load_aggregates(self._databases.api))
@@ -185,7 +185,7 @@ class HostCache:
 
     def _refresh_hosts(self, now: float) -> bool:
         self._expire_unreported()
-        uuids = queries.enabled_cells(self._databases.api)
+        uuids = queries.list_enabled_cells(self._databases.api)
         changed = False
         for uuid in [uuid for uuid in self._cells if uuid not in uuids]:
             del self._cells[uuid]
@@ -201,10 +201,10 @@ class HostCache:
 
     def _refresh_cell(self, uuid: str, cell: _Cell, now: float) -> bool:
         database = self._databases.database(uuid)
-        seen = queries.agents_seen(database)
+        seen = queries.get_agent_heartbeats(database)
         changed = seen != cell.seen
         cell.seen = seen
-        mark = queries.host_mark(database)
+        mark = queries.get_host_marker(database)
         before, cell.checked = cell.checked, clock.utcnow()
         if (
             now - cell.loaded >= RELOAD_EVERY
@@ -212,11 +212,13 @@ class HostCache:
             or before is None
             or _counts(mark) != _counts(cell.mark)
         ):
-            updated = cell.update(queries.all_hosts(database, uuid), tuple(cell.uuid_of))
+            updated = cell.update(queries.list_hosts(database, uuid), tuple(cell.uuid_of))
             cell.loaded = now
-            self._warn_about_serviceless(uuid, queries.without_service(database))
+            self._warn_about_serviceless(uuid, queries.list_nodes_without_service(database))
         elif mark != cell.mark:
-            updated = cell.update(queries.hosts_since(database, uuid, min(cell.newest, before) - OVERLAP), ())
+            updated = cell.update(
+                queries.list_hosts_changed_since(database, uuid, min(cell.newest, before) - OVERLAP), ()
+            )
         else:
             return changed
         cell.mark = mark
@@ -235,7 +237,7 @@ class HostCache:
         names, changed = set(self._stale), False
         for uuid, cell in self._cells.items():
             with skip_unreadable_cell(uuid):
-                rows = queries.hosts_named(self._databases.database(uuid), uuid, names)
+                rows = queries.list_hosts_by_name(self._databases.database(uuid), uuid, names)
                 changed = cell.update(rows, names) or changed
         self._stale.clear()
         return changed
@@ -281,6 +283,6 @@ def skip_unreadable_cell(cell: str) -> Iterator[None]:
         log_failure(LOG, error, "Failed to get the computes of cell %s", cell)
 
 
-def _counts(mark: queries.Mark) -> tuple[object, ...]:
+def _counts(mark: queries.ChangeMarker) -> tuple[object, ...]:
     """Return the row counts in a change marker from `queries.host_mark`, which are every third value."""
     return tuple(mark[::3])

@@ -51,7 +51,7 @@ _encode = msgspec.msgpack.Encoder(order="deterministic").encode
 class UpdatingPlacement(PlacementClient, Protocol):
     """A Placement client that can fetch the changes since an earlier response; see `clients.placement`."""
 
-    def candidate_changes(self, query: str, since: int | None, version: str = ...) -> Candidates | None: ...
+    def get_candidate_changes(self, query: str, since: int | None, version: str = ...) -> Candidates | None: ...
 
 
 class HostLists:

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from kilonova.cells.cells import Databases
-from kilonova.clients.identity import compute_zones
+from kilonova.clients.identity import parse_compute_zones
 from kilonova.core import clock
 from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
@@ -35,7 +35,7 @@ Doc = dict[str, Any]
 class Identity(Protocol):
     """The Keystone call that the scheduler uses. `project` returns None if the project does not exist."""
 
-    def project(self, project_id: str) -> Doc | None: ...
+    def get_project(self, project_id: str) -> Doc | None: ...
 
 
 class Network(Protocol):
@@ -49,7 +49,7 @@ class Network(Protocol):
 class Aggregates(Protocol):
     """The Placement call that returns a provider's (aggregates, generation), or raises NotFound."""
 
-    def aggregates(self, uuid: str) -> tuple[list[str], int]: ...
+    def get_aggregates(self, uuid: str) -> tuple[list[str], int]: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +91,7 @@ class ContextLoader:
         interfaces, bad_segment = self._interfaces(spec) if self._needs_segments else ((), "")
         return SchedulingContext(
             project_tags=frozenset(project.get("tags") or ()) if self._needs_tags else frozenset(),
-            compute_zones=compute_zones(project) if self._needs_zones else frozenset(),
+            compute_zones=parse_compute_zones(project) if self._needs_zones else frozenset(),
             interfaces=interfaces,
             bad_segment=bad_segment,
             lowest_compute=self._lowest_compute(),
@@ -101,7 +101,7 @@ class ContextLoader:
     def _project(self, project_id: str) -> Doc:
         if self._services.identity is None:
             raise NoValidHost(reason="The scheduler knows no identity service, which its filters need.")
-        project = self._services.identity.project(project_id)
+        project = self._services.identity.get_project(project_id)
         if project is None:
             raise NoValidHost(reason=f"The identity service has no project {project_id}.")
         return project
@@ -119,7 +119,7 @@ class ContextLoader:
             aggregates: dict[str, None] = {}
             for segment in _segments(network, entry):
                 try:
-                    uuids = placement.aggregates(segment)[0]
+                    uuids = placement.get_aggregates(segment)[0]
                 except NotFound:
                     uuids = []
                 if not uuids:
@@ -133,7 +133,7 @@ class ContextLoader:
         now = clock.monotonic()
         if (lowest is not None and lowest >= NEEDED) or now - read_at < VERSIONS_FOR:
             return lowest
-        versions = self._read_cells(request_context.lowest_compute_version)
+        versions = self._read_cells(request_context.get_min_compute_version)
         lowest = min((version for version in versions if version is not None), default=None)
         self._lowest = (now, lowest)
         return lowest
@@ -144,14 +144,14 @@ class ContextLoader:
         if clock.monotonic() - read_at < IMAGES_FOR:
             return counts
         merged: dict[str, Counter[tuple[str, str]]] = {}
-        for cell_counts in self._read_cells(request_context.image_properties):
+        for cell_counts in self._read_cells(request_context.count_image_properties):
             merged.update(cell_counts)
         self._images = (clock.monotonic(), merged)
         return merged
 
     def _read_cells(self, read: Any) -> list[Any]:
         results = []
-        for uuid in host_states.enabled_cells(self._databases.api):
+        for uuid in host_states.list_enabled_cells(self._databases.api):
             with skip_unreadable_cell(uuid):
                 results.append(read(self._databases.database(uuid)))
         return results

@@ -78,7 +78,7 @@ class Scheduler:
         self._databases, self._hosts = databases, HostCache(databases)
         self._group_locks = GroupLocks()
         self._in_flight = InFlightClaims()
-        built = parts.build(settings, placement_client, self._hosts.find_hosts, partial(group_hosts.take, databases))
+        built = parts.build(settings, placement_client, self._hosts.find_hosts, partial(group_hosts.reserve, databases))
         plugins = parts.plugin_names(built)
         self._pipeline = replace(built, lists=HostLists(placement_client, (*built.filters, *built.weighers)))
         self._context = ContextLoader(databases, services, settings, plugins)
@@ -239,7 +239,11 @@ class Scheduler:
         self._hosts.invalidate(changed.hosts)
 
     def _group(self, spec: RequestSpec) -> GroupState | None:
-        return None if spec.group is None else group_of(spec, group_hosts.held(self._databases, spec.group.uuid))
+        return (
+            None
+            if spec.group is None
+            else group_of(spec, group_hosts.list_member_hosts(self._databases, spec.group.uuid))
+        )
 
 
 def _hinted_servers(spec: RequestSpec) -> list[str]:

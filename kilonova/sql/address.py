@@ -22,7 +22,7 @@ _PACKAGES: Final = {"postgresql": "psycopg[binary]", "mysql": "PyMySQL", "mariad
 _PREPARE: Final = "prepare_threshold"
 
 
-class AddressUnusable(Invalid):
+class DatabaseUrlInvalid(Invalid):
     code, message = "database_address_unusable", "The database address {address} cannot be used: {reason}."
 
 
@@ -32,29 +32,29 @@ def parse(text: str) -> URL:
         url = make_url(text)
     except (sa.exc.ArgumentError, ValueError) as error:
         reason = "it has not the form DIALECT://USER:PASSWORD@HOST/DATABASE"
-        raise AddressUnusable(address=masked_database(text), reason=reason) from error
+        raise DatabaseUrlInvalid(address=masked_database(text), reason=reason) from error
     kind = url.get_backend_name()
     if kind not in _DRIVERS:
         known = ", ".join(_DRIVERS)
-        raise AddressUnusable(address=masked_database(text), reason=f"{kind} is none of {known}")
+        raise DatabaseUrlInvalid(address=masked_database(text), reason=f"{kind} is none of {known}")
     if not url.database and kind != "sqlite":
-        raise AddressUnusable(address=masked_database(text), reason="it names no database")
+        raise DatabaseUrlInvalid(address=masked_database(text), reason="it names no database")
     return url if "+" in url.drivername else url.set(drivername=_DRIVERS[kind])
 
 
-def make_engine(url: URL, **options: Any) -> sa.Engine:
+def create_engine(url: URL, **options: Any) -> sa.Engine:
     """Create a SQLAlchemy engine. Raises DatabaseUrlInvalid if the driver is missing or rejects a URL option."""
     if _PREPARE in url.query and url.get_driver_name() == "psycopg":
-        options["connect_args"] = {**options.get("connect_args", {}), _PREPARE: _prepare_threshold(url)}
+        options["connect_args"] = {**options.get("connect_args", {}), _PREPARE: _parse_prepare_threshold(url)}
     try:
         engine = sa.create_engine(url, **options)
     except ModuleNotFoundError as error:
         kind = url.get_backend_name()
         remedy = f"; `pip install '{_PACKAGES[kind]}'` installs the default one" if kind in _PACKAGES else ""
         reason = f"the driver {error.name} is not installed{remedy}"
-        raise AddressUnusable(address=masked(url), reason=reason) from error
+        raise DatabaseUrlInvalid(address=mask_password(url), reason=reason) from error
     except sa.exc.ArgumentError as error:
-        raise AddressUnusable(address=masked(url), reason=" ".join(str(error).split()).rstrip(".")) from error
+        raise DatabaseUrlInvalid(address=mask_password(url), reason=" ".join(str(error).split()).rstrip(".")) from error
     if url.get_driver_name() == "psycopg":
         sa.event.listen(engine, "connect", partial(_require_encoding, url), insert=True)
     return engine
@@ -68,10 +68,10 @@ def _require_encoding(url: URL, connection: Any, _record: Any) -> None:
     if connection.info.parameter_status("client_encoding") == "SQL_ASCII":
         connection.close()
         reason = "its encoding is SQL_ASCII; create the database with `createdb -E UTF8 -T template0`"
-        raise AddressUnusable(address=masked(url), reason=reason)
+        raise DatabaseUrlInvalid(address=mask_password(url), reason=reason)
 
 
-def _prepare_threshold(url: URL) -> int | None:
+def _parse_prepare_threshold(url: URL) -> int | None:
     """Convert the URL's `prepare_threshold` to a number, or to None for no prepared statements.
 
     SQLAlchemy would pass it to psycopg as text.
@@ -80,16 +80,16 @@ def _prepare_threshold(url: URL) -> int | None:
     if text.lower() == "none":
         return None
     if not (text.isascii() and text.isdigit()):
-        raise AddressUnusable(address=masked(url), reason=f"{_PREPARE} is neither a number nor none")
+        raise DatabaseUrlInvalid(address=mask_password(url), reason=f"{_PREPARE} is neither a number nor none")
     return int(text)
 
 
-def masked(url: URL) -> str:
+def mask_password(url: URL) -> str:
     """Return the URL as text without its password, for messages and logs."""
     return masked_database(url.render_as_string(hide_password=False))
 
 
-def sibling(text: str, ending: str) -> str:
+def derive_url(text: str, ending: str) -> str:
     """Return the URL with `ending` appended to the database name, as used to derive the URL of cell0.
 
     For SQLite the ending goes before the file's suffix: `nova.sqlite` becomes `nova_cell0.sqlite`.

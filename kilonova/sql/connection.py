@@ -8,8 +8,8 @@ from typing import Any, Final, Protocol
 import sqlalchemy as sa
 
 from kilonova.sql import trace
-from kilonova.sql.statement import Prepared, PreparedStatements, prepared_statements
-from kilonova.sql.upsert import adding
+from kilonova.sql.statement import PreparedStatement, StatementCache, get_statement_cache
+from kilonova.sql.upsert import build_increment
 
 POSITIONAL: Final = "format"
 """The `paramstyle` that `Connection` needs on PostgreSQL and MariaDB engines. SQLite keeps its default."""
@@ -109,7 +109,7 @@ class Connection:
         self.after_commit: list[Callable[[], None]] = []
         self.announced: list[str] = []
         self.added: dict[tuple[sa.Table, tuple[Any, ...]], int] = {}
-        self._statements: PreparedStatements = prepared_statements(dialect)
+        self._statements: StatementCache = get_statement_cache(dialect)
 
     def announce(self, uuid: str) -> None:
         """Signal that a task on an object has ended: `Database.on_announced` gets its uuid after the commit."""
@@ -130,7 +130,7 @@ class Connection:
                 names = table.primary_key.columns.keys()
                 rows.setdefault(table, []).append({**dict(zip(names, key, strict=True)), "used": amount})
         for table, table_rows in rows.items():
-            self.execute(adding(table, ("used",), self.dialect.name), table_rows)
+            self.execute(build_increment(table, ("used",), self.dialect.name), table_rows)
 
     def execute(
         self, statement: Any, parameters: Mapping[str, Any] | Sequence[Mapping[str, Any]] | None = None
@@ -152,7 +152,7 @@ class Connection:
         prepared = self._statements.get(statement, names, True)
         return self._run(prepared, prepared.text, [prepared.bind(each)[1] for each in parameters], many=True)
 
-    def _run(self, prepared: Prepared, text: str, values: list[Any], *, many: bool) -> Result:
+    def _run(self, prepared: PreparedStatement, text: str, values: list[Any], *, many: bool) -> Result:
         observer, cursor = self.observer, None
         if (traced := trace.current.trace) is not None:
             traced.add(text)
@@ -165,12 +165,12 @@ class Connection:
             else:
                 cursor.execute(text, values)
             description = cursor.description
-            rows = prepared.rows(description, cursor.fetchall()) if description else []
+            rows = prepared.convert_rows(description, cursor.fetchall()) if description else []
             rowcount = cursor.rowcount
             key = getattr(cursor, "lastrowid", None)
             cursor.close()
         except self.dialect.loaded_dbapi.Error as error:
-            raise self._translated(error, text, values, cursor) from error
+            raise self._translate_error(error, text, values, cursor) from error
         if observer is not None:
             observer.after(self, text)
         if prepared.returns_key:
@@ -187,7 +187,7 @@ class Connection:
         try:
             self.driver.commit()
         except self.dialect.loaded_dbapi.Error as error:
-            raise self._translated(error, "COMMIT") from error
+            raise self._translate_error(error, "COMMIT") from error
         if observer is not None:
             observer.after(self, "COMMIT")
 
@@ -204,7 +204,7 @@ class Connection:
         """Return the connection to the pool."""
         self._pooled.close()
 
-    def _translated(self, error: Any, text: str, values: Any = None, cursor: Any = None) -> BaseException:
+    def _translate_error(self, error: Any, text: str, values: Any = None, cursor: Any = None) -> BaseException:
         """Convert a driver error to SQLAlchemy's, and discard the connection if it is broken.
 
         A connection to an unusable MariaDB node is discarded too, so that the load balancer can choose another node.

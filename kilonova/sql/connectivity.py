@@ -13,8 +13,8 @@ import sqlalchemy as sa
 
 from kilonova.core import clock
 from kilonova.core.errors import Conflict, Unavailable
-from kilonova.sql.address import masked
-from kilonova.sql.engine import Database, unreachable
+from kilonova.sql.address import mask_password
+from kilonova.sql.engine import Database, is_unreachable
 
 LOG = logging.getLogger(__name__)
 
@@ -28,7 +28,7 @@ class DatabaseUnreachable(Unavailable):
     code, message = "database_unreachable", "The database {database} does not answer: {reason}."
 
 
-class DatabaseRefuses(Conflict):
+class DatabaseRejected(Conflict):
     code, message = "database_refuses", "The database {database} refuses: {reason}."
 
 
@@ -47,14 +47,14 @@ def wait(
     deadline = clock.monotonic() + seconds
     delay, reported_at = _FIRST_DELAY, -REPORT_INTERVAL
     while True:
-        reason = why_unreachable(database)
+        reason = probe(database)
         if reason is None:
             return True
         now = clock.monotonic()
         if now >= deadline:
-            raise DatabaseUnreachable(database=masked(database.url), reason=reason)
+            raise DatabaseUnreachable(database=mask_password(database.url), reason=reason)
         if now - reported_at >= REPORT_INTERVAL:
-            report(f"Waiting for the database {masked(database.url)}: {reason}")
+            report(f"Waiting for the database {mask_password(database.url)}: {reason}")
             reported_at = now
         delay = min(delay, deadline - now)
         if stop is None:
@@ -64,19 +64,19 @@ def wait(
         delay = min(delay * 2, _LONGEST_DELAY)
 
 
-def why_unreachable(database: Database) -> str | None:
+def probe(database: Database) -> str | None:
     """Send one test query. Returns the driver's error message if the database is unreachable, otherwise None."""
     try:
         with database.read() as connection:
             connection.execute(_PING)
     except sa.exc.SQLAlchemyError as error:
-        if not unreachable(error):
+        if not is_unreachable(error):
             raise
-        return reason(error)
+        return format_error(error)
     return None
 
 
-def reason(error: BaseException) -> str:
+def format_error(error: BaseException) -> str:
     """Return the driver's message as one line, without the address that psycopg puts before it."""
     cause = getattr(error, "orig", None) or error
     message = cause.args[-1] if cause.args and isinstance(cause.args[-1], str) else str(cause)
@@ -91,10 +91,10 @@ def is_database_error(error: BaseException) -> bool:
 
 
 @contextmanager
-def translated_errors(database: Database) -> Iterator[None]:
+def translate_errors(database: Database) -> Iterator[None]:
     """Convert SQLAlchemy's errors to DatabaseUnreachable or DatabaseRejected, with the driver's message."""
     try:
         yield
     except sa.exc.SQLAlchemyError as error:
-        kind = DatabaseUnreachable if unreachable(error) else DatabaseRefuses
-        raise kind(database=masked(database.url), reason=reason(error)) from error
+        kind = DatabaseUnreachable if is_unreachable(error) else DatabaseRejected
+        raise kind(database=mask_password(database.url), reason=format_error(error)) from error

@@ -40,7 +40,7 @@ def note_effect() -> None:
     _effects.count += 1
 
 
-def repeated(work: Callable[[], T]) -> T:
+def retry(work: Callable[[], T]) -> T:
     """Call `work` and return its result, retrying after a deadlock.
 
     The deadlock error is raised if `work` has already had a side effect, or if all attempts fail.

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from kilonova.sql.connectivity import reason
+from kilonova.sql.connectivity import format_error
 
 LOG = logging.getLogger(__name__)
 
@@ -44,7 +44,7 @@ def check(tables: Iterable[DerivedTable], *, repair: bool) -> list[TableCheck]:
             if wrong and repair:
                 table.repair(wrong)
         except sa.exc.SQLAlchemyError as error:
-            results.append(TableCheck(table.name, 0, reason(error)))
+            results.append(TableCheck(table.name, 0, format_error(error)))
         else:
             results += [TableCheck(table.name, len(wrong))] if wrong else []
     return results

@@ -21,9 +21,9 @@ from sqlalchemy.pool import QueuePool
 
 from kilonova.core import clock, json, regex
 from kilonova.sql import deadlocks, wal
-from kilonova.sql.address import make_engine, parse
+from kilonova.sql.address import create_engine, parse
 from kilonova.sql.connection import NODE_UNUSABLE, POSITIONAL, Connection, Observer, connect
-from kilonova.sql.watchdog import ServerWatch, connect_timeouts
+from kilonova.sql.watchdog import Watchdog, get_connect_timeouts
 from kilonova.sql.write_lock import LOCK_TIMEOUT, WriteLock
 
 LOG = logging.getLogger(__name__)
@@ -33,12 +33,12 @@ JSON_CODEC: Final[dict[str, Any]] = {"json_serializer": json.dump_str, "json_des
 _open = threading.local()
 
 
-def transaction_open() -> bool:
+def in_transaction() -> bool:
     """Return whether this thread is inside a write transaction; it must not make remote calls then."""
     return bool(getattr(_open, "depth", 0))
 
 
-def unreachable(error: BaseException) -> bool:
+def is_unreachable(error: BaseException) -> bool:
     """Return whether an error means that the database is unreachable, not that the statement is faulty.
 
     That covers timeouts and refused or dropped connections. OperationalError alone is not enough: PyMySQL raises it for
@@ -67,7 +67,7 @@ _SQLSTATE_UNREACHABLE = ("08", "28", "3D", "53", "57")
 _QUERY_CANCELED = "57014"  # a statement time-out or a cancel request
 
 
-_SPARE: Final = 4
+_MAX_SPARE: Final = 4
 """The number of SQLite read connections cached outside the pool, whose bookkeeping costs more than a SELECT."""
 
 
@@ -96,15 +96,17 @@ class Database:
         self.observer: Observer | None = None
         self.on_announced: Callable[[Sequence[str]], None] | None = None
         """Called after a commit, on the same thread, with the ids passed to `Connection.announce`."""
-        self._watch = None if self.dialect == "sqlite" else ServerWatch(self.url)
+        self._watch = None if self.dialect == "sqlite" else Watchdog(self.url)
         self._spare: list[Connection] = []
-        self._most_spare = _SPARE if self.dialect == "sqlite" and not small else 0
+        self._max_spare = _MAX_SPARE if self.dialect == "sqlite" and not small else 0
         if small:
-            self._writer = self._reader = _small_engine(self.url, pool_size + max_overflow, synchronous)
+            self._writer = self._reader = _create_small_engine(self.url, pool_size + max_overflow, synchronous)
             return
-        self._writer, self._reader = _engines(self.url, self._watch, pool_size, max_overflow, pool_timeout)
+        self._writer, self._reader = _create_engines(self.url, self._watch, pool_size, max_overflow, pool_timeout)
         if self._lock is not None:
-            event.listen(self._writer, "connect", _with_pragmas(f"synchronous={synchronous}", "busy_timeout=0"))
+            event.listen(
+                self._writer, "connect", _build_pragma_listener(f"synchronous={synchronous}", "busy_timeout=0")
+            )
 
     @contextmanager
     def read(self) -> Iterator[Connection]:
@@ -119,13 +121,13 @@ class Database:
         except BaseException:
             connection.close()
             raise
-        if len(self._spare) < self._most_spare:
+        if len(self._spare) < self._max_spare:
             self._spare.append(connection)
         else:
             connection.close()
 
     @contextmanager
-    def inspected(self) -> Iterator[sa.Connection]:
+    def connect_for_inspection(self) -> Iterator[sa.Connection]:
         """Yield a regular SQLAlchemy connection, which `sa.inspect` needs to examine the schema."""
         with self._reader.connect() as connection:
             yield connection
@@ -143,7 +145,7 @@ class Database:
                 with self._transaction(None) as connection:
                     yield connection
             else:
-                with self._lock.held(), self._transaction(self._lock) as connection:
+                with self._lock.hold(), self._transaction(self._lock) as connection:
                     yield connection
         finally:
             _open.depth = depth
@@ -214,8 +216,8 @@ _NOW_MS = {
 }
 
 
-def _engines(
-    url: URL, watch: ServerWatch | None, pool_size: int, max_overflow: int, pool_timeout: float
+def _create_engines(
+    url: URL, watch: Watchdog | None, pool_size: int, max_overflow: int, pool_timeout: float
 ) -> tuple[sa.Engine, sa.Engine]:
     common: dict[str, Any] = {
         **JSON_CODEC,
@@ -226,15 +228,15 @@ def _engines(
     }
     if watch is None:
         common["connect_args"] = {"isolation_level": None, "check_same_thread": False, "cached_statements": 512}
-        writer = make_engine(url, **(common | {"pool_size": 1, "max_overflow": 4}))
-        reader = make_engine(url, isolation_level="AUTOCOMMIT", skip_autocommit_rollback=True, **common)
+        writer = create_engine(url, **(common | {"pool_size": 1, "max_overflow": 4}))
+        reader = create_engine(url, isolation_level="AUTOCOMMIT", skip_autocommit_rollback=True, **common)
         for each in (writer, reader):
             event.listen(each, "connect", _prepare_sqlite)
         return writer, reader
-    common["connect_args"], common["paramstyle"] = connect_timeouts(url), POSITIONAL
+    common["connect_args"], common["paramstyle"] = get_connect_timeouts(url), POSITIONAL
     common["pool_reset_on_return"] = None  # no transaction is open then: `write` has ended its own, reads have none
-    writer = make_engine(url, isolation_level="READ COMMITTED", **common)
-    reader = make_engine(url, isolation_level="AUTOCOMMIT", skip_autocommit_rollback=True, **common)
+    writer = create_engine(url, isolation_level="READ COMMITTED", **common)
+    reader = create_engine(url, isolation_level="AUTOCOMMIT", skip_autocommit_rollback=True, **common)
     for each in (writer, reader):
         watch.attach(each)
         _ping_idle_connections(each)
@@ -243,8 +245,8 @@ def _engines(
     return writer, reader
 
 
-def _small_engine(url: URL, most_connections: int, synchronous: str) -> sa.Engine:
-    engine = make_engine(
+def _create_small_engine(url: URL, most_connections: int, synchronous: str) -> sa.Engine:
+    engine = create_engine(
         url,
         poolclass=QueuePool,
         pool_size=2,
@@ -255,11 +257,13 @@ def _small_engine(url: URL, most_connections: int, synchronous: str) -> sa.Engin
         **JSON_CODEC,
     )
     event.listen(engine, "connect", _prepare_sqlite)
-    event.listen(engine, "connect", _with_pragmas(f"synchronous={synchronous}", "cache_size=4", "shrink_memory"))
+    event.listen(
+        engine, "connect", _build_pragma_listener(f"synchronous={synchronous}", "cache_size=4", "shrink_memory")
+    )
     return engine
 
 
-_IDLE = 1.0
+_PING_AFTER_IDLE = 1.0
 """Seconds without use after which a pooled connection is pinged before it is used again. A restart of the server takes
 longer, and a ping before every use would cost as much as a statement."""
 
@@ -270,7 +274,7 @@ def _ping_idle_connections(engine: sa.Engine) -> None:
 
     def checked_out(connection: Any, record: Any, _proxy: Any) -> None:
         since = record.info.get("idle_since")
-        if since is None or clock.monotonic() - since < _IDLE:
+        if since is None or clock.monotonic() - since < _PING_AFTER_IDLE:
             return
         dialect = engine.dialect
         try:
@@ -292,11 +296,11 @@ def _use_utc(connection: Any, _record: object) -> None:
 def _prepare_sqlite(connection: Any, _record: object) -> None:
     for pragma in (f"busy_timeout={int(LOCK_TIMEOUT * 1000)}", "foreign_keys=ON"):
         connection.execute(f"PRAGMA {pragma}")
-    wal.switch(connection)
+    wal.enable(connection)
     connection.create_function("regexp", 2, regex.holds, deterministic=True)
 
 
-def _with_pragmas(*pragmas: str) -> Callable[[Any, object], None]:
+def _build_pragma_listener(*pragmas: str) -> Callable[[Any, object], None]:
     def execute(connection: Any, _record: object) -> None:
         for pragma in pragmas:
             connection.execute(f"PRAGMA {pragma}")

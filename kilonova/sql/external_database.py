@@ -13,54 +13,54 @@ from sqlalchemy import event
 from sqlalchemy.engine import URL, Connection
 from sqlalchemy.pool import NullPool
 
-from kilonova.sql.address import make_engine, masked, parse
-from kilonova.sql.connectivity import DatabaseRefuses, DatabaseUnreachable, reason
-from kilonova.sql.engine import unreachable
+from kilonova.sql.address import create_engine, mask_password, parse
+from kilonova.sql.connectivity import DatabaseRejected, DatabaseUnreachable, format_error
+from kilonova.sql.engine import is_unreachable
 
 _DRIVER = re.compile(r"^([a-z]+)\+\w+:")
 
 
 @contextmanager
-def snapshot(address: str) -> Iterator[Connection]:
+def open_snapshot(address: str) -> Iterator[Connection]:
     """Yield a connection in a read-only transaction whose snapshot is taken by its first query.
 
     A driver named in the URL is replaced by Kilonova's default, because the other service's driver may not be installed
     here. Raises DatabaseUrlInvalid, DatabaseUnreachable and DatabaseRejected.
     """
     url = parse(_DRIVER.sub(r"\1:", address))
-    engine = _engine(url)
+    engine = _create_engine(url)
     try:
-        with translated_errors(url), engine.connect() as connection, connection.begin():
+        with translate_errors(url), engine.connect() as connection, connection.begin():
             yield connection
     finally:
         engine.dispose()
 
 
 @contextmanager
-def translated_errors(url: URL) -> Iterator[None]:
+def translate_errors(url: URL) -> Iterator[None]:
     """Convert SQLAlchemy's errors to DatabaseUnreachable or DatabaseRejected, with the driver's message."""
     try:
         yield
     except sa.exc.SQLAlchemyError as error:
-        kind = DatabaseUnreachable if unreachable(error) else DatabaseRefuses
-        raise kind(database=masked(url), reason=reason(error)) from error
+        kind = DatabaseUnreachable if is_unreachable(error) else DatabaseRejected
+        raise kind(database=mask_password(url), reason=format_error(error)) from error
 
 
-def _engine(url: URL) -> sa.Engine:
+def _create_engine(url: URL) -> sa.Engine:
     if url.get_backend_name() == "sqlite":
-        return _sqlite(url)
+        return _create_sqlite_engine(url)
     options = {"postgresql_readonly": True} if url.get_backend_name() == "postgresql" else {}
-    engine = make_engine(url, poolclass=NullPool, isolation_level="REPEATABLE READ")
+    engine = create_engine(url, poolclass=NullPool, isolation_level="REPEATABLE READ")
     return engine.execution_options(**options)
 
 
-def _sqlite(url: URL) -> sa.Engine:
+def _create_sqlite_engine(url: URL) -> sa.Engine:
     """Open the file read-only: a missing file is not created, and the journal mode does not change."""
     path = f"file:{quote(url.database or '')}?mode=ro"
 
     def connect() -> sqlite3.Connection:
         return sqlite3.connect(path, uri=True, isolation_level=None, timeout=30)
 
-    engine = make_engine(url, poolclass=NullPool, creator=connect)
+    engine = create_engine(url, poolclass=NullPool, creator=connect)
     event.listen(engine, "begin", lambda connection: connection.exec_driver_sql("BEGIN"))
     return engine

@@ -15,7 +15,7 @@ from typing import Final
 from urllib.parse import quote
 
 from kilonova.core.errors import Conflict
-from kilonova.sql.connectivity import reason
+from kilonova.sql.connectivity import format_error
 from kilonova.sql.write_lock import LOCK_TIMEOUT
 
 SMALL_FILE: Final = 8 * 1024**2
@@ -35,7 +35,7 @@ class DatabaseFileUnusable(Conflict):
     message = "The database file {path} cannot be used: {reason}. Let this user read and write it."
 
 
-def cloud_id(path: Path) -> int:
+def read_cloud_id(path: Path) -> int:
     """Return the id of the cloud that an SQLite file belongs to, or 0 if it has none.
 
     Raises DatabaseFileDamaged and DatabaseFileUnusable. Must not be called for a database that this process has open:
@@ -50,7 +50,7 @@ def cloud_id(path: Path) -> int:
     except IsADirectoryError:
         raise DatabaseFileDamaged(path=str(path), problem="is a directory") from None
     except OSError as error:
-        raise DatabaseFileUnusable(path=str(path), reason=reason(error).lower()) from error
+        raise DatabaseFileUnusable(path=str(path), reason=format_error(error).lower()) from error
     if not header and not _has_wal(path):
         raise DatabaseFileDamaged(path=str(path), problem="is empty")
     if header and not header.startswith(_MAGIC):
@@ -66,7 +66,7 @@ def check(path: Path) -> None:
         with closing(sqlite3.connect(f"file:{quote(str(path))}?{mode}", uri=True, timeout=LOCK_TIMEOUT)) as connection:
             verdict = str(connection.execute("PRAGMA quick_check(1)").fetchone()[0])
     except sqlite3.DatabaseError as error:
-        verdict = reason(error)
+        verdict = format_error(error)
     if verdict != "ok":
         problem = f"is damaged ({' '.join(verdict.removeprefix('*** in database main ***').split())})"
         raise DatabaseFileDamaged(path=str(path), problem=problem)

@@ -10,8 +10,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from kilonova.core.errors import Conflict
-from kilonova.sql.connectivity import reason
-from kilonova.sql.transient_errors import shortage
+from kilonova.sql.connectivity import format_error
+from kilonova.sql.transient_errors import to_try_again
 from kilonova.sql.write_lock import LOCK_TIMEOUT
 
 # Not SQLite's `user_version`, which has the id of the cloud (`file_integrity`).
@@ -33,7 +33,7 @@ class FileNewer(Conflict):
     )
 
 
-class OwnFile:
+class LocalStore:
     """An SQLite file with one connection. Thread-safe; a committed write survives a crash of the process.
 
     synchronous: SQLite's PRAGMA, `normal` or `full`. version: the format of the content, stored in the table
@@ -47,7 +47,7 @@ class OwnFile:
         try:
             os.close(os.open(path, os.O_CREAT | os.O_RDWR, 0o600))
             self._db = sqlite3.connect(path, isolation_level=None, check_same_thread=False, timeout=LOCK_TIMEOUT)
-            stored_version = _stored_format(self._db)
+            stored_version = _read_format(self._db)
             if stored_version > version:
                 self._db.close()
                 raise FileNewer(path=str(path), found=stored_version, known=version)
@@ -57,7 +57,7 @@ class OwnFile:
             if stored_version != version:
                 self._db.executescript(_STORE_FORMAT.format(version))
         except (OSError, sqlite3.Error) as error:
-            raise FileUnusable(path=str(path), reason=reason(error).lower()) from error
+            raise FileUnusable(path=str(path), reason=format_error(error).lower()) from error
 
     @contextmanager
     def connection(self) -> Iterator[sqlite3.Connection]:
@@ -66,7 +66,7 @@ class OwnFile:
             try:
                 yield self._db
             except sqlite3.Error as error:
-                temporary = shortage(error)
+                temporary = to_try_again(error)
                 if temporary is None:
                     raise
                 raise temporary from error
@@ -90,7 +90,7 @@ class OwnFile:
             self._db.close()
 
 
-def _stored_format(db: sqlite3.Connection) -> int:
+def _read_format(db: sqlite3.Connection) -> int:
     """Return the format version stored in the file, or 0 if there is none."""
     if db.execute("SELECT 1 FROM sqlite_master WHERE name = 'file_format'").fetchone() is None:
         return 0

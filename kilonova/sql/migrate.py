@@ -24,7 +24,7 @@ from sqlalchemy.pool import NullPool, StaticPool
 from kilonova.core.errors import Conflict, Unavailable
 from kilonova.sql import connection as own
 from kilonova.sql import text
-from kilonova.sql.address import make_engine
+from kilonova.sql.address import create_engine
 from kilonova.sql.engine import JSON_CODEC, Database
 
 VERSION_TABLE = "alembic_version"
@@ -87,26 +87,26 @@ def prepare(
     database that has some of the tables but no stamp, made by a release that had no revisions yet.
     Raises DatabaseNewer, DatabaseForeign and DatabaseBusy, which leave the database unchanged.
     """
-    known = revisions(scripts)
-    if stamp(database) == known[-1]:
+    known = list_revisions(scripts)
+    if get_revision(database) == known[-1]:
         return
-    engine = _engine(database)
+    engine = _create_engine(database)
     try:
         with engine.connect() as connection, _locked_transaction(connection):
-            current = _stamp(connection)
-            if current is None and unstamped is not None and _has_some(connection, metadata):
-                current = _first_stamp(connection, unstamped)
+            current = _read_revision(connection)
+            if current is None and unstamped is not None and _has_any_table(connection, metadata):
+                current = _write_first_stamp(connection, unstamped)
             if current in (None, INCOMPLETE):
                 _create(connection, metadata, known[-1], seed)
             elif current not in known:
-                raise DatabaseNewer(database=_masked(connection), revision=current)
+                raise DatabaseNewer(database=_mask_url(connection), revision=current)
             elif current != known[-1]:
                 _upgrade(connection, scripts)
     finally:
         engine.dispose()
 
 
-def template(metadata: sa.MetaData, scripts: str, seed: Callable[[own.Connection], None] | None = None) -> bytes:
+def build_template(metadata: sa.MetaData, scripts: str, seed: Callable[[own.Connection], None] | None = None) -> bytes:
     """Return the bytes of a new SQLite file with the schema that `prepare` creates.
 
     Writing these bytes is much faster than creating the tables.
@@ -114,7 +114,7 @@ def template(metadata: sa.MetaData, scripts: str, seed: Callable[[own.Connection
     engine = sa.create_engine("sqlite://", poolclass=StaticPool, **JSON_CODEC)
     try:
         with engine.connect() as connection:
-            _create(connection, metadata, revisions(scripts)[-1], seed)
+            _create(connection, metadata, list_revisions(scripts)[-1], seed)
             connection.commit()
             content = bytearray(connection.connection.serialize())
     finally:
@@ -125,10 +125,10 @@ def template(metadata: sa.MetaData, scripts: str, seed: Callable[[own.Connection
 
 def create_missing(database: Database, metadata: sa.MetaData) -> None:
     """Create the missing tables of `metadata` in a database that does not use Alembic. Raises DatabaseBusy."""
-    with database.inspected() as connection:
+    with database.connect_for_inspection() as connection:
         if metadata.tables.keys() <= set(sa.inspect(connection).get_table_names()):
             return
-    engine = _engine(database)
+    engine = _create_engine(database)
     try:
         with engine.connect() as connection, _locked_transaction(connection):
             if not sa.inspect(connection).get_table_names():
@@ -140,7 +140,7 @@ def create_missing(database: Database, metadata: sa.MetaData) -> None:
 
 def require(database: Database, scripts: str) -> None:
     """Raise DatabaseEmpty, DatabaseOlder or DatabaseNewer unless the database is at the newest revision."""
-    known, current = revisions(scripts), stamp(database)
+    known, current = list_revisions(scripts), get_revision(database)
     masked = database.url.render_as_string(hide_password=True)
     if current in (None, INCOMPLETE):
         raise DatabaseEmpty(database=masked)
@@ -150,27 +150,27 @@ def require(database: Database, scripts: str) -> None:
         raise DatabaseOlder(database=masked, revision=current, newest=known[-1])
 
 
-def stamp(database: Database) -> str | None:
+def get_revision(database: Database) -> str | None:
     """Return the revision in a database's version table; None if it has no such table."""
     if database.dialect == "sqlite":  # ten times as fast as SQLAlchemy's inspection
         with database.read() as reader:
             return reader.execute(_read_stamp).scalar() if reader.execute(_has_version_table).first() else None
-    with database.inspected() as connection:
-        return _stamp(connection)
+    with database.connect_for_inspection() as connection:
+        return _read_revision(connection)
 
 
-def revisions(scripts: str) -> list[str]:
+def list_revisions(scripts: str) -> list[str]:
     """Return the ids of a package's revisions, oldest first."""
-    names = fnmatch.filter(os.listdir(_folder(scripts) / "versions"), "[0-9]*_*.py")
+    names = fnmatch.filter(os.listdir(_find_package_dir(scripts) / "versions"), "[0-9]*_*.py")
     return sorted(name.split("_")[0] for name in names)
 
 
 def upgrade(database: Database, scripts: str, to: str = "head") -> None:
     """Run the missing revisions up to `to`. An empty database starts with the first one."""
-    engine = _engine(database)
+    engine = _create_engine(database)
     try:
         with engine.connect() as connection, _locked_transaction(connection):
-            if _stamp(connection) is None:
+            if _read_revision(connection) is None:
                 text.set_exact_collation(connection)
             _upgrade(connection, scripts, to)
     finally:
@@ -180,12 +180,12 @@ def upgrade(database: Database, scripts: str, to: str = "head") -> None:
 def _create(
     connection: Connection, metadata: sa.MetaData, head: str, seed: Callable[[own.Connection], None] | None
 ) -> None:
-    new = _stamp(connection) is None
+    new = _read_revision(connection) is None
     if new:
         present = set(sa.inspect(connection).get_table_names())
         for table in metadata.sorted_tables:
             if table.name in present:
-                raise DatabaseForeign(database=_masked(connection), table=table.name)
+                raise DatabaseForeign(database=_mask_url(connection), table=table.name)
         text.set_exact_collation(connection)
         _version.create(connection, checkfirst=True)
         connection.execute(sa.insert(_version), {"version_num": INCOMPLETE})
@@ -195,11 +195,11 @@ def _create(
     connection.execute(sa.update(_version), {"version_num": head})
 
 
-def _has_some(connection: Connection, metadata: sa.MetaData) -> bool:
+def _has_any_table(connection: Connection, metadata: sa.MetaData) -> bool:
     return not metadata.tables.keys().isdisjoint(sa.inspect(connection).get_table_names())
 
 
-def _first_stamp(connection: Connection, revision: str) -> str:
+def _write_first_stamp(connection: Connection, revision: str) -> str:
     _version.create(connection)
     connection.execute(sa.insert(_version), {"version_num": revision})
     return revision
@@ -210,7 +210,7 @@ def _upgrade(connection: Connection, scripts: str, to: str = "head") -> None:
     from alembic.config import Config
 
     config = Config(attributes={"connection": connection})
-    config.set_main_option("script_location", str(_folder(scripts)).replace("%", "%%"))
+    config.set_main_option("script_location", str(_find_package_dir(scripts)).replace("%", "%%"))
     command.upgrade(config, to)
     if connection.dialect.name == "sqlite":
         broken = connection.exec_driver_sql("PRAGMA foreign_key_check").all()
@@ -218,7 +218,7 @@ def _upgrade(connection: Connection, scripts: str, to: str = "head") -> None:
             raise RuntimeError(f"A revision of {scripts} left rows that violate foreign keys: {broken[:3]}")
 
 
-def _engine(database: Database) -> sa.Engine:
+def _create_engine(database: Database) -> sa.Engine:
     """Return an engine without a pool, for DDL.
 
     On SQLite it does not enforce foreign keys: alembic alters a table by copying and dropping it, and the drop would
@@ -226,7 +226,7 @@ def _engine(database: Database) -> sa.Engine:
     """
     if database.dialect != "sqlite":
         options = {"paramstyle": own.POSITIONAL, "isolation_level": "READ COMMITTED", **JSON_CODEC}
-        return make_engine(database.url, poolclass=NullPool, **options)
+        return create_engine(database.url, poolclass=NullPool, **options)
     settings = {"isolation_level": None, "timeout": _LOCK_SECONDS}
     engine = sa.create_engine(database.url, poolclass=NullPool, connect_args=settings, **JSON_CODEC)
     event.listen(engine, "begin", lambda connection: connection.exec_driver_sql("BEGIN IMMEDIATE"))
@@ -248,7 +248,7 @@ def _locked_transaction(connection: Connection) -> Iterator[None]:
         return
     name = {"name": f"kilonova.tables.{connection.engine.url.database}"[:64]}
     if connection.execute(_MARIADB_LOCK, name).scalar() in (0, None):
-        raise DatabaseBusy(database=_masked(connection), seconds=_LOCK_SECONDS)
+        raise DatabaseBusy(database=_mask_url(connection), seconds=_LOCK_SECONDS)
     connection.commit()
     try:
         with connection.begin():
@@ -258,19 +258,19 @@ def _locked_transaction(connection: Connection) -> Iterator[None]:
         connection.commit()
 
 
-def _stamp(connection: Connection) -> str | None:
+def _read_revision(connection: Connection) -> str | None:
     if not sa.inspect(connection).has_table(VERSION_TABLE):
         return None
     revision: str | None = connection.execute(_read_stamp).scalar()
     return revision
 
 
-def _masked(connection: Connection) -> str:
+def _mask_url(connection: Connection) -> str:
     """Return the database's address without its password."""
     return connection.engine.url.render_as_string(hide_password=True)
 
 
-def _folder(scripts: str) -> Path:
+def _find_package_dir(scripts: str) -> Path:
     """Return the folder of a package, found without importing it."""
     spec = importlib.util.find_spec(scripts)
     if spec is None or spec.origin is None:

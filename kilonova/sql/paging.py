@@ -17,23 +17,23 @@ Keys = Sequence[tuple[str, bool]]
 _PLUS: custom_op[Any] = custom_op("+")
 
 
-def unindexed(column: sa.Column[Any]) -> sa.ColumnElement[Any]:
+def bypass_index(column: sa.Column[Any]) -> sa.ColumnElement[Any]:
     """Return the column with a unary plus, which stops SQLite from using the column's index."""
     return sa.UnaryExpression(column, operator=_PLUS, type_=column.type)
 
 
-def ordered(statement: sa.Select[Any], columns: Any, keys: Keys, *, never_null: str = "") -> sa.Select[Any]:
+def add_order_by(statement: sa.Select[Any], columns: Any, keys: Keys, *, never_null: str = "") -> sa.Select[Any]:
     """Add the ORDER BY clause for the sort keys. never_null: a key that is not NULL in any row of the result."""
     for name, descending in keys:
         column = columns[name]
-        if name != never_null and _nullable(column):
+        if name != never_null and _is_nullable(column):
             nulls = column.is_(None)
             statement = statement.order_by(nulls if descending else sa.desc(nulls))
         statement = statement.order_by(column.desc() if descending else column.asc())
     return statement
 
 
-def after(
+def build_after_condition(
     columns: Any, keys: Keys, marker: Sequence[Any], *, including: bool = False, never_null: str = ""
 ) -> sa.ColumnElement[bool]:
     """Build the condition for rows that sort after the marker, which has one value per key (None for NULL).
@@ -50,7 +50,7 @@ def after(
             same: Any = column.is_(None)
         else:
             beyond = column < value if descending else column > value
-            if descending and name != never_null and _nullable(column):
+            if descending and name != never_null and _is_nullable(column):
                 beyond = sa.or_(beyond, column.is_(None))
             same = column == value
         options.append(sa.and_(*equal, beyond))
@@ -58,13 +58,13 @@ def after(
     if including:
         options.append(sa.and_(*equal))
     (first, descending), column, value = keys[0], columns[keys[0][0]], marker[0]
-    if value is None or (first != never_null and _nullable(column)):
+    if value is None or (first != never_null and _is_nullable(column)):
         return sa.or_(*options)
     # Databases do not derive the range of an index from the OR conditions.
     return sa.and_(column <= value if descending else column >= value, sa.or_(*options))
 
 
-def from_values(
+def build_range_condition(
     columns: Sequence[sa.ColumnElement[Any]], values: Sequence[Any], *, descending: bool, dialect: str
 ) -> sa.ColumnElement[bool]:
     """Build the condition `(columns) >= (values)`, or `<=` if descending, for an index range scan.
@@ -84,5 +84,5 @@ def from_values(
     return sa.or_(*options, sa.and_(*[key == key_value for key, key_value in zip(columns, values, strict=True)]))
 
 
-def _nullable(column: Any) -> bool:
+def _is_nullable(column: Any) -> bool:
     return bool(getattr(column, "element", column).nullable)

@@ -7,7 +7,7 @@ from typing import Final
 import sqlalchemy as sa
 from sqlalchemy.engine import URL
 
-from kilonova.sql.address import make_engine
+from kilonova.sql.address import create_engine
 from kilonova.sql.engine import Database
 
 _CONNECTIONS: Final = 6
@@ -15,11 +15,11 @@ _GALERA: Final = sa.text("SHOW VARIABLES WHERE variable_name IN ('wsrep_on', 'ws
 _BACKEND: Final = sa.text("SELECT pg_backend_pid()")
 
 
-def galera_nodes(url: URL) -> list[str]:
+def list_galera_nodes(url: URL) -> list[str]:
     """Open several connections and return the names of the Galera nodes they reach; empty if it is not Galera."""
     if url.get_backend_name() not in ("mysql", "mariadb"):
         return []
-    engine, nodes = make_engine(url, poolclass=sa.NullPool), set()
+    engine, nodes = create_engine(url, poolclass=sa.NullPool), set()
     for _ in range(_CONNECTIONS):
         with engine.connect() as connection:
             variables = {name: value for name, value in connection.execute(_GALERA)}  # noqa: C416 - a result has `keys`

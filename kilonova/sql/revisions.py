@@ -21,7 +21,7 @@ def run(metadata: sa.MetaData) -> None:
     context.configure(
         connection=connection,
         target_metadata=metadata,
-        include_object=lambda item, *_: types.is_made(item, connection.dialect.name),
+        include_object=lambda item, *_: types.exists_in_dialect(item, connection.dialect.name),
         render_as_batch=True,  # SQLite cannot alter most of a table: alembic copies it instead
         render_item=_render_type,
         user_module_prefix="types.",

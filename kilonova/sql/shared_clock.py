@@ -21,7 +21,7 @@ from kilonova.sql.engine import Database
 LOG = logging.getLogger(__name__)
 
 SYNC_INTERVAL: Final = 30.0  # seconds
-_SLOW: Final = 1.0  # seconds: a response that took longer is too imprecise to be used
+_MAX_ROUND_TRIP: Final = 1.0  # seconds: a response that took longer is too imprecise to be used
 _JITTER: Final = timedelta(milliseconds=5)  # smaller differences between two measurements are ignored
 _EPOCH: Final = datetime(1970, 1, 1)
 
@@ -74,7 +74,7 @@ class SharedClock:
             before = self.monotonic()
             millis = connection.execute(sa.select(self._database.now())).scalar_one()
             after = self.monotonic()
-        if after - before > _SLOW and self._base != _EPOCH:
+        if after - before > _MAX_ROUND_TRIP and self._base != _EPOCH:
             return
         base = _EPOCH + timedelta(milliseconds=float(millis), seconds=-(before + after) / 2)
         if abs(base - self._base) > _JITTER + timedelta(seconds=(after - before) / 2):
@@ -89,7 +89,7 @@ class SharedClock:
                 LOG.debug("The database's clock cannot be read: %s", error)
 
 
-def database_time(database: Database) -> datetime:
+def read_database_time(database: Database) -> datetime:
     """Return the current time of the database's clock."""
     with database.read() as connection:
         return _EPOCH + timedelta(milliseconds=connection.execute(sa.select(database.now())).scalar_one())

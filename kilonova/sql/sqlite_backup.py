@@ -46,12 +46,12 @@ def copy_together(
         readers = {path: stack.enter_context(closing(_open(path))) for path in files}
         _begin_together(readers, while_locked, timeout)
         for path, target in files.items():
-            with closing(sqlite3.connect(target)) as copy, _translated_errors(path):
+            with closing(sqlite3.connect(target)) as copy, _translate_errors(path):
                 readers[path].backup(copy, pages=_PAGES)
-                _empty(copy, emptied)
+                _clear_tables(copy, emptied)
 
 
-def _empty(copy: sqlite3.Connection, tables: Collection[str]) -> None:
+def _clear_tables(copy: sqlite3.Connection, tables: Collection[str]) -> None:
     for table in tables:
         if copy.execute("SELECT 1 FROM sqlite_master WHERE name = ?", (table,)).fetchall():
             copy.executescript(f'DELETE FROM "{table}"; PRAGMA wal_checkpoint(TRUNCATE)')
@@ -73,7 +73,7 @@ def _begin_together(
             writers = {path: stack.enter_context(closing(_open(path))) for path in readers}
             if _lock_all(writers, min(deadline, clock.monotonic() + _LOCK_ALL_TIMEOUT)):
                 for path, reader in readers.items():
-                    with _translated_errors(path):
+                    with _translate_errors(path):
                         reader.execute("BEGIN")
                         reader.execute(
                             "SELECT count(*) FROM sqlite_master"
@@ -97,7 +97,7 @@ def _lock_all(writers: Mapping[Path, sqlite3.Connection], deadline: float) -> bo
 
 def _lock(path: Path, writer: sqlite3.Connection) -> bool:
     """Take the write lock of a file; False if it is not free."""
-    with _translated_errors(path):
+    with _translate_errors(path):
         try:
             writer.execute("BEGIN IMMEDIATE")
         except sqlite3.OperationalError as error:
@@ -108,7 +108,7 @@ def _lock(path: Path, writer: sqlite3.Connection) -> bool:
 
 
 @contextmanager
-def _translated_errors(path: Path) -> Iterator[None]:
+def _translate_errors(path: Path) -> Iterator[None]:
     """Convert SQLite's errors: to DatabaseDamaged if the file is corrupt, otherwise to OSError."""
     try:
         yield

@@ -19,10 +19,10 @@ Parameters = Mapping[str, Any]
 
 _LENGTHS: Final = (0, 1, 2, 3, 4, 6, 8, 12, 16, 24, 32, 48, 64, 96, 128, 192, 256, 384, 512, 768, 1024)
 """IN list lengths that get their own SQL text. Other lists are padded to the next length with their last value."""
-_KEPT: Final = 2048  # statements
+_CACHE_SIZE: Final = 2048  # statements
 
 
-class Prepared:
+class PreparedStatement:
     """A statement compiled to SQL text with positional parameters, for one dialect and set of parameter names."""
 
     __slots__ = (
@@ -49,7 +49,7 @@ class Prepared:
         self._names: tuple[str, ...] = tuple(compiled.positiontup or ())
         self._constants = {name: bind.effective_value for name, bind in binds.items() if not bind.required}
         self._callables: list[tuple[str, Processor]] = []
-        for column, default in _defaults(compiled):
+        for column, default in _get_defaults(compiled):
             if default.is_scalar:
                 self._constants[column.key] = default.arg
             else:
@@ -60,7 +60,7 @@ class Prepared:
         self._lists = tuple(name for name, bind in binds.items() if bind.expanding)
         self._layouts: dict[tuple[int, ...], tuple[str, tuple[str, ...]]] = {}
         self.returns_key = bool(compiled.effective_returning) and not getattr(statement, "_returning", ())
-        self._types = [column.type.dialect_impl(dialect) for column in _result_columns(statement, compiled)]
+        self._types = [column.type.dialect_impl(dialect) for column in _get_result_columns(statement, compiled)]
         self._dialect = dialect
         self._row_processors: list[tuple[int, Processor]] = []
         self._row_type: Any = None
@@ -84,7 +84,7 @@ class Prepared:
             ]
         return self.text, positional
 
-    def rows(self, description: Sequence[Sequence[Any]], driver_rows: Sequence[Sequence[Any]]) -> list[Any]:
+    def convert_rows(self, description: Sequence[Sequence[Any]], driver_rows: Sequence[Sequence[Any]]) -> list[Any]:
         """Convert the driver's rows to named tuples of Python values. description: the cursor's `description`."""
         if self._row_type is None:
             self._row_processors = [
@@ -92,7 +92,7 @@ class Prepared:
                 for index, (type_, column) in enumerate(zip(self._types, description, strict=False))
                 if (process := type_.result_processor(self._dialect, column[1])) is not None
             ]
-            self._row_type = _row_type(tuple(column[0] for column in description))
+            self._row_type = _create_row_type(tuple(column[0] for column in description))
         make = self._row_type._make
         if not self._row_processors:
             return [make(row) for row in driver_rows]
@@ -105,11 +105,11 @@ class Prepared:
         return rows
 
     def _bind_lists(self, values: Parameters) -> tuple[str, list[Any]]:
-        lists = {name: _filled_up(values[name]) for name in self._lists}
+        lists = {name: _pad_list(values[name]) for name in self._lists}
         lengths = tuple(len(items) for items in lists.values())
         layout = self._layouts.get(lengths)
         if layout is None:
-            layout = self._layouts[lengths] = self._layout(lists)
+            layout = self._layouts[lengths] = self._build_layout(lists)
         text, names = layout
         positional: list[Any] = []
         for name in names:
@@ -118,7 +118,7 @@ class Prepared:
             positional += raw_values if process is None else [process(value) for value in raw_values]
         return text, positional
 
-    def _layout(self, lists: Mapping[str, Sequence[Any]]) -> tuple[str, tuple[str, ...]]:
+    def _build_layout(self, lists: Mapping[str, Sequence[Any]]) -> tuple[str, tuple[str, ...]]:
         """Return the SQL text for IN lists of these lengths, and the parameter names in positional order."""
         values = dict.fromkeys(self._names) | {name: list(members) for name, members in lists.items()}
         state = self._compiled.construct_expanded_state(values)
@@ -131,19 +131,19 @@ class Prepared:
         return state.statement, tuple(names)
 
 
-class PreparedStatements:
+class StatementCache:
     """An LRU cache of the prepared statements of one dialect.
 
     Most statements are built at import and stay cached. Statements built for a single request evict each other.
     """
 
     def __init__(self, dialect: sa.Dialect) -> None:
-        def prepare(statement: Any, names: tuple[str, ...] | None, many: bool) -> Prepared:
-            return Prepared(statement, dialect, names, many=many)
+        def prepare(statement: Any, names: tuple[str, ...] | None, many: bool) -> PreparedStatement:
+            return PreparedStatement(statement, dialect, names, many=many)
 
-        self._get = lru_cache(maxsize=_KEPT)(prepare)
+        self._get = lru_cache(maxsize=_CACHE_SIZE)(prepare)
 
-    def get(self, statement: Any, names: tuple[str, ...] | None, many: bool) -> Prepared:
+    def get(self, statement: Any, names: tuple[str, ...] | None, many: bool) -> PreparedStatement:
         """Return the prepared form of a statement. names: the parameter names of an INSERT or UPDATE."""
         return self._get(statement, names, many)
 
@@ -154,16 +154,16 @@ class PreparedStatements:
 
 
 @cache
-def _of_dialect(dialect: _Dialect) -> PreparedStatements:
-    return PreparedStatements(dialect.value)
+def _get_cache(dialect: _DialectKey) -> StatementCache:
+    return StatementCache(dialect.value)
 
 
-def prepared_statements(dialect: sa.Dialect) -> PreparedStatements:
+def get_statement_cache(dialect: sa.Dialect) -> StatementCache:
     """Return the statement cache for a dialect. All databases of the same kind and version share it."""
-    return _of_dialect(_Dialect(dialect))
+    return _get_cache(_DialectKey(dialect))
 
 
-class _Dialect:
+class _DialectKey:
     """A cache key that is equal for all dialects for which SQLAlchemy compiles the same SQL text."""
 
     def __init__(self, dialect: sa.Dialect) -> None:
@@ -172,19 +172,19 @@ class _Dialect:
         self._key = (dialect.name, dialect.driver, version, mariadb)
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, _Dialect) and self._key == other._key
+        return isinstance(other, _DialectKey) and self._key == other._key
 
     def __hash__(self) -> int:
         return hash(self._key)
 
 
-def _filled_up(values: Any) -> list[Any]:
+def _pad_list(values: Any) -> list[Any]:
     items = list(values)
     length = next((length for length in _LENGTHS if length >= len(items)), len(items))
     return items + items[-1:] * (length - len(items))
 
 
-def _defaults(compiled: Any) -> list[tuple[Any, Any]]:
+def _get_defaults(compiled: Any) -> list[tuple[Any, Any]]:
     """Return (column, default) for the columns that the statement fills from their default or onupdate value."""
     if compiled.isinsert:
         return [(column, column.default) for column in compiled.insert_prefetch]
@@ -193,13 +193,13 @@ def _defaults(compiled: Any) -> list[tuple[Any, Any]]:
     return []
 
 
-def _result_columns(statement: Any, compiled: Any) -> Sequence[Any]:
+def _get_result_columns(statement: Any, compiled: Any) -> Sequence[Any]:
     if compiled.effective_returning:
         return tuple(compiled.effective_returning)
     return tuple(getattr(statement, "selected_columns", ()))
 
 
-def _row_type(names: tuple[str, ...]) -> Any:
+def _create_row_type(names: tuple[str, ...]) -> Any:
     """Create a named tuple class for rows, whose `_mapping` property is the row as a dictionary."""
     plain: Any = namedtuple("Row", names, rename=True)  # type: ignore[misc]  # the fields are known at run time only
     mapping = property(lambda row: dict(zip(names, row, strict=True)))

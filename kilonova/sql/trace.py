@@ -5,8 +5,8 @@ from __future__ import annotations
 import threading
 from typing import Final
 
-_MOST_TEXTS: Final = 50
-_LONGEST_TEXT: Final = 4000  # characters; long lists of placeholders exceed it
+_MAX_TEXTS: Final = 50
+_MAX_TEXT_LENGTH: Final = 4000  # characters; long lists of placeholders exceed it
 
 
 class StatementTrace:
@@ -31,8 +31,8 @@ class StatementTrace:
     def add(self, text: str) -> None:
         """Record a statement."""
         self.count += 1
-        if self.count <= _MOST_TEXTS:
-            self.texts.append(text[:_LONGEST_TEXT])
+        if self.count <= _MAX_TEXTS:
+            self.texts.append(text[:_MAX_TEXT_LENGTH])
 
 
 class _Current(threading.local):

@@ -14,42 +14,42 @@ from typing import Final
 import sqlalchemy as sa
 
 from kilonova.core.errors import TryAgain
-from kilonova.sql.engine import unreachable
+from kilonova.sql.engine import is_unreachable
 
 _DISK: Final = "The disk that keeps the cloud's data is full"
 _MEMORY: Final = "There is no memory left for this request"
 _DESCRIPTORS: Final = "There is no file descriptor left for this request"
-_BY_NUMBER: Final = {
+_BY_ERRNO: Final = {
     errno.ENOSPC: _DISK, errno.EDQUOT: _DISK, errno.ENOMEM: _MEMORY, errno.EMFILE: _DESCRIPTORS,
     errno.ENFILE: _DESCRIPTORS, errno.EIO: "The disk that keeps the cloud's data does not answer",
     errno.EROFS: "The disk that keeps the cloud's data cannot be written",
 }  # fmt: skip
 
 
-class Shortage(TryAgain):
+class TransientFailure(TryAgain):
     """A transient failure. API users see only its category; details such as a database's address are logged."""
 
     code, message = "shortage", "{what}; try again in a moment."
 
 
-def shortage(error: BaseException) -> TryAgain | None:
+def to_try_again(error: BaseException) -> TryAgain | None:
     """Convert an error with a transient cause to a TryAgain exception. Returns None for any other error."""
     if isinstance(error, TryAgain):
         return error
     what = _describe(error)
-    return None if what is None else Shortage(what=what)
+    return None if what is None else TransientFailure(what=what)
 
 
 def is_local(error: BaseException) -> bool:
     """Return whether the error is a transient failure of this host, not of a remote server."""
     if isinstance(error, sa.exc.DBAPIError):
-        return isinstance(error.orig, sqlite3.Error) and unreachable(error)
-    return not isinstance(error, sa.exc.SQLAlchemyError | TryAgain) and shortage(error) is not None
+        return isinstance(error.orig, sqlite3.Error) and is_unreachable(error)
+    return not isinstance(error, sa.exc.SQLAlchemyError | TryAgain) and to_try_again(error) is not None
 
 
 def log_failure(log: logging.Logger, error: Exception, text: str, *args: object) -> None:
     """Log a background thread's failure: one line if it is transient, otherwise with a traceback."""
-    if shortage(error) is None:
+    if to_try_again(error) is None:
         log.error(text, *args, exc_info=error)
     else:
         log.warning(f"{text} for now: %s", *args, error)
@@ -59,14 +59,14 @@ def _describe(error: BaseException) -> str | None:
     if isinstance(error, MemoryError):
         return _MEMORY
     if isinstance(error, OSError):
-        return _BY_NUMBER.get(error.errno or 0)
+        return _BY_ERRNO.get(error.errno or 0)
     if isinstance(error, ImportError):  # the loader of extension modules gives no errno
         return _MEMORY if "failed to map segment" in str(error) else None
     if isinstance(error, RuntimeError):
         return "There is no thread left for this request" if "start new thread" in str(error) else None
     if isinstance(error, sqlite3.OperationalError):
         return _describe_sqlite(error)
-    if isinstance(error, sa.exc.SQLAlchemyError) and unreachable(error):
+    if isinstance(error, sa.exc.SQLAlchemyError) and is_unreachable(error):
         return _describe_sqlite(getattr(error, "orig", None))
     return None
 

@@ -41,13 +41,13 @@ BigId = sa.BigInteger().with_variant(sa.Integer(), "sqlite")
 """A 64-bit auto-increment key (SQLite auto-increments only INTEGER, which has 64 bits there)."""
 
 
-def only_on(index: sa.Index, dialects: tuple[str, ...]) -> None:
+def restrict_to_dialects(index: sa.Index, dialects: tuple[str, ...]) -> None:
     """Restrict an index, so that it is created only on databases of these dialects."""
     index.ddl_if(dialect=dialects)  # type: ignore[arg-type]  # a tuple is documented
     index.info["dialects"] = dialects
 
 
-def is_made(item: Any, dialect: str) -> bool:
+def exists_in_dialect(item: Any, dialect: str) -> bool:
     """Return whether a schema item is created on this dialect: False for an index restricted to other dialects."""
     return not isinstance(item, sa.Index) or dialect in item.info.get("dialects", (dialect,))
 

@@ -11,7 +11,7 @@ from sqlalchemy.dialects import mysql, sqlite
 
 
 @cache
-def adding(table: sa.Table, names: Sequence[str], dialect: str) -> sa.Insert:
+def build_increment(table: sa.Table, names: Sequence[str], dialect: str) -> sa.Insert:
     """Build a statement that inserts a row or, if its primary key exists, adds its values to the columns `names`."""
     if dialect in ("mysql", "mariadb"):
         new = mysql.insert(table)

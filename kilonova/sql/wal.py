@@ -11,7 +11,7 @@ TIMEOUT: Final = 30.0
 _PAUSE: Final = 0.01
 
 
-def switch(connection: sqlite3.Connection) -> None:
+def enable(connection: sqlite3.Connection) -> None:
     """Turn WAL mode on. Raises sqlite3.OperationalError if the file stays locked for TIMEOUT seconds.
 
     SQLite ignores its busy timeout here if another connection writes, since the switch begins with a read lock.

@@ -21,11 +21,11 @@ from sqlalchemy.pool import NullPool
 
 from kilonova.core import clock
 from kilonova.core.concurrency import threads
-from kilonova.sql.address import make_engine, masked
+from kilonova.sql.address import create_engine, mask_password
 
 LOG = logging.getLogger(__name__)
 
-PATIENCE: Final = 2.0
+PROBE_AFTER: Final = 2.0
 """Seconds that a connection may be in use before the watchdog probes the server."""
 CONNECT_TIMEOUT: Final = 5
 """Timeout in seconds for a new connection. A server that refuses the connection does not count as hung."""
@@ -38,18 +38,18 @@ _TIMEOUTS: Final = {
 """Options of the drivers that limit how long it takes to connect."""
 
 
-def connect_timeouts(url: URL) -> dict[str, int]:
+def get_connect_timeouts(url: URL) -> dict[str, int]:
     """Return the timeout arguments for the driver's `connect`. Timeouts set in the URL take precedence."""
     return {name: CONNECT_TIMEOUT for name in _TIMEOUTS.get(url.get_driver_name(), ()) if name not in url.query}
 
 
-class ServerWatch:
+class Watchdog:
     """A watchdog for the connections of one database. It refuses new connections while the server hangs."""
 
     def __init__(self, url: URL) -> None:
         self.hangs = False
-        self._name, self._timeouts = masked(url), connect_timeouts(url)
-        self._probe = make_engine(url, poolclass=NullPool, connect_args=self._timeouts)
+        self._name, self._timeouts = mask_password(url), get_connect_timeouts(url)
+        self._probe = create_engine(url, poolclass=NullPool, connect_args=self._timeouts)
         self._in_use: dict[int, tuple[float, Any]] = {}  # id() of the pool's record → since when, driver's connection
         self._lock = threading.Lock()
         self._stopped: threading.Event | None = None
@@ -58,8 +58,8 @@ class ServerWatch:
         """Watch an engine. Call this before other listeners use its connections."""
         event.listen(engine, "do_connect", self._connect)
         event.listen(engine, "connect", self._lift_timeouts)
-        event.listen(engine, "checkout", self._begin)
-        event.listen(engine, "checkin", self._end)
+        event.listen(engine, "checkout", self._on_checkout)
+        event.listen(engine, "checkin", self._on_checkin)
 
     def stop(self) -> None:
         """Stop the watchdog thread. It restarts when a connection is next used."""
@@ -70,18 +70,18 @@ class ServerWatch:
 
     # -- events of the pool ------------------------------------------------------------------------------------
 
-    def _refuse(self) -> None:
+    def _check_not_hung(self) -> None:
         if self.hangs:
             raise sa.exc.TimeoutError(f"The server of {self._name} does not answer.")
 
     def _connect(self, dialect: sa.Dialect, _record: Any, arguments: Any, options: dict[str, Any]) -> Any:
-        self._refuse()
+        self._check_not_hung()
         began = clock.monotonic()
         try:
             return dialect.connect(*arguments, **options)
         except dialect.loaded_dbapi.Error:
-            if _timed_out(began):
-                self._note(hangs=True)
+            if _has_timed_out(began):
+                self._set_hung(hangs=True)
                 self._start()
             raise
 
@@ -90,13 +90,13 @@ class ServerWatch:
         for name in self._timeouts.keys() & {"read_timeout", "write_timeout"}:
             setattr(connection, f"_{name}", None)
 
-    def _begin(self, connection: Any, record: Any, _proxy: Any) -> None:
-        self._refuse()
+    def _on_checkout(self, connection: Any, record: Any, _proxy: Any) -> None:
+        self._check_not_hung()
         self._in_use[id(record)] = clock.monotonic(), connection
         if self._stopped is None:
             self._start()
 
-    def _end(self, _connection: Any, record: Any) -> None:
+    def _on_checkin(self, _connection: Any, record: Any) -> None:
         self._in_use.pop(id(record), None)
 
     # -- the thread --------------------------------------------------------------------------------------------
@@ -110,16 +110,16 @@ class ServerWatch:
     def _run(self, stopped: threading.Event) -> None:
         while not stopped.wait(_INTERVAL):
             oldest = min((since for since, _ in list(self._in_use.values())), default=None)
-            if self.hangs or (oldest is not None and clock.monotonic() - oldest > PATIENCE):
+            if self.hangs or (oldest is not None and clock.monotonic() - oldest > PROBE_AFTER):
                 self._check()
 
     def _check(self) -> None:
-        self._note(hangs=not self._accepts_connection())
+        self._set_hung(hangs=not self._accepts_connection())
         if self.hangs:
             for _, connection in list(self._in_use.values()):
                 _disconnect(connection)
 
-    def _note(self, *, hangs: bool) -> None:
+    def _set_hung(self, *, hangs: bool) -> None:
         hung, self.hangs = self.hangs, hangs
         if hangs and not hung:
             LOG.error("The server of %s does not answer; requests that need it are refused.", self._name)
@@ -131,11 +131,11 @@ class ServerWatch:
         try:
             self._probe.connect().close()
         except sa.exc.SQLAlchemyError:
-            return not _timed_out(began)
+            return not _has_timed_out(began)
         return True
 
 
-def _timed_out(began: float) -> bool:
+def _has_timed_out(began: float) -> bool:
     """Return whether a failed connection attempt timed out. A refused connection fails sooner."""
     return clock.monotonic() - began > 0.9 * CONNECT_TIMEOUT
 

@@ -24,7 +24,7 @@ WRITE_TIMEOUT: Final = 30.0
 """Seconds that a write waits for a single write of this process; the same as for a pooled connection."""
 _RETRY_INTERVAL: Final = 0.02  # seconds between attempts to lock the file
 _POLL_INTERVAL: Final = 0.25  # seconds between checks of the reason for waiting
-_LEAST_TIMEOUT: Final = 0.05  # seconds for a thread that gets its turn when its timeout has passed
+_MIN_TIMEOUT: Final = 0.05  # seconds for a thread that gets its turn when its timeout has passed
 _WAITERS: Final = threading.BoundedSemaphore(3)
 """Limits the threads of this process that wait for locks of other processes."""
 
@@ -44,7 +44,7 @@ class WriteLock:
         self._never_set = threading.Event()  # waits in real time, also under a simulated clock
 
     @contextmanager
-    def held(self) -> Iterator[None]:
+    def hold(self) -> Iterator[None]:
         """Hold the lock. Raises DatabaseLocked if it does not become free in time."""
         timeout = LOCK_TIMEOUT if self._lock.acquire(blocking=False) else self._wait()
         try:
@@ -75,7 +75,7 @@ class WriteLock:
         start, counted = clock.monotonic(), False
         try:
             while not self._lock.acquire(timeout=_POLL_INTERVAL):
-                stalled = self._stalled(start)
+                stalled = self._get_stall_time(start)
                 if stalled >= (LOCK_TIMEOUT if self._blocked else WRITE_TIMEOUT):
                     raise DatabaseLocked(f"nobody could begin to write to the database for {stalled:.1f} seconds")
                 if self._blocked and not counted:
@@ -85,9 +85,9 @@ class WriteLock:
         finally:
             if counted:
                 _WAITERS.release()
-        return max(_LEAST_TIMEOUT, LOCK_TIMEOUT - self._stalled(start))
+        return max(_MIN_TIMEOUT, LOCK_TIMEOUT - self._get_stall_time(start))
 
-    def _stalled(self, start: float) -> float:
+    def _get_stall_time(self, start: float) -> float:
         """Return the seconds since `start`, or since the latest write transaction began if that is later."""
         return clock.monotonic() - max(start, self._last_begin)
 

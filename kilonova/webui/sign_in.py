@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from kilonova.clients.rest import Doc, NoAnswer, RemoteUnavailable, Response, Transport, explain, failure
+from kilonova.clients.rest import Doc, RemoteUnavailable, Response, Transport, TransportError, parse_error, to_exception
 from kilonova.core import json
 from kilonova.core.errors import TryAgain, Unauthenticated
 from kilonova.webui import keys
@@ -93,9 +93,9 @@ def revoke(page: PageContext, client: str, token: str) -> None:
 def _session(page: PageContext, client: str, auth: Doc) -> Doc:
     response = _ask(page, client, "POST", {"Content-Type": "application/json"}, json.dumps({"auth": auth}))
     if 400 <= response.status < 500:
-        raise SignInRefused(reason=_WRONG if response.status == 401 else explain(response)[1])
+        raise SignInRefused(reason=_WRONG if response.status == 401 else parse_error(response)[1])
     if response.status != 201:
-        raise failure("identity", response)
+        raise to_exception("identity", response)
     token = response.json()["token"]
     return {
         "token": response.headers["x-subject-token"],
@@ -110,7 +110,7 @@ def _ask(page: PageContext, client: str, method: str, headers: dict[str, Any], b
     sent = {"Accept": "application/json", "X-Forwarded-For": client, "X-Kilonova-Page": "1", **headers}
     try:
         return Response(*page.transport(client).send(method, page.tokens_url(), sent, body))
-    except NoAnswer as error:
+    except TransportError as error:
         raise RemoteUnavailable(service="identity", reason="it cannot be reached.") from error
     finally:
         page.slots.release()

@@ -45,7 +45,7 @@ def api(conf: Any, host: str, port: int) -> Cloud:
 def api_app(conf: Any, shared: Region | None = None) -> WsgiApp:
     """Return the WSGI application: the Compute API at `/` and `/compute`, the scheduler's API at `/scheduler`."""
     shared = shared or region(conf, for_clients=True)
-    derived.correct_at_start(derived_tables.of_region(shared.cells))
+    derived.correct_at_start(derived_tables.list_all_tables(shared.cells))
     policy, scheduler_policy = Policy(compute_rules(), conf), make_policy(scheduler_api.OPS, conf)
     auth, api = Auth(conf), shared.api()
     shared.notifier.start()  # here, because other WSGI servers start no parts

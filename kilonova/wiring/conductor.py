@@ -47,8 +47,8 @@ def conductor(conf: Any, instance: int = 1) -> Cloud:
     try:
         cell = own_cell(conf, shared.cells)
         journals = [*(_region_journals(shared) if shared.of_region else []), *([cell] if cell else [])]
-        derived.correct_at_start(derived_tables.of_api(shared.cells))
-        derived.correct_at_start(derived_tables.of_cell(shared.cells.database(cell)) if cell else [])
+        derived.correct_at_start(derived_tables.list_api_tables(shared.cells))
+        derived.correct_at_start(derived_tables.list_cell_tables(shared.cells.database(cell)) if cell else [])
     except BaseException:
         shared.close()
         raise
@@ -78,7 +78,7 @@ def conductor(conf: Any, instance: int = 1) -> Cloud:
             shared.directory,
             resume_guests=api.settings.resume_guests_state_on_host_boot,
         )
-        more = reports.handlers() | config_drive.handlers(api, metadata_settings.from_conf(conf))
+        more = reports.handlers() | config_drive.build_handlers(api, metadata_settings.from_conf(conf))
         parts.append(Heartbeat(database, me, CONDUCTOR, conf.report_interval))
         if conf.instance_usage_audit:
             parts.append(UsageAuditor(database, api.settings.usage_audit_period, notifier))
@@ -108,7 +108,7 @@ def _process(conf: Any, instance: int, parts: list[Any], shared: Region, process
 
 def _region_journals(shared: Region) -> list[str]:
     """Return the API database and cell0, after a check that cell0 has its tables."""
-    cell0 = next((cell for cell in shared.cells.every() if cell.uuid == CELL0), None)
+    cell0 = next((cell for cell in shared.cells.list_all() if cell.uuid == CELL0), None)
     if cell0 is None:
         raise CellZeroMissing
     require_cell(cell0.database)

@@ -36,7 +36,7 @@ from kilonova.embedded.network import app as network
 from kilonova.embedded.network import quotas as network_quotas
 from kilonova.embedded.network.host_bandwidth import HostBandwidth
 from kilonova.embedded.network.topology import bootstrap as bootstrap_network
-from kilonova.embedded.resource.project_limits import EVERYBODY, UNLIMITED
+from kilonova.embedded.resource.project_limits import DEFAULT_CLASS, UNLIMITED
 from kilonova.embedded.volumes import app as volumes
 from kilonova.embedded.volumes import quotas as volume_quotas
 from kilonova.http import middleware
@@ -140,7 +140,7 @@ class _EmbeddedIdentity:
     def tokens(self, username: str) -> ServiceAccount:
         if self._settings.direct:
             return DirectTokens(self._context, username)
-        return client_auth.password_tokens(self._transport, **self._settings.login(username))
+        return client_auth.create_password_tokens(self._transport, **self._settings.login(username))
 
     def owners(self) -> tuple[str, str]:
         with self._context.database.read() as connection:
@@ -238,14 +238,16 @@ class Embedded:
                     connection, project["id"], dict.fromkeys(network_quotas.DEFAULTS, UNLIMITED)
                 )
         with self.databases["volumes"].write() as connection:
-            volume_quotas.LIMITS.change_class(connection, EVERYBODY, dict.fromkeys(volume_quotas.DEFAULTS, UNLIMITED))
+            volume_quotas.LIMITS.change_class(
+                connection, DEFAULT_CLASS, dict.fromkeys(volume_quotas.DEFAULTS, UNLIMITED)
+            )
 
     def _images(self, owner: str, identity: HttpIdentity) -> WsgiApp:
         region = self._conf.keystone.region_name
         context = images.make_context(
             self.databases["images"],
             self.settings.image_dir,
-            lambda project: identity.limits(project, region),  # not with a token that may have expired
+            lambda project: identity.get_limits(project, region),  # not with a token that may have expired
         )
         if self.settings.starter_images:
             bootstrap_images(context, owner=owner)
@@ -261,7 +263,7 @@ class Embedded:
             database,
             notifier=self._compute(compute_url, "neutron"),
             auth_uri=self._identity.url,
-            guaranteed=bandwidth.look_soon,
+            guaranteed=bandwidth.request_sync,
             wired=self.settings.wired,
         )
         self.network = net.api

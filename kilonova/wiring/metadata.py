@@ -30,7 +30,7 @@ def metadata(conf: Any, host: str, port: int) -> Cloud:
         url(conf, host, port),
         [Part(lambda: None, shared.disconnect)],
         shared.databases,
-        HttpServer(app, host, port, server_settings(conf), waits_for_others=openstack.waits_for_others),
+        HttpServer(app, host, port, server_settings(conf), waits_for_others=openstack.calls_vendor_services),
     )
 
 

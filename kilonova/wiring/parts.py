@@ -135,7 +135,7 @@ class ComputeForEmbedded:
 
     def send(self, events: list[dict[str, Any]]) -> None:
         """Send the events. Raises an error if compute does not accept them."""
-        self._compute.external_events(events)
+        self._compute.send_external_events(events)
 
     def swap_volume(self, server: str, old: str, new: str) -> None:
         """Have compute copy the data of a volume that a server uses to a new one. Raises an error if it refuses."""
@@ -143,7 +143,7 @@ class ComputeForEmbedded:
 
     def attachment_of(self, server: str, volume: str) -> str | None:
         """Return the id of the attachment by which a server has a volume; None if it does not have it."""
-        return self._compute.attachment_of(server, volume)
+        return self._compute.get_attachment_id(server, volume)
 
 
 def mounted(

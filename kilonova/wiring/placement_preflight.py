@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from typing import Final, Protocol
 
-from kilonova.clients.auth import CredentialsUnusable, refused
+from kilonova.clients.auth import CredentialsUnusable, is_credentials_rejected
 from kilonova.clients.rest import Doc, RemoteForbidden, RemoteUnavailable
 from kilonova.core.errors import KilonovaError
 
@@ -30,7 +30,7 @@ def check_placement(placement: Placement) -> None:
     except RemoteForbidden as error:
         raise CredentialsUnusable(reason=error.text.rstrip(".")) from error
     except RemoteUnavailable as error:
-        if refused(error):
+        if is_credentials_rejected(error):
             raise CredentialsUnusable(reason=error.text.rstrip(".")) from error
         _warn(error)
     except KilonovaError as error:

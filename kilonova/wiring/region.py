@@ -20,7 +20,7 @@ from kilonova.cells.cells import API, CELL0, Cells
 from kilonova.compute import settings as compute_settings
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell
-from kilonova.compute.servers.password_seal import PasswordSeal
+from kilonova.compute.servers.password_seal import PasswordCipher
 from kilonova.conf import databases
 from kilonova.conf.load import ConfigError
 from kilonova.core import clock, liveness
@@ -30,7 +30,7 @@ from kilonova.db.queries import cell_mappings, hosts
 from kilonova.db.queries import region as stored_region
 from kilonova.db.queries.hosts import AgentDirectory
 from kilonova.scheduler.resource_request import resource_amounts
-from kilonova.sql.address import masked, parse
+from kilonova.sql.address import mask_password, parse
 from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import SharedClock
 from kilonova.wiring.broker import open_bus
@@ -84,9 +84,9 @@ class Region:
             accelerators=clients.accelerators,
             baremetal=clients.baremetal,
             shares=clients.shares,
-            agent_of=self.directory.agent_of,
+            agent_of=self.directory.find_agent,
             resources_of=resource_amounts,
-            passwords=PasswordSeal(self.conf.password_keys),
+            passwords=PasswordCipher(self.conf.password_keys),
             notifications=self.notifier,
             journals=None if journals is None else tuple(journals),
         )
@@ -179,9 +179,9 @@ def _connected_bus(conf: Any, url: str) -> Bus:
 
 def _other_region_url(conf: Any, api: Database) -> str | None:
     """The transport URL of the region if the process belongs to a cell with a broker of its own; otherwise None."""
-    stored = stored_region.transport_url(api)
+    stored = stored_region.get_transport_url(api)
     if stored is None:
-        if sum(row.uuid != CELL0 for row in cell_mappings.every(api)) > 1:
+        if sum(row.uuid != CELL0 for row in cell_mappings.list_all(api)) > 1:
             raise RegionUnknown
         return None  # the first start of a region with one cell
     return None if place(stored) == place(conf.transport_url or "") else stored
@@ -202,7 +202,7 @@ class _TransportUrls:
         if database == API:
             return self._region
         if database not in self._known:
-            self._known = {row.uuid: row.transport_url for row in cell_mappings.every(self._api)}
+            self._known = {row.uuid: row.transport_url for row in cell_mappings.list_all(self._api)}
         address = self._known.get(database)
         if address in (None, "", "none:///"):
             return self._region
@@ -231,8 +231,8 @@ def own_cell(conf: Any, cells: Cells) -> str | None:
     """
     if not conf.database.connection:
         return None
-    for row in cell_mappings.every(cells.api):
+    for row in cell_mappings.list_all(cells.api):
         if row.uuid != CELL0 and row.database_connection == conf.database.connection:
             require_cell(cells.database(row.uuid))
             return str(row.uuid)
-    raise CellNotMapped(url=masked(parse(conf.database.connection)))
+    raise CellNotMapped(url=mask_password(parse(conf.database.connection)))

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from kilonova.bus.bus import Bus
-from kilonova.cells.discovery import Discovery
+from kilonova.cells.discovery import HostDiscovery
 from kilonova.conductor.heartbeat import SCHEDULER, Heartbeat
 from kilonova.conf import databases
 from kilonova.core import liveness
@@ -40,7 +40,7 @@ def scheduler(conf: Any, instance: int = 1) -> Cloud:
     if (interval := conf.scheduler.discover_hosts_in_cells_interval) > 0:
         down_time = liveness.down_after(conf.report_interval, conf.service_down_time)
         opener = databases.opener(conf)
-        parts.append(Discovery(shared.cells, opener, me, interval=interval, down_time=down_time))
+        parts.append(HostDiscovery(shared.cells, opener, me, interval=interval, down_time=down_time))
     return process(parts, shared.databases, scheduling.reload)
 
 

@@ -36,7 +36,7 @@ def make_scheduler(conf: Any, cells: Cells, placement: Any, others: ExternalServ
         cells,
         placement,
         scheduler_settings.from_conf(conf),
-        partial(requests.unwanted, cells.api),
+        partial(requests.find_deleted, cells.api),
         traces=recorder if recorder is not None else RecentTraces(0),
         services=others,
         notifications=DecisionNotifications(notifier, me),

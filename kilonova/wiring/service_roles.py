@@ -28,7 +28,7 @@ class Lack(NamedTuple):
 
 def lack(tokens: ServiceTokens, needed: Collection[str]) -> Lack | None:
     """Return the needed roles that a user does not have in the project of its token. Raises RemoteUnavailable."""
-    user, project, held = tokens.assignment()
+    user, project, held = tokens.get_role_assignment()
     missing = [role for role in needed if role not in held]
     if not missing:
         return None

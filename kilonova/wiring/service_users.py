@@ -6,7 +6,13 @@ import logging
 from collections.abc import Callable
 from typing import Any, Final
 
-from kilonova.clients.auth import ServiceAccount, ServiceTokens, has_credentials, rest_client, service_tokens
+from kilonova.clients.auth import (
+    ServiceAccount,
+    ServiceTokens,
+    create_rest_client,
+    has_credentials,
+    load_service_tokens,
+)
 from kilonova.clients.rest import RestClient, Transport
 from kilonova.conf.services import connection_options
 from kilonova.http.transport import socket_transport
@@ -47,7 +53,7 @@ class ServiceUsers:
         owner = self.credentials_of(group) or group
         if owner not in self._tokens:
             groups = tuple(dict.fromkeys((owner, *CREDENTIALS)))
-            self._tokens[owner] = service_tokens(self._conf, groups, self.transport(owner))
+            self._tokens[owner] = load_service_tokens(self._conf, groups, self.transport(owner))
         return self._tokens[owner]
 
     def rest(self, group: str) -> RestClient:
@@ -62,7 +68,7 @@ class ServiceUsers:
         else:
             own = self.tokens(group)
             service = self.tokens() if self.credentials_of(CREDENTIALS[0]) else own
-        return rest_client(self._conf, group, self.transport(group), own, service)
+        return create_rest_client(self._conf, group, self.transport(group), own, service)
 
 
 def _refuses_service_tokens(conf: Any) -> bool:

@@ -40,7 +40,7 @@ def with_page_beside_keystone(apis: WsgiApp, services: Iterable[str], conf: Any,
     page = PageContext(
         services=tuple(sorted(services)),
         consoles=_consoles(conf),
-        tokens_url=identity.tokens_url,
+        tokens_url=identity.get_tokens_url,
         transport=lambda _client: transport,
         service_user=next(filter(None, (getattr(conf[group], "username", "") for group in CREDENTIALS)), ""),
     )

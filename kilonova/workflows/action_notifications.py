@@ -9,8 +9,8 @@ from typing import Final
 from kilonova.cells.cells import API
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import notifications as of_servers
-from kilonova.compute.servers.actions import CREATE, ROWS, action_of
-from kilonova.compute.servers.notifications import NOTIFICATIONS, Occasion, ServerNotification
+from kilonova.compute.servers.actions import CREATE, ROWS, find_by_workflow
+from kilonova.compute.servers.notifications import NOTIFICATIONS, NotificationContext, ServerNotification
 from kilonova.core import clock
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import servers
@@ -61,7 +61,7 @@ class ActionNotifications:
     def _row(self, run: AnyRun) -> ServerNotification | None:
         if not self._wanted or run.database == API:
             return None
-        action = _ACTIONS.get(run.order.row) or action_of(run.name)
+        action = _ACTIONS.get(run.order.row) or find_by_workflow(run.name)
         return None if action is None else NOTIFICATIONS.get(action.notification)
 
     def _sending(self, run: AnyRun, row: ServerNotification, phase: str, failure: Failure | None) -> Callable[[], None]:
@@ -69,21 +69,23 @@ class ActionNotifications:
         uuid, ctx = run.subject, run.ctx
 
         def extra() -> ServerExtra:
-            return servers.extras(database, [uuid]).get(uuid) or ServerExtra()
+            return servers.get_extras(database, [uuid]).get(uuid) or ServerExtra()
 
         def tags() -> Sequence[str]:
-            return servers.tags_of(database, [uuid]).get(uuid, ())
+            return servers.get_tags(database, [uuid]).get(uuid, ())
 
         def send() -> None:
             server = servers.get(database, uuid, deleted=True)
             if server is not None:
                 guest = self._api.settings.instance_name_template % server.id
                 host = server.host or run.order.host or self._api.settings.host
-                self._send(row, Occasion(server, ctx, phase, failure, run.params, extra, tags, guest, host=host))
+                self._send(
+                    row, NotificationContext(server, ctx, phase, failure, run.params, extra, tags, guest, host=host)
+                )
 
         return send
 
-    def _send(self, row: ServerNotification, context: Occasion) -> None:
+    def _send(self, row: ServerNotification, context: NotificationContext) -> None:
         if row.reports_usage and context.phase == "start":
             self._send(_EXISTS, replace(context, phase=""))
         if row is _EXISTS:

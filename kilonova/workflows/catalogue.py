@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from kilonova import workflows
 from kilonova.compute.servers.actions import ACTIONS
-from kilonova.db.queries.new_workflow import Order
+from kilonova.db.queries.new_workflow import ActionRecord
 from kilonova.workflows.engine.step import DECLARATIONS, Workflow
 
 
@@ -32,7 +32,7 @@ def check(declared: tuple[Workflow[Any, Any], ...]) -> None:
         raise ValueError(f"Two workflows have the same name: {', '.join(sorted(duplicates))}.")
     params = {workflow.name: getattr(workflow.params, "__struct_fields__", ()) for workflow in declared}
     for row in ACTIONS:
-        if reserved := set(params.get(row.workflow, ())) & set(Order.__struct_fields__):
+        if reserved := set(params.get(row.workflow, ())) & set(ActionRecord.__struct_fields__):
             raise ValueError(f"Rename these parameters of workflow {row.workflow}, Order has them: {sorted(reserved)}.")
         if row.workflow and row.workflow not in names:
             raise ValueError(

@@ -57,7 +57,7 @@ def forget_host() -> Workflow[ForgetHost, NoState]:
 
 
 def _delete_volumes(api: ApiContext, run: Run[DeleteVolumes, NoState]) -> Parked | None:
-    if not device_volumes.give_back(api, run.ctx, run.subject, run.params.devices):
+    if not device_volumes.release_volumes(api, run.ctx, run.subject, run.params.devices):
         if run.elapsed < _LONGEST_CREATION_S:
             return Parked((), min(120.0, 0.05 + run.elapsed / 2))
         LOG.warning("A volume for server %s is still being created, and stays", run.subject)
@@ -70,7 +70,7 @@ def _delete_volumes(api: ApiContext, run: Run[DeleteVolumes, NoState]) -> Parked
 
 
 def _give_back_at_least(api: ApiContext, run: Run[DeleteVolumes, NoState], _failure: Failure) -> None:
-    device_volumes.give_back(api, run.ctx, run.subject, run.params.devices)
+    device_volumes.release_volumes(api, run.ctx, run.subject, run.params.devices)
 
 
 def _mirror(api: ApiContext, run: Run[MirrorAggregates, NoState]) -> None:
@@ -81,4 +81,4 @@ def _mirror(api: ApiContext, run: Run[MirrorAggregates, NoState]) -> None:
 
 
 def _forget(api: ApiContext, run: Run[ForgetHost, NoState]) -> None:
-    hosts.forget(api, run.database, run.params.host, run.params.providers)
+    hosts.purge_deleted_host(api, run.database, run.params.host, run.params.providers)

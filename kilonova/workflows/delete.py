@@ -11,7 +11,7 @@ import msgspec
 
 from kilonova.bus.guest_commands import Destroy, Ticket, guest_destroy
 from kilonova.cells import group_hosts
-from kilonova.compute.accelerators import profile_of
+from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import clock, states
 from kilonova.core.context import Context
@@ -125,13 +125,13 @@ def release(api: ApiContext, run: DeleteRun) -> Done[DeleteState]:
     """Release the server's ports, volumes, shares, accelerators, allocation and server group reservation."""
     database = api.cells.database(run.database)
     server = servers.get(database, run.subject, deleted=True)
-    spec = requests.specs(api.cells.api, [run.subject]).get(run.subject)
+    spec = requests.get_specs(api.cells.api, [run.subject]).get(run.subject)
     if server is not None:
         _release_ports(api, server, spec)
         unshelve.delete_image(api, server)
         owner = Context(user_id=server.user_id, project_id=server.project_id, overwrite=False)
-        disks.release(api, owner, run.subject, block_devices.of(database, run.subject))
-        if profile_of(server.flavor.get("extra_specs") or {}) is not None:
+        disks.release(api, owner, run.subject, block_devices.list_for_server(database, run.subject))
+        if get_profile_name(server.flavor.get("extra_specs") or {}) is not None:
             accelerators.delete_bound(api, run.subject)
     share_access.release(api, database, run.subject)
     api.placement.delete_allocations(run.subject)
@@ -163,7 +163,7 @@ def deleted(api: ApiContext, run: DeleteRun) -> Write:
         requests.queue_delete(connection, run.subject)
 
     def write(connection: Connection) -> None:
-        block_devices.delete_of(connection, run.subject)
+        block_devices.delete_for_server(connection, run.subject)
         servers.mark_deleted(connection, run.subject, clock.utcnow())
 
     return write
@@ -175,6 +175,6 @@ def failed(api: ApiContext, run: DeleteRun, failure: Failure) -> Write:
         requests.queue_delete(connection, run.subject, queued=False)
 
     def write(connection: Connection) -> None:
-        servers.change(connection, run.subject, {"vm_state": states.ERROR, "task_state": None})
+        servers.update(connection, run.subject, {"vm_state": states.ERROR, "task_state": None})
 
     return write

@@ -30,7 +30,7 @@ def extend_volume() -> Workflow[ExtendVolume, NoState]:
 
 
 def _device(api: ApiContext, run: ExtendRun) -> BlockDevice | None:
-    devices = block_devices.of(api.cells.database(run.database), run.subject)
+    devices = block_devices.list_for_server(api.cells.database(run.database), run.subject)
     return next((device for device in devices if device.volume_id == run.params.volume), None)
 
 
@@ -42,7 +42,7 @@ def store(api: ApiContext, run: ExtendRun) -> Done[NoState]:
     size = int(api.volumes.show(None, run.params.volume)["size"])
 
     def write(connection: Connection) -> None:
-        block_devices.change(connection, device.uuid, volume_size=size)
+        block_devices.update(connection, device.uuid, volume_size=size)
 
     return Done(write=write)
 

@@ -15,8 +15,8 @@ from kilonova.bus.guest import Vif
 from kilonova.bus.guest_commands import DeviceChange, Ticket, guest_device
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import port_binding, port_claims
-from kilonova.compute.servers.interfaces import MADE_BY, AttachInterface, DetachInterface
-from kilonova.compute.servers.port_binding import change_vifs, is_detaching, without
+from kilonova.compute.servers.interfaces import ATTACHMENT_PROFILE_KEY, AttachInterface, DetachInterface
+from kilonova.compute.servers.port_binding import change_vifs, exclude_vif, is_detaching
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
@@ -156,9 +156,9 @@ def not_attached(api: ApiContext, run: AttachRun, _failure: Failure) -> Write:
         _unbind(api, run)
     else:
         for port in api.network.list_ports(device_id=run.subject):
-            if (port.get("binding:profile") or {}).get(MADE_BY) == run.params.key:
+            if (port.get("binding:profile") or {}).get(ATTACHMENT_PROFILE_KEY) == run.params.key:
                 api.network.delete_port(port["id"])
-    return lambda connection: change_vifs(connection, run.subject, lambda vifs: without(vifs, vif.get("id")))
+    return lambda connection: change_vifs(connection, run.subject, lambda vifs: exclude_vif(vifs, vif.get("id")))
 
 
 def _unbind(api: ApiContext, run: InterfaceRun) -> None:

@@ -16,7 +16,7 @@ from kilonova.bus.calls import DISK_KEPT, GUEST_UNHARMED
 from kilonova.bus.guest import GuestSpec, Image
 from kilonova.bus.guest_commands import Power, Ticket, guest_power, guest_rebuild
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.rebuild import Rebuild, image_values
+from kilonova.compute.servers.rebuild import RebuildParams, get_image_columns
 from kilonova.core import clock, states
 from kilonova.db.queries import block_devices, requests, servers
 from kilonova.sql.connection import Connection
@@ -41,7 +41,7 @@ from kilonova.workflows.steps.guest_spec import server_of
 from kilonova.workflows.steps.image_check import ImageRefused, check_host
 from kilonova.workflows.steps.preempt import change_unless_overridden, others_end
 
-RebuildRun = Run[Rebuild, Any]
+RebuildRun = Run[RebuildParams, Any]
 """A run of this workflow, or of another one that ends with the same steps."""
 
 AS_BEFORE = (GUEST_UNHARMED, "claim_refused")
@@ -57,11 +57,11 @@ SETTLE: Final[Step[Any, Any]] = Step(
 
 
 @declare
-def rebuild() -> Workflow[Rebuild, NoState]:
+def rebuild() -> Workflow[RebuildParams, NoState]:
     """Start a guest with a new root disk on its host."""
     return Workflow(
         "rebuild",
-        Rebuild,
+        RebuildParams,
         NoState,
         (
             SETTLE,
@@ -89,7 +89,7 @@ def on_host(step: AnyStep) -> AnyStep:
     return replace(step, event="compute_rebuild_instance", notifies=("rebuild_scheduled", "rebuild.start"))
 
 
-def finish_step() -> Step[Rebuild, Any]:
+def finish_step() -> Step[RebuildParams, Any]:
     """Return the last step of every rebuild."""
     return Step(
         "finish",
@@ -142,7 +142,7 @@ def new_guest(api: ApiContext, run: RebuildRun) -> GuestSpec:
     password = api.passwords.open(params.sealed_password) if params.sealed_password else None
     guest = guest_spec.current_guest(api, run, password)
     server = server_of(api, run)
-    server = msgspec.structs.replace(server, **image_values(server, params.image))
+    server = msgspec.structs.replace(server, **get_image_columns(server, params.image))
     guest = guest_spec.with_root_image(guest, Image(server.image_ref, server.image_properties))
     return msgspec.structs.replace(guest, config_drive=server.config_drive)
 
@@ -163,17 +163,17 @@ def take_image(api: ApiContext, run: RebuildRun) -> Write:
     """Store the new image in the request spec now, and return the SQL callback that stores it in the server."""
     image = run.params.image
     with api.cells.api.write() as connection:
-        requests.change_spec(connection, run.subject, image=image)
+        requests.update_spec(connection, run.subject, image=image)
 
     def write(connection: Connection) -> None:
         servers.lock(connection, run.subject)
         server = servers.read(connection, run.subject)
         if server is None:
             return
-        servers.change(connection, run.subject, image_values(server, image))
+        servers.update(connection, run.subject, get_image_columns(server, image))
         for device in block_devices.read(connection, run.subject):
             if device.boot_index == 0 and device.destination_type == "local":
-                block_devices.change(connection, device.uuid, image_id=image.id)
+                block_devices.update(connection, device.uuid, image_id=image.id)
 
     return write
 

@@ -14,7 +14,7 @@ from kilonova.bus.guest_commands import Power, Ticket, guest_power
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.images import GIB
 from kilonova.compute.servers import device_volumes
-from kilonova.compute.servers.rebuild import Rebuild
+from kilonova.compute.servers.rebuild import RebuildParams
 from kilonova.core import states
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import BlockDevice
@@ -59,11 +59,11 @@ _LONGEST_REIMAGE_S: Final = 3600.0  # how long an undo waits for a reimage that 
 
 
 @declare
-def rebuild_volume() -> Workflow[Rebuild, NoState]:
+def rebuild_volume() -> Workflow[RebuildParams, NoState]:
     """Have the volume service reimage a server's root volume, and restart the guest from it."""
     return Workflow(
         "rebuild_volume",
-        Rebuild,
+        RebuildParams,
         NoState,
         (
             SETTLE,
@@ -128,7 +128,7 @@ class VolumeNotReimaged(KilonovaError):
 
 
 def _root(api: ApiContext, run: AnyRun) -> BlockDevice:
-    devices = block_devices.of(api.cells.database(run.database), run.subject)
+    devices = block_devices.list_for_server(api.cells.database(run.database), run.subject)
     return next(device for device in devices if device.boot_index == 0)
 
 
@@ -162,7 +162,7 @@ def release(api: ApiContext, run: RebuildRun) -> Outcome[NoState]:
 
 
 def _attachments(api: ApiContext, run: AnyRun, volume: str) -> list[str]:
-    return sorted(candidate["id"] for candidate in device_volumes.attachments_of(api, volume, run.subject))
+    return sorted(candidate["id"] for candidate in device_volumes.list_attachments(api, volume, run.subject))
 
 
 def reserve(api: ApiContext, run: RebuildRun) -> Done[NoState]:
@@ -176,12 +176,14 @@ def reserve(api: ApiContext, run: RebuildRun) -> Done[NoState]:
         new = api.volumes.create_attachment(run.ctx, volume, run.subject)["id"]
         created.append(new)
     api.volumes.delete_attachment(run.ctx, old)
-    return Done(write=lambda connection: block_devices.change(connection, root.uuid, attachment_id=new))
+    return Done(write=lambda connection: block_devices.update(connection, root.uuid, attachment_id=new))
 
 
 def _delete_unused(api: ApiContext, run: AnyRun, created: list[str]) -> None:
     """Delete the attachments that this conductor created after another conductor had taken the workflow over."""
-    used = {device.attachment_id for device in block_devices.of(api.cells.database(run.database), run.subject)}
+    used = {
+        device.attachment_id for device in block_devices.list_for_server(api.cells.database(run.database), run.subject)
+    }
     disks.delete_unused(api, run.ctx, (), created, used)
 
 
@@ -224,7 +226,7 @@ def connect(api: ApiContext, run: AnyRun) -> Done[Any]:
     attachment = disks.connect(api, run.ctx, server, root.attachment_id or "", root.device_name)
     api.volumes.complete_attachment(run.ctx, attachment["id"])
     text = disks.connection_text(attachment)
-    return Done(write=lambda connection: block_devices.change(connection, root.uuid, connection_info=text))
+    return Done(write=lambda connection: block_devices.update(connection, root.uuid, connection_info=text))
 
 
 def attach_when_idle(api: ApiContext, run: AnyRun) -> Outcome[Any]:
@@ -258,7 +260,7 @@ def attach_again(api: ApiContext, run: AnyRun) -> Done[Any]:
     text = disks.connection_text(attachment)
 
     def write(connection: Connection) -> None:
-        block_devices.change(connection, root.uuid, attachment_id=attachment["id"], connection_info=text)
+        block_devices.update(connection, root.uuid, attachment_id=attachment["id"], connection_info=text)
 
     return Done(write=write)
 

@@ -7,7 +7,7 @@ because their servers have no row in a cell yet.
 from __future__ import annotations
 
 from kilonova.cells.cells import API
-from kilonova.compute.servers.actions import WITH_TASK, action_of
+from kilonova.compute.servers.actions import TASK_STATE_WORKFLOWS, find_by_workflow
 from kilonova.db.queries import actions, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.action_notifications import ActionNotifications
@@ -19,7 +19,7 @@ DELETING = ("deleting", "soft-deleting")
 
 def _action_and_event(run: AnyRun) -> tuple[str, str]:
     """Return the names of the workflow's instance action and of its event."""
-    row = action_of(run.name)
+    row = find_by_workflow(run.name)
     action = run.order.action or (row.action if row else run.name)
     return action, run.order.event or (row.event if row else "")
 
@@ -44,8 +44,10 @@ class ServerRecorder:
     def step_started(self, connection: Connection, run: AnyRun, step: AnyStep) -> None:
         """Set the step's task_state, open its action event, and send its notifications."""
         if run.database != API and step.task_state is not None:
-            protected = (*DELETING, None) if run.name in WITH_TASK else DELETING  # None: an administrator has reset it
-            servers.change(connection, run.subject, {"task_state": step.task_state}, not_tasks=protected)
+            protected = (
+                (*DELETING, None) if run.name in TASK_STATE_WORKFLOWS else DELETING
+            )  # None: an administrator has reset it
+            servers.update(connection, run.subject, {"task_state": step.task_state}, not_tasks=protected)
         if step.event:
             self._close_events(connection, run, None)
             action, _ = _action_and_event(run)

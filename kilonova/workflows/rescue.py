@@ -11,7 +11,7 @@ from kilonova.bus.guest import Image
 from kilonova.bus.guest_commands import Ticket, guest_rescue, guest_unrescue
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import shares
-from kilonova.compute.servers.rescue import Rescue
+from kilonova.compute.servers.rescue import RescueParams
 from kilonova.core import clock, states
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.commands import command
@@ -36,11 +36,11 @@ _SETTLE = "Waits for a workflow that an administrator has cancelled by resetting
 
 
 @declare
-def rescue() -> Workflow[Rescue, NoState]:
+def rescue() -> Workflow[RescueParams, NoState]:
     """Boot a guest from a rescue image, with its own root disk attached as a secondary disk."""
     return Workflow(
         "rescue",
-        Rescue,
+        RescueParams,
         NoState,
         (
             Step("settle", others_end(starts=lambda run: True), NOTHING, why=_SETTLE),
@@ -78,7 +78,7 @@ def _host(run: AnyRun) -> str | None:
     return run.order.host
 
 
-def _rescue(api: ApiContext, run: Run[Rescue, NoState], ticket: Ticket) -> guest_commands.Rescue:
+def _rescue(api: ApiContext, run: Run[RescueParams, NoState], ticket: Ticket) -> guest_commands.Rescue:
     params = run.params
     password = api.passwords.open(params.sealed_password) if params.sealed_password else None
     guest = guest_spec.current_guest(api, run, password)
@@ -93,7 +93,7 @@ _START = command(guest_rescue, build=_rescue, host=_host, seconds=1800)
 _END = command(guest_unrescue, build=_unrescue, host=_host, seconds=600)
 
 
-def start_rescue(api: ApiContext, run: Run[Rescue, NoState]) -> Outcome[NoState]:
+def start_rescue(api: ApiContext, run: Run[RescueParams, NoState]) -> Outcome[NoState]:
     """Have the agent start the guest from the rescue image, with the current connections of volumes and ports."""
     guest_spec.refresh_connections(api, run)
     return _START(api, run)

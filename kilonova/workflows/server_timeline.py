@@ -50,7 +50,7 @@ def read(api: ApiContext, found: FoundServer) -> list[ActionStory]:
     """Return the latest actions on a server, oldest first."""
     timelines = _recorded_actions(api, found)
     first_of_request = found.uuid  # the workflow `boot` is journaled for the first server of a request
-    for number in reversed(decisions.numbers_of_server(api.cells.api, found.uuid, MAX_ACTIONS)):
+    for number in reversed(decisions.list_ids_for_server(api.cells.api, found.uuid, MAX_ACTIONS)):
         decision = decisions.get(api.cells.api, number)
         if decision is not None and (action := timelines.get(decision.request_id or "")):
             action.decisions[number] = decision
@@ -68,24 +68,24 @@ def read(api: ApiContext, found: FoundServer) -> list[ActionStory]:
 def _recorded_actions(api: ApiContext, found: FoundServer) -> dict[str, ActionStory]:
     """Return the instance actions by the id of their request, oldest first."""
     timelines: dict[str, ActionStory] = {}
-    for row in reversed(history.every(api, found, limit=MAX_ACTIONS)):
+    for row in reversed(history.list_actions(api, found, limit=MAX_ACTIONS)):
         start, end = milliseconds(row.start_time), milliseconds(row.finish_time or row.start_time)
         action = timelines.setdefault(row.request_id, ActionStory(row.action, row.request_id, start, end))
         if row.message:
-            _, events = history.one(api, found, row.request_id)
+            _, events = history.get_action(api, found, row.request_id)
             action.result, action.error = "failed", next((event.details for event in events if event.details), "")
     return timelines
 
 
-def _workflows(api: ApiContext, found: FoundServer, first_of_request: str) -> list[journal_history.Stored]:
+def _workflows(api: ApiContext, found: FoundServer, first_of_request: str) -> list[journal_history.WorkflowRecord]:
     limit = 2 * MAX_ACTIONS
-    rows = journal_history.latest(*api.database(API), first_of_request, limit)
+    rows = journal_history.list_latest(*api.database(API), first_of_request, limit)
     if found.cell is not None:
-        rows += journal_history.latest(*api.database(found.cell), found.uuid, limit)
+        rows += journal_history.list_latest(*api.database(found.cell), found.uuid, limit)
     return sorted(rows, key=lambda row: row.created_at)
 
 
-def _add_workflow(action: ActionStory, row: journal_history.Stored) -> None:
+def _add_workflow(action: ActionStory, row: journal_history.WorkflowRecord) -> None:
     try:
         log = state_machine.decode(row.log)
     except state_machine.JournalNewer:  # the action is shown without its steps
@@ -102,7 +102,7 @@ def _add_workflow(action: ActionStory, row: journal_history.Stored) -> None:
         action.error = log.failure.text
 
 
-def _step_name(row: journal_history.Stored) -> str:
+def _step_name(row: journal_history.WorkflowRecord) -> str:
     """Return the name of the current step, or the workflow's name if the workflow is from another release."""
     from kilonova.workflows.catalogue import WORKFLOWS  # it imports this module, like all of the package
 

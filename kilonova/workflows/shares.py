@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from kilonova.bus.guest_commands import Ticket, Unmount, guest_unmount
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.shares import ATTACHING, DETACHING, ERROR, INACTIVE, OfShare
+from kilonova.compute.servers.shares import ATTACHING, DETACHING, ERROR, INACTIVE, ShareParams
 from kilonova.core.server import ServerShare
 from kilonova.db.queries import shares as rows
 from kilonova.sql.connection import Connection
@@ -29,15 +29,15 @@ from kilonova.workflows.engine.step import (
 from kilonova.workflows.steps import guest_shares, guests, share_access
 from kilonova.workflows.steps.preempt import these_end
 
-ShareRun = Run[OfShare, NoState]
+ShareRun = Run[ShareParams, NoState]
 
 
 @declare
-def attach_share() -> Workflow[OfShare, NoState]:
+def attach_share() -> Workflow[ShareParams, NoState]:
     """Give a server's host access to a share. After a failure the share is in "error", and can be detached."""
     return Workflow(
         "attach_share",
-        OfShare,
+        ShareParams,
         NoState,
         (
             Step(
@@ -54,11 +54,11 @@ def attach_share() -> Workflow[OfShare, NoState]:
 
 
 @declare
-def detach_share() -> Workflow[OfShare, NoState]:
+def detach_share() -> Workflow[ShareParams, NoState]:
     """Detach a share from a stopped server. After a failure the share is in "error", and can be detached again."""
     return Workflow(
         "detach_share",
-        OfShare,
+        ShareParams,
         NoState,
         (
             Step(
@@ -95,7 +95,7 @@ unmount = guests.host_command(guest_unmount, _unmount, lambda run: run.order.hos
 
 def _row(api: ApiContext, run: ShareRun) -> ServerShare | None:
     """Return the share's current row, or None if it is no longer attached to the server."""
-    server_shares = rows.of(api.cells.database(run.database), run.subject)
+    server_shares = rows.list_for_server(api.cells.database(run.database), run.subject)
     return next((share for share in server_shares if share.uuid == run.params.share.uuid), None)
 
 

@@ -7,8 +7,8 @@ from contextlib import suppress
 
 from kilonova.clients.images import ImageNotFound
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.snapshot import Snapshot
-from kilonova.compute.servers.volume_image import VolumeImage, discard, thaw
+from kilonova.compute.servers.snapshot import SnapshotParams
+from kilonova.compute.servers.volume_image import VolumeImageParams, discard, thaw
 from kilonova.core.errors import Conflict, Forbidden
 from kilonova.db.queries import servers
 from kilonova.workflows.engine.step import (
@@ -31,15 +31,15 @@ from kilonova.workflows.steps.request_guard import if_answered
 
 LOG = logging.getLogger(__name__)
 
-SnapshotRun = Run[Snapshot, NoState]
+SnapshotRun = Run[SnapshotParams, NoState]
 
 
 @declare
-def snapshot() -> Workflow[Snapshot, NoState]:
+def snapshot() -> Workflow[SnapshotParams, NoState]:
     """Upload a server's root disk, as a snapshot or a backup, into the image that the API request has created."""
     return Workflow(
         "snapshot",
-        Snapshot,
+        SnapshotParams,
         NoState,
         (
             Step(
@@ -72,11 +72,11 @@ def snapshot() -> Workflow[Snapshot, NoState]:
 
 
 @declare
-def volume_image() -> Workflow[VolumeImage, NoState]:
+def volume_image() -> Workflow[VolumeImageParams, NoState]:
     """Record the result of a request to snapshot a volume-backed server, and clean up after a failure."""
     return Workflow(
         "volume_image",
-        VolumeImage,
+        VolumeImageParams,
         NoState,
         (
             Step(
@@ -139,13 +139,13 @@ def rotate(api: ApiContext, run: SnapshotRun) -> None:
             LOG.warning("The old backup %s of server %s stays: %s", image, run.subject, error.text)
 
 
-def record(_api: ApiContext, run: Run[VolumeImage, NoState]) -> None:
+def record(_api: ApiContext, run: Run[VolumeImageParams, NoState]) -> None:
     """Fail the workflow if the API request has failed."""
     if run.params.error:
         raise StepFailed(run.params.error)
 
 
-def clean_up(api: ApiContext, run: Run[VolumeImage, NoState]) -> None:
+def clean_up(api: ApiContext, run: Run[VolumeImageParams, NoState]) -> None:
     """Thaw the guest, and delete the image and the volume snapshots, if the API request has failed or died."""
     if run.order.answered and not run.params.error:
         return

@@ -110,7 +110,7 @@ def swapped(_api: ApiContext, run: SwapRun, _result: dict[str, Any]) -> Done[Swa
     size = run.state.disk.size if run.state.disk is not None else None
 
     def write(connection: Connection) -> None:
-        block_devices.change(
+        block_devices.update(
             connection,
             run.params.device.uuid,
             attachment_id=run.params.attachment,

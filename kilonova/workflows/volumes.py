@@ -15,7 +15,7 @@ from kilonova.bus.guest_commands import DeviceChange, Ticket, guest_device
 from kilonova.clients.volumes import VolumeNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import device_volumes
-from kilonova.compute.servers.attachments import OfVolume
+from kilonova.compute.servers.attachments import VolumeParams
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import block_devices, servers
 from kilonova.sql.connection import Connection
@@ -35,15 +35,15 @@ class VolumeState(msgspec.Struct, frozen=True, omit_defaults=True):
     disk: Disk | None = None
 
 
-VolumeRun = Run[OfVolume, VolumeState]
+VolumeRun = Run[VolumeParams, VolumeState]
 
 
 @declare
-def attach_volume() -> Workflow[OfVolume, VolumeState]:
+def attach_volume() -> Workflow[VolumeParams, VolumeState]:
     """Attach a volume to a server. After a failure the volume is detached and available again."""
     return Workflow(
         "attach_volume",
-        OfVolume,
+        VolumeParams,
         VolumeState,
         (
             Step(
@@ -75,11 +75,11 @@ def attach_volume() -> Workflow[OfVolume, VolumeState]:
 
 
 @declare
-def detach_volume() -> Workflow[OfVolume, VolumeState]:
+def detach_volume() -> Workflow[VolumeParams, VolumeState]:
     """Detach a volume from a server. After a failure it stays attached, and returns to "in-use"."""
     return Workflow(
         "detach_volume",
-        OfVolume,
+        VolumeParams,
         VolumeState,
         (
             Step(
@@ -116,7 +116,7 @@ def connect(api: ApiContext, run: VolumeRun) -> Done[VolumeState]:
     attachment = disks.connect(api, run.ctx, server, device.attachment_id or "", device.device_name)
 
     def write(connection: Connection) -> None:
-        block_devices.change(
+        block_devices.update(
             connection,
             device.uuid,
             attachment_id=attachment["id"],
@@ -146,7 +146,7 @@ def _update_attachments(connection: Connection, uuid: str) -> None:
         for device in block_devices.read(connection, uuid)
         if device.volume_id and device.attachment_id
     ]
-    servers.change(connection, uuid, {"attachments": summaries})
+    servers.update(connection, uuid, {"attachments": summaries})
 
 
 def complete(api: ApiContext, run: VolumeRun) -> None:

@@ -19,8 +19,8 @@ from typing import Any, Final
 from kilonova.conf.load import ConfigError, load, warn_without_effect
 from kilonova.core import errors, log
 from kilonova.http.database_unavailable import RETRY_AFTER
-from kilonova.sql.connectivity import reason
-from kilonova.sql.transient_errors import shortage
+from kilonova.sql.connectivity import format_error
+from kilonova.sql.transient_errors import to_try_again
 
 LOG = logging.getLogger(__name__)
 
@@ -79,8 +79,8 @@ def _refuse(name: str, error: Exception, start_response: Callable[..., Any]) -> 
     """Log the reason and answer 503 without it, because it may contain addresses of databases."""
     if isinstance(error, ConfigError | errors.KilonovaError):
         LOG.error("%s cannot serve: %s", name, error)
-    elif shortage(error):
-        LOG.error("%s cannot serve for now: %s", name, reason(error))
+    elif to_try_again(error):
+        LOG.error("%s cannot serve for now: %s", name, format_error(error))
     else:
         LOG.error("%s cannot serve", name, exc_info=error)
     body = b"The service is not ready.\n"

@@ -16,7 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from kilonova.clients.rest import NoAnswer
+from kilonova.clients.rest import TransportError
 from kilonova.embedded.volumes.volumes import POOLS
 from tests.http.compute.cloud import Answer, Client
 from tests.scenario.stage import VOLUME, image, network
@@ -201,7 +201,7 @@ class User:
     def _insist(self, method: str, path: str, body: Any = None, **more: Any) -> Answer:
         """An administrator repeats a request until it is answered."""
         for _ in _tries(f"no answer to {method} {path}"):
-            with suppress(NoAnswer):
+            with suppress(TransportError):
                 if (answer := self._admin.ask(method, path, body, **more)).status not in _LOST:
                     break
         return answer
@@ -246,7 +246,7 @@ class User:
         """Until the cloud answers again, so that most orders are given to one that is there."""
         deadline = time.monotonic() + _BACK_WITHIN
         while time.monotonic() < deadline:
-            with suppress(NoAnswer):
+            with suppress(TransportError):
                 if self._client.status("GET", "/limits") == 200:
                     return
             time.sleep(0.05)
@@ -264,7 +264,7 @@ class User:
         """The answer, or None where nobody knows what became of the order."""
         try:
             answer = (self._admin if admin else self._client).ask(method, path, body, **more)
-        except NoAnswer:
+        except TransportError:
             answer = None
         if answer is None or answer.status in _LOST:
             self.tally.lost[order] += 1

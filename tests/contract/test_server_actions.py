@@ -69,7 +69,7 @@ def states(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Database,
 def its_host(states: tuple[Database, list[Server]], monkeypatch: pytest.MonkeyPatch) -> None:
     """The host of all servers is up, and belongs to the database."""
     monkeypatch.setattr(actions, "_is_up", lambda _api, _host: True)
-    monkeypatch.setattr(hosts, "cell_of", lambda _api, _host: SimpleNamespace(database=states[0]))
+    monkeypatch.setattr(hosts, "get_cell", lambda _api, _host: SimpleNamespace(database=states[0]))
 
 
 def refusal(line: Expected, found: Server, ctx: Context = MEMBER) -> tuple[int, str] | None:

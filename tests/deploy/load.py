@@ -6,7 +6,7 @@ import threading
 import time
 from typing import Any
 
-from kilonova.clients.rest import NoAnswer
+from kilonova.clients.rest import TransportError
 from tests.deploy.people import People
 from tests.http.compute.cloud import Client
 from tests.scenario.stage import image, network
@@ -98,7 +98,7 @@ def patient(
     while True:
         try:
             answer = client.ask(method, path, body)
-        except NoAnswer as error:
+        except TransportError as error:
             said.append(str(error))
         else:
             if answer.status in wanted:

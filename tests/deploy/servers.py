@@ -11,7 +11,7 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.core import ids
-from kilonova.sql.address import make_engine
+from kilonova.sql.address import create_engine
 
 SERVERS = {"postgresql": "KILONOVA_TEST_POSTGRESQL", "mariadb": "KILONOVA_TEST_MARIADB"}
 
@@ -29,7 +29,7 @@ def databases(kind: str, names: tuple[str, ...]) -> Iterator[Callable[[str], str
     url = os.environ.get(SERVERS[kind])
     if not url:
         pytest.skip(f"{SERVERS[kind]} names no server")
-    server = make_engine(sa.make_url(url), isolation_level="AUTOCOMMIT", poolclass=sa.NullPool)  # keeps no connection
+    server = create_engine(sa.make_url(url), isolation_level="AUTOCOMMIT", poolclass=sa.NullPool)  # keeps no connection
     prefix = f"kilonova_test_{ids.new_hex()[:8]}"
     force = " WITH (FORCE)" if kind == "postgresql" else ""
 

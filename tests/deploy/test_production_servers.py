@@ -116,7 +116,7 @@ def test_a_transaction_that_loses_to_another_node_of_galera_at_commit_is_repeate
                 if len(attempts) == 1:
                     run_sql(there, add)
 
-        deadlocks.repeated(work)
+        deadlocks.retry(work)
         database.dispose()
         assert (len(attempts), run_sql(there, "SELECT value FROM counters")) == (2, [(2,)])
 

@@ -13,7 +13,7 @@ from sqlalchemy.engine import make_url
 
 from kilonova.core import clock
 from kilonova.sql import watchdog
-from kilonova.sql.engine import Database, unreachable
+from kilonova.sql.engine import Database, is_unreachable
 from tests.deploy.servers import SERVERS, databases
 
 pytestmark = pytest.mark.full
@@ -60,7 +60,7 @@ class Relay:
 @pytest.fixture(autouse=True)
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Servers are found to hang earlier than usual."""
-    monkeypatch.setattr(watchdog, "PATIENCE", 0.2)
+    monkeypatch.setattr(watchdog, "PROBE_AFTER", 0.2)
     monkeypatch.setattr(watchdog, "CONNECT_TIMEOUT", 2)  # the least that PostgreSQL's driver accepts
     monkeypatch.setattr(watchdog, "_INTERVAL", 0.1)
 
@@ -82,7 +82,7 @@ def refused_within(seconds: float) -> Iterator[None]:
     began = clock.monotonic()
     with pytest.raises(sa.exc.SQLAlchemyError) as caught:
         yield
-    assert unreachable(caught.value), caught.value
+    assert is_unreachable(caught.value), caught.value
     assert clock.monotonic() - began < seconds
 
 

@@ -13,7 +13,7 @@ from typing import Any
 from kilonova.embedded.network import topology
 from kilonova.embedded.network.app import make_app
 from kilonova.embedded.network.dataplane.metadata_proxy import MetadataProxy
-from kilonova.embedded.network.dataplane.service import Wires
+from kilonova.embedded.network.dataplane.service import DataPlane
 from kilonova.rootless.client import Yard
 from kilonova.sql.engine import Database
 from tests.http.network.conftest import Client, Remembered
@@ -115,7 +115,7 @@ class Site:
 
     def _start(self) -> None:
         proxy = MetadataProxy(self.yard, _who_asks, str)
-        self.wires = Wires(self.yard, self.app.api, proxy, {"one": "t001", "two": "t002"})
+        self.wires = DataPlane(self.yard, self.app.api, proxy, {"one": "t001", "two": "t002"})
         self.wires.start()
 
     def close(self) -> None:
@@ -132,7 +132,7 @@ class Site:
             self._start()
 
     def settle(self) -> None:
-        assert self.wires.mend() == {}
+        assert self.wires.reconcile() == {}
 
     def change(self, noun: str, resource: Doc, **values: Any) -> None:
         status, document = self.api.put(noun, resource["id"], **values)

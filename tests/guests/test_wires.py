@@ -99,7 +99,9 @@ def test_groups_admit_what_their_rules_say(site: Site, peer: StandIn) -> None:
     )
     guest = site.guest(group=group)
     assert [port for port in (102, 103, 200, 201, 300, 301) if peer.seen_by(guest, port)] == [102, 200, 300]
-    assert StandIn(site.yard, names.namespace_of(site.private["id"]), {}).seen_by(guest, 22)  # as `kilonova ssh`
+    assert StandIn(site.yard, names.format_network_namespace(site.private["id"]), {}).seen_by(
+        guest, 22
+    )  # as `kilonova ssh`
     broadcast = partial(peer.pings, "10.0.0.255", "-b")
     assert guest.pings(peer.ip)
     assert not peer.pings(guest.ip)
@@ -252,7 +254,7 @@ def test_routers_route_and_translate(site: Site) -> None:
     site.change("router", first, routes=[{"destination": "10.4.0.0/16", "nexthop": two.ip}])
     assert one.seen_by(two, at="10.4.0.1") == one.ip
     site.change("router", first, routes=[])
-    assert "10.4." not in site.yard.run(["ip", "route"], netns=names.router_namespace(first["id"]))
+    assert "10.4." not in site.yard.run(["ip", "route"], netns=names.format_router_namespace(first["id"]))
     for noun, resource in (("port", two.port), ("network", {"id": two.port["network_id"]}), ("router", first)):
         site.change(noun, resource, admin_state_up=False)
         assert not site.outer.pings(of_two)
@@ -309,7 +311,7 @@ def test_ipv6_by_slaac_and_dhcp(site: Site) -> None:
     assert two.pings(one.ip, "-s 3000")
     assert two.pings("fd00:1::1")
     assert two.metadata(at="fe80::a9fe:a9fe%eth0") == two.port["device_id"]
-    assert StandIn(site.yard, names.namespace_of(slaac["network_id"]), {}).seen_by(two, 23)
+    assert StandIn(site.yard, names.format_network_namespace(slaac["network_id"]), {}).seen_by(two, 23)
     two.sh("echo 1 | tee /proc/sys/net/ipv6/conf/*/proxy_ndp /proc/sys/net/ipv6/conf/eth0/forwarding")
     two.sh("echo 0 > /proc/sys/net/ipv6/neigh/eth0/proxy_delay; ip neighbour add proxy fd00:1::8 dev eth0")
     two.sh("ip address add fd00:1::9/64 dev eth0")
@@ -332,12 +334,15 @@ def test_a_tap_without_rules_passes_nothing(site: Site, peer: StandIn) -> None:
 
 
 def test_damage_is_mended(site: Site, peer: StandIn) -> None:
-    namespace, bridge = names.namespace_of(site.private["id"]), peer.port["binding:vif_details"]["bridge_name"]
-    router = names.router_namespace(site.api.get("/routers?name=router1")["routers"][0]["id"])
+    namespace, bridge = (
+        names.format_network_namespace(site.private["id"]),
+        peer.port["binding:vif_details"]["bridge_name"],
+    )
+    router = names.format_router_namespace(site.api.get("/routers?name=router1")["routers"][0]["id"])
     address = site.floating(peer)["floating_ip_address"]
     site.outer.sh(f"""nft flush ruleset bridge; umount /run/netns/{namespace}; ip link del {bridge}
         ip netns exec {router} nft flush ruleset; ip -n {router} -4 address flush scope global""")
-    until(lambda: not site.wires.mend(thorough=True))
+    until(lambda: not site.wires.reconcile(thorough=True))
     assert peer.dhcp()["ip"] == peer.ip
     assert peer.metadata() == peer.port["device_id"]
     assert site.outer.pings(address)
@@ -351,11 +356,11 @@ def test_what_is_gone_is_removed_and_a_broken_router_stops_nothing_else(site: Si
     before = everything()
     subnet = site.subnet("ff05::/64")  # the kernel refuses such an address
     router, port = site.router(subnet, external=site.public), site.port(subnet)
-    assert list(site.wires.mend()) == [router["id"]]
+    assert list(site.wires.reconcile()) == [router["id"]]
     assert everything() > before
     for up, status in ((False, "DOWN"), (True, "ACTIVE")):
         site.api.put("port", peer.port["id"], admin_state_up=up)
-        site.wires.mend()
+        site.wires.reconcile()
         assert (site.status(peer.port), peer.pings(METADATA)) == (status, up)
     with site.stopped():
         site.api.ask("PUT", f"/routers/{router['id']}/remove_router_interface", {"subnet_id": subnet["id"]})

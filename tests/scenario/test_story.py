@@ -131,7 +131,7 @@ def test_the_story_has_phases_of_the_agent_and_outlives_server_and_journal(
     becomes(here.demo, server, "ACTIVE")
     delete(here.demo, server)
     assert names(actions(here.demo, server)[1], "phase") == ["image upload"]
-    monkeypatch.setattr(journal_history, "latest", lambda *_: [])
+    monkeypatch.setattr(journal_history, "list_latest", lambda *_: [])
     assert [action["action"] for action in actions(here.demo, server)] == ["create", "createImage", "delete"]
 
 

@@ -13,7 +13,7 @@ import pytest
 
 from kilonova.bus.calls import SelectDestinations
 from kilonova.clients.placement import HttpPlacement
-from kilonova.clients.rest import FixedToken, NoAnswer, RemoteUnavailable, RestClient
+from kilonova.clients.rest import FixedToken, RemoteUnavailable, RestClient, TransportError
 from kilonova.compute.servers import destination
 from kilonova.core import ids, json
 from kilonova.core.context import Context
@@ -120,7 +120,7 @@ def test_traits_that_contradict_each_other_find_no_host_and_say_why_once(
         )
         with pytest.raises(NoValidHost):
             ask(cloud, spec_of(asked), client)
-        assert client.provider_allocations(uuid) == {}
+        assert client.get_provider_allocations(uuid) == {}
     (line,) = [row for row in caplog.records if row.levelno >= logging.ERROR]
     assert "HW_CPU_HYPERTHREADING" in line.getMessage()
 
@@ -254,7 +254,7 @@ def wired(cloud: Cloud, tmp_path: Path) -> Iterator[Callable[[Callable[[str, str
 
         yield made
         for name in ("a", "b"):
-            assert client.provider_allocations(cloud.uuid_of(name)) == {}, "what failed left something claimed"
+            assert client.get_provider_allocations(cloud.uuid_of(name)) == {}, "what failed left something claimed"
 
 
 GARBAGE: tuple[Answer, ...] = (
@@ -276,7 +276,7 @@ def test_an_answer_of_placement_that_cannot_be_used_is_no_valid_host(
 
 
 def test_a_placement_that_does_not_answer_is_unavailable_and_the_conductor_asks_again(cloud: Cloud, wired: Any) -> None:
-    client = wired(lambda method, url: NoAnswer("timed out") if "allocation_candidates" in url else None)
+    client = wired(lambda method, url: TransportError("timed out") if "allocation_candidates" in url else None)
     with pytest.raises(RemoteUnavailable, match="timed out"):
         ask(cloud, spec_of(), client)
 
@@ -319,7 +319,7 @@ def test_a_failure_of_giving_back_does_not_hide_the_first_one(
         if method == "POST":
             return 409, {}, FULL
         if method == "PUT" and calls.count("PUT") > 1:
-            return NoAnswer("gone")
+            return TransportError("gone")
         return (500, {}, b"boom") if method == "DELETE" and calls.count("DELETE") == 2 else None
 
     with pytest.raises(RemoteUnavailable, match="gone"):

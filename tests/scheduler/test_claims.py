@@ -49,14 +49,14 @@ def several(number: int) -> tuple[str, ...]:
 
 def together(cloud: Cloud, number: int) -> None:
     """Hold every answer of Placement until so many decisions have asked: none sees what another claims."""
-    barrier, answer = threading.Barrier(number), cloud.placement.allocation_candidates
+    barrier, answer = threading.Barrier(number), cloud.placement.get_allocation_candidates
 
     def held(query: str, version: str = "1.36") -> Any:
         found = answer(query, version)
         barrier.wait(30)
         return found
 
-    cloud.placement.allocation_candidates = held  # type: ignore[method-assign]
+    cloud.placement.get_allocation_candidates = held  # type: ignore[method-assign]
 
 
 def test_decisions_made_at_the_same_moment_spread_over_equal_hosts(cloud: Cloud) -> None:
@@ -358,7 +358,7 @@ def test_a_host_that_another_scheduler_gives_to_a_member_meanwhile_is_left_for_t
     def meanwhile(_consumer: str, provider: str) -> None:
         if not rivals:
             rivals.append(next(host for host in ("a", "b") if cloud.uuid_of(host) == provider))
-            group_hosts.take(cloud, of.uuid, {ids.new_uuid(): rivals[0]})
+            group_hosts.reserve(cloud, of.uuid, {ids.new_uuid(): rivals[0]})
 
     cloud.placement.before_claim = meanwhile
     (winner,) = winners(ask(made, spec_of(group=of)))

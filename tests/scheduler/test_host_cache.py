@@ -99,7 +99,7 @@ def test_a_changed_row_is_read_alone_at_the_next_check(
     rows = store.snapshot().hosts
     assert rows[cloud.uuid_of("b")].running_vms == 7
     assert called == ["hosts_since"]
-    assert [row.host for row in queries.hosts_since(cloud.cell, CELL, hands.utcnow())] == ["b"]
+    assert [row.host for row in queries.list_hosts_changed_since(cloud.cell, CELL, hands.utcnow())] == ["b"]
 
 
 def test_a_row_stamped_in_the_future_does_not_hide_the_changes_of_others(cloud: Cloud, hands: Hands) -> None:
@@ -278,7 +278,7 @@ def test_disabled_cells_and_cell0_have_no_hosts(cloud: Cloud, hands: Hands) -> N
                 uuid=queries.CELL0, name="cell0", transport_url="none:", database_connection="none:", disabled=False
             )
         )
-    assert queries.enabled_cells(cloud.api) == (CELL,)
+    assert queries.list_enabled_cells(cloud.api) == (CELL,)
     assert len(store.snapshot().hosts) == 1
     with cloud.api.write() as connection:
         connection.execute(sa.update(api_schema.cell_mappings).values(disabled=True))

@@ -130,7 +130,7 @@ class Region:
         """Move a host into the aggregate of the zone, or out of it."""
         host, table = self._host(number), api_schema.aggregate_hosts
         uuid = self.uuids[host]
-        members, generation = self.client.aggregates(uuid)
+        members, generation = self.client.get_aggregates(uuid)
         self.client.set_aggregates(uuid, set(members) ^ {self.zone}, generation)
         with self.cloud.api.write() as connection:
             if not connection.execute(table.delete().where(table.c.host == host)).rowcount:
@@ -169,12 +169,12 @@ class Region:
 
     def change_traits(self, number: int) -> None:
         uuid = self.uuids[self._host(number)]
-        traits, generation = self.client.traits(uuid)
+        traits, generation = self.client.get_traits(uuid)
         self.client.set_traits(uuid, set(traits) ^ {"HW_CPU_X86_AVX2"}, generation)
 
     def change_inventory(self, number: int) -> None:
         uuid = self.uuids[self._host(number)]
-        inventory, generation = self.client.inventory(uuid)
+        inventory, generation = self.client.get_inventory(uuid)
         inventory["MEMORY_MB"]["total"] = 2048 + 1024 * (number % 4)
         self.client.set_inventory(uuid, inventory, generation)
 
@@ -303,7 +303,7 @@ def test_parallel_requests_fill_the_hosts_to_the_last_place(tmp_path: Path) -> N
 
 def hosts_of(made: Region, server: str) -> Iterable[str]:
     """The providers that a server has allocations on."""
-    return list(made.client.allocations(server)["allocations"])
+    return list(made.client.get_allocations(server)["allocations"])
 
 
 def test_a_cut_answer_of_placement_is_asked_for_again_when_its_hosts_fill_up(tmp_path: Path) -> None:

@@ -96,7 +96,7 @@ BOARD = (
 class Projects:
     """The identity service's records: what restricts the projects of the board."""
 
-    def project(self, project_id: str) -> dict[str, Any] | None:
+    def get_project(self, project_id: str) -> dict[str, Any] | None:
         return {
             MINE: {"compute_zones": "gold, silver", "tags": ["preemptible"]},
             THEIRS: {"compute_zones": "lead", "tags": ["lead"]},

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from kilonova.compute import recording
-from kilonova.compute.recording import RecordedRequest, Recording, RecordingUnreadable
+from kilonova.compute.recording import RecordedRequest, Recording, RecordingInvalid
 from kilonova.core import json
 from kilonova.core.scheduling.request_spec import GroupSpec, RequestSpec
 from kilonova.operate.replay import ReplayOptions, Result, moved, replay
@@ -97,5 +97,5 @@ def test_a_recording_is_read_as_it_was_written_and_another_document_is_refused_i
     assert recording.read(document) == made
     unusable: list[object] = [[], {}, {"format": 2}, document | {"hosts": 3}, document | {"requests": [{"spec": {}}]}]
     for wrong in unusable:
-        with pytest.raises(RecordingUnreadable, match=r"^The recording cannot be used: .*\.$"):
+        with pytest.raises(RecordingInvalid, match=r"^The recording cannot be used: .*\.$"):
             recording.read(wrong)

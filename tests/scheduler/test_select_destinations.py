@@ -286,7 +286,7 @@ def test_hosts_that_placement_knows_and_we_do_not_are_looked_for_at_once_and_the
     monkeypatch.setattr(host_cache, "CHECK_EVERY", 3600)
     ask(made, spec_of())
     reads: list[str] = []
-    monkeypatch.setattr(host_states, "host_mark", lambda _database: reads.append("mark"))
+    monkeypatch.setattr(host_states, "get_host_marker", lambda _database: reads.append("mark"))
     assert hosts(ask(made, spec_of()))[0][0] == "huge"
     assert reads == []
 

@@ -54,7 +54,7 @@ class Region:
 
     def held(self) -> dict[str, str]:
         """Which server holds room on which provider, by Placement's books."""
-        return {consumer: uuid for uuid in self.uuids for consumer in self.client.provider_allocations(uuid)}
+        return {consumer: uuid for uuid in self.uuids for consumer in self.client.get_provider_allocations(uuid)}
 
 
 @pytest.mark.integration
@@ -125,6 +125,6 @@ def test_members_of_a_group_that_two_schedulers_place_at_once_are_where_its_poli
             hosts = Counter(row[0].host for _, rows in answers for row in rows)
             assert sorted(hosts.values()) == expected
             assert len(region.held()) == sum(expected)  # who was refused holds nothing
-            assert Counter(host for _, host in group_hosts.held(region.cloud, group.uuid)) == hosts
+            assert Counter(host for _, host in group_hosts.list_member_hosts(region.cloud, group.uuid)) == hosts
         finally:
             region.cloud.close()

@@ -53,7 +53,7 @@ def filled(cloud: Cloud, client: HttpPlacement) -> Iterator[dict[str, str]]:
     uuids |= {name: add_host(cloud, client, name, memory_mb=16384) for name in ("c", "d")}
     yield uuids
     for uuid in uuids.values():
-        for consumer in client.provider_allocations(uuid):
+        for consumer in client.get_provider_allocations(uuid):
             client.delete_allocations(consumer)
     for uuid in uuids.values():
         client.delete_provider(uuid)
@@ -70,11 +70,11 @@ def test_one_server_and_several_at_once_hold_what_was_selected(
 ) -> None:
     one, mine = ids.new_uuid(), [ids.new_uuid() for _ in range(8)]
     ((winner, *others),) = ask(cloud, client, spec_of(), one)
-    assert list(client.allocations(one)["allocations"]) == [filled[winner]]
+    assert list(client.get_allocations(one)["allocations"]) == [filled[winner]]
     assert len(others) == 2
     found = ask(cloud, client, spec_of(num_instances=8), *mine)
     for server, (host, *_) in zip(mine, found, strict=True):
-        assert client.allocations(server)["allocations"][filled[host]]["resources"] == {
+        assert client.get_allocations(server)["allocations"][filled[host]]["resources"] == {
             "VCPU": 1,
             "MEMORY_MB": SMALL.memory_mb,
             "DISK_GB": SMALL.root_gb,
@@ -84,7 +84,7 @@ def test_one_server_and_several_at_once_hold_what_was_selected(
 def test_a_request_too_large_in_sum_leaves_nothing(cloud: Cloud, client: HttpPlacement, filled: dict[str, str]) -> None:
     with pytest.raises(NoValidHost):
         ask(cloud, client, spec_of(num_instances=23), *(ids.new_uuid() for _ in range(23)))
-    assert [client.provider_allocations(uuid) for uuid in filled.values()] == [{}] * 4
+    assert [client.get_provider_allocations(uuid) for uuid in filled.values()] == [{}] * 4
 
 
 def test_an_answer_that_is_cut_gives_the_hosts_that_are_in_it(
@@ -95,7 +95,7 @@ def test_an_answer_that_is_cut_gives_the_hosts_that_are_in_it(
     assert len({row[0] for row in found}) == 1
     with pytest.raises(NoValidHost):  # more than the one host in the answer takes
         ask(cloud, client, spec_of(num_instances=9), *(ids.new_uuid() for _ in range(9)), max_placement_results=1)
-    assert sum(len(client.provider_allocations(uuid)) for uuid in filled.values()) == 3
+    assert sum(len(client.get_provider_allocations(uuid)) for uuid in filled.values()) == 3
 
 
 @pytest.mark.usefixtures("filled")
@@ -106,8 +106,8 @@ def test_a_server_that_holds_something_already_is_a_conflict_and_the_others_get_
     ask(cloud, client, spec_of(), taken)
     with pytest.raises(ConsumerConflict):
         ask(cloud, client, spec_of(num_instances=2), other, taken)
-    assert client.allocations(other)["allocations"] == {}
-    assert client.allocations(taken)["allocations"] != {}
+    assert client.get_allocations(other)["allocations"] == {}
+    assert client.get_allocations(taken)["allocations"] != {}
 
 
 @pytest.mark.usefixtures("filled")
@@ -140,7 +140,7 @@ def test_two_schedulers_that_race_for_the_last_room_oversell_nothing(
 
     with ThreadPoolExecutor(4) as threads:
         promised = dict(filter(None, threads.map(place, range(24))))
-    held = {consumer: uuid for uuid in filled.values() for consumer in client.provider_allocations(uuid)}
+    held = {consumer: uuid for uuid in filled.values() for consumer in client.get_provider_allocations(uuid)}
     assert held == promised
     room = {"a": 3, "b": 3, "c": 8, "d": 8}
     assert all(Counter(held.values())[uuid] <= room[name] for name, uuid in filled.items())

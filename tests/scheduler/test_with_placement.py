@@ -44,28 +44,28 @@ def test_servers_are_placed_and_their_allocations_are_what_was_selected(cloud: C
     one, two = ids.new_uuid(), ids.new_uuid()
     found = ask(cloud, client, spec_of(num_instances=2), one, two)
     assert found == [["a", "c"], ["b", "c"]]
-    held = client.allocations(one)
+    held = client.get_allocations(one)
     assert held["allocations"][uuids["a"]]["resources"] == {"VCPU": 1, "MEMORY_MB": 2048, "DISK_GB": 20}
     assert (held["project_id"], held["user_id"]) == ("p" * 32, "u" * 32)
-    assert list(client.allocations(two)["allocations"]) == [uuids["b"]]
+    assert list(client.get_allocations(two)["allocations"]) == [uuids["b"]]
 
 
 def test_a_request_too_large_in_sum_leaves_nothing_allocated(cloud: Cloud, client: HttpPlacement) -> None:
     uuid = add_host(cloud, client, "a", memory_mb=5000)
     with no_valid_host("^2 of 3 servers found a host. "):
         ask(cloud, client, spec_of(num_instances=3), *(ids.new_uuid() for _ in range(3)))
-    assert client.provider_allocations(uuid) == {}
+    assert client.get_provider_allocations(uuid) == {}
 
 
 def test_zones_traits_and_forbidden_traits_are_asked_of_placement(cloud: Cloud, client: HttpPlacement) -> None:
     uuids = {name: add_host(cloud, client, name) for name in ("a", "b", "c", "d")}
     for name in ("a", "b", "c"):
-        client.set_traits(uuids[name], ["HW_CPU_X86_VMX", "OWNER_NOVA"], client.traits(uuids[name])[1])
+        client.set_traits(uuids[name], ["HW_CPU_X86_VMX", "OWNER_NOVA"], client.get_traits(uuids[name])[1])
     disabled = ["HW_CPU_X86_VMX", "COMPUTE_STATUS_DISABLED", "OWNER_NOVA"]
-    client.set_traits(uuids["a"], disabled, client.traits(uuids["a"])[1])
+    client.set_traits(uuids["a"], disabled, client.get_traits(uuids["a"])[1])
     zone = cloud.add_aggregate("east", ("a", "b", "d"), availability_zone="east")
     for name in ("a", "b", "d"):
-        client.set_aggregates(uuids[name], [zone], client.aggregates(uuids[name])[1])
+        client.set_aggregates(uuids[name], [zone], client.get_aggregates(uuids[name])[1])
     flavor = requiring("HW_CPU_X86_VMX")
     assert ask(cloud, client, spec_of(flavor, availability_zone="east"), ids.new_uuid()) == [["b"]]
 

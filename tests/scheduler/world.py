@@ -70,7 +70,7 @@ class FakePlacement:
         self.lock = threading.RLock()
         self.before_claim: Callable[[str, str], None] = lambda _consumer, _provider: None
 
-    def allocation_candidates(self, query: str, version: str = "1.36") -> Candidates | None:
+    def get_allocation_candidates(self, query: str, version: str = "1.36") -> Candidates | None:
         self.queries.append(query)
         asked = parse_qs(query, keep_blank_values=True)
         resources = {name: int(n) for name, n in (row.split(":") for row in asked["resources"][0].split(","))}
@@ -84,9 +84,9 @@ class FakePlacement:
         }
         return read_candidates(json.dumps(answer))
 
-    def candidate_changes(self, query: str, since: int | None, version: str = "1.36") -> Candidates | None:
+    def get_candidate_changes(self, query: str, since: int | None, version: str = "1.36") -> Candidates | None:
         """Whole answers, as from OpenStack's Placement, which knows no changes."""
-        return self.allocation_candidates(query, version)
+        return self.get_allocation_candidates(query, version)
 
     def claim(
         self,
@@ -133,7 +133,7 @@ class FakePlacement:
                     raise
                 done.append(consumer)
 
-    def allocations(self, consumer: str) -> dict[str, Any]:
+    def get_allocations(self, consumer: str) -> dict[str, Any]:
         return self.consumers.get(consumer, {"allocations": {}})
 
     def put_allocations(
@@ -150,7 +150,7 @@ class FakePlacement:
         for uuid, part in allocations.items():
             assert self.claim(consumer, {"allocations": {uuid: part}}, project_id, user_id, merge=True)
 
-    def aggregates(self, uuid: str) -> tuple[list[str], int]:
+    def get_aggregates(self, uuid: str) -> tuple[list[str], int]:
         if uuid not in self.providers:
             raise ProviderNotFound(provider=uuid)
         return sorted(self.providers[uuid].aggregates), 1

@@ -28,7 +28,7 @@ from kilonova.clients.identity import HttpIdentity
 from kilonova.clients.images import HttpImages
 from kilonova.clients.network import HttpNetwork
 from kilonova.clients.placement import HttpPlacement
-from kilonova.clients.rest import FixedToken, NoAnswer, RestClient
+from kilonova.clients.rest import FixedToken, RestClient, TransportError
 from kilonova.clients.shares import HttpShares
 from kilonova.clients.volumes import HttpVolumes
 from kilonova.compute.api_context import ApiContext
@@ -92,7 +92,7 @@ class PacedDatabase:
         self._database, self._name = database, name
         self.dialect, self.url = database.dialect, database.url
         self.read, self.now, self.dispose = database.read, database.now, database.dispose
-        self.inspected = database.inspected
+        self.inspected = database.connect_for_inspection
 
     @contextmanager
     def write(self) -> Iterator[Connection]:
@@ -126,12 +126,12 @@ class Wire:
         what = f"{method} {url.split('?')[0]}"
         turns.pause(what)
         if self._name in troubles.away:
-            raise NoAnswer(f"{self._name} is away")
+            raise TransportError(f"{self._name} is away")
         with turns.inside(self._service, RuntimeError):
             answer = self._inner.open(method, url, headers, body)
         turns.pause(f"{what}: {answer[0]}", EFFECT if method != "GET" and answer[0] < 300 else "")
         if turns.happens(troubles.lost_answers):
-            raise NoAnswer("the connection broke")
+            raise TransportError("the connection broke")
         return answer
 
 
@@ -300,7 +300,7 @@ class SimulatedCloud(Cloud):
             accelerators=self.accelerators,
             baremetal=HttpBareMetal(None),  # type: ignore[arg-type]
             shares=self.shares,
-            agent_of=directory.agent_of,
+            agent_of=directory.find_agent,
             resources_of=resource_amounts,
         )
 
@@ -329,8 +329,8 @@ class SimulatedCloud(Cloud):
     def send(self, events: list[Any]) -> None:
         """As the notifier of the network service: tell compute."""
         told = [(one["name"], one["server_uuid"], one["status"], one["tag"]) for one in events]
-        with self.turns.inside(self.processes["api"], lambda: NoAnswer("the API is down")):
-            external_events.tell(self.api, self.context, told)
+        with self.turns.inside(self.processes["api"], lambda: TransportError("the API is down")):
+            external_events.deliver(self.api, self.context, told)
 
     def swap_volume(self, server: str, old: str, new: str) -> None:
         """As the volume service's compute. Nobody in these stories migrates volumes."""

@@ -11,7 +11,7 @@ from unittest.mock import patch
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions, attachments
 from kilonova.compute.servers import begin as beginning
-from kilonova.compute.servers.lookup import FoundServer, in_cell
+from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.waking import wake
 from kilonova.core import ids
 from kilonova.core.context import Context
@@ -22,14 +22,14 @@ from kilonova.workflows.engine.step import Step
 from tests.sim import cloud
 from tests.workflows.harness import _changed
 
-_override = beginning.override
+_override = beginning.cancel_workflows
 
 
 def _attach_unrecorded(
     api: ApiContext, ctx: Context, found: FoundServer, volume_id: str, **_options: Any
 ) -> BlockDevice:
     """The volume is reserved first; killed then, the request leaves nothing that would free it."""
-    server, cell = in_cell(found)
+    server, cell = require_cell(found)
     row = actions.ROWS["attach-volume"]
     actions.check(api, row, server, ctx)
     reserved = api.volumes.create_attachment(ctx, volume_id, server.uuid)["id"]
@@ -44,7 +44,7 @@ def _attach_unrecorded(
     )
     with api.cells.database(cell).write() as connection:
         block_devices.insert(connection, server.uuid, [device])
-        new = beginning.accept(connection, api, ctx, cell, server, row, attachments.OfVolume(device))
+        new = beginning.accept_action(connection, api, ctx, cell, server, row, attachments.VolumeParams(device))
     wake(api, cell, new.id, ctx)
     return device
 
@@ -87,8 +87,8 @@ FAULTS: Final[dict[str, Callable[[], AbstractContextManager[Any]]]] = {
     "a volume is reserved before anything is written down": lambda: patch.object(
         attachments, "attach", _attach_unrecorded
     ),
-    "a pause ends after a later hard reboot": lambda: patch.object(beginning, "override", _override_nothing),
-    "a delete does not cancel a power action": lambda: patch.object(beginning, "override", _override_some),
+    "a pause ends after a later hard reboot": lambda: patch.object(beginning, "cancel_workflows", _override_nothing),
+    "a delete does not cancel a power action": lambda: patch.object(beginning, "cancel_workflows", _override_some),
     "an undo forgets an allocation": lambda: patch.object(cloud, "WORKFLOWS", _FORGETFUL),
 }
 

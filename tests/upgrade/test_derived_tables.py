@@ -91,7 +91,7 @@ def test_the_start_corrects_them(damaged):
 def test_hosts_of_members_are_kept_if_a_cell_cannot_be_read_or_they_have_changed_meanwhile(damaged, capsys):
     state, _ = damaged
     cells = Cells(Database(f"sqlite:///{state}/databases/api.db"))
-    (found,) = group_hosts.differences(cells)
+    (found,) = group_hosts.find_differences(cells)
     execute(state, "api", "UPDATE instance_group_host SET host = 'y'")
     group_hosts.apply(cells.api, [found])
     cells.close()

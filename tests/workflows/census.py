@@ -9,9 +9,9 @@ from typing import Any, Final
 import msgspec
 import sqlalchemy as sa
 
-from kilonova.compute.accelerators import profile_of
+from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.servers import volume_image
-from kilonova.compute.servers.device_volumes import OUR_KEY
+from kilonova.compute.servers.device_volumes import DEVICE_METADATA_KEY
 from kilonova.compute.servers.moves import Move
 from kilonova.core import json, states
 from kilonova.core.server import BlockDevice, Server, boots_from_volume
@@ -114,7 +114,7 @@ def attachments(cloud: Cloud) -> dict[str, tuple[str, str]]:
 def volumes(cloud: Cloud) -> dict[str, tuple[str, str | None]]:
     """id: (status, the device it was made for)."""
     found = _rows(cloud, "volumes", sa.select(VOLUMES))
-    return {row.id: (row.status, row.metadata.get(OUR_KEY)) for row in found}
+    return {row.id: (row.status, row.metadata.get(DEVICE_METADATA_KEY)) for row in found}
 
 
 def snapshots(cloud: Cloud) -> dict[str, Any]:
@@ -153,7 +153,7 @@ def assert_stable(
         (migration, *one[1:]) for migration, server in originals.items() for one in _needed(cloud, server)
     } | {one for server in on_hosts for one in (*_needed(cloud, server), *cloud.cyborg.used_by(server.uuid))}
     assert {arq["instance_uuid"] for arq in cloud.cyborg.arqs.values()} == {
-        server.uuid for server in on_hosts if profile_of(server.flavor.get("extra_specs") or {})
+        server.uuid for server in on_hosts if get_profile_name(server.flavor.get("extra_specs") or {})
     }
     assert all(arq["state"] == "Bound" for arq in cloud.cyborg.arqs.values())
     assert used_up(cloud)
@@ -186,7 +186,7 @@ def _originals(cloud: Cloud, alive: dict[str, tuple[str, Server]]) -> dict[str, 
     """The servers with an unconfirmed resize as they were before it, by migration. No other migration is under way."""
     assert running_twice(cloud) == []
     with cloud.files["cell1"].read() as connection:
-        found = migrations.unfinished(connection)
+        found = migrations.list_unfinished(connection)
     if any(one.status == "done" for one in found):  # the old host of an evacuation deletes its guest
         cloud.rounds.run("migrations")
     originals = {}
@@ -218,7 +218,7 @@ def _assert_settled(cloud: Cloud, name: str, server: Server, *, any_power: bool)
     assert server.vm_state in (*STABLE, states.ERROR), server.vm_state
     assert server.task_state is None, server.task_state
     if server.vm_state == states.ERROR:
-        fault = servers.faults_of(cloud.files[name], [server.uuid]).get(server.uuid)
+        fault = servers.get_faults(cloud.files[name], [server.uuid]).get(server.uuid)
         assert fault is not None, "an ERROR without a fault"
         assert fault.message
         # a server that was never ACTIVE holds nothing, one that was keeps all it had
@@ -235,7 +235,7 @@ def _assert_settled(cloud: Cloud, name: str, server: Server, *, any_power: bool)
 
 def _needed(cloud: Cloud, server: Server) -> list[tuple[str, str, str, int]]:
     wanted = {"VCPU": server.vcpus, "MEMORY_MB": server.memory_mb, "DISK_GB": server.root_gb + server.ephemeral_gb}
-    if boots_from_volume(block_devices.of(cloud.files["cell1"], server.uuid)):
+    if boots_from_volume(block_devices.list_for_server(cloud.files["cell1"], server.uuid)):
         wanted["DISK_GB"] = server.ephemeral_gb
     held = [(str(server.compute_id), wanted), *(row for vif in server.network_info for row in vif["resources"].items())]
     return [(server.uuid, host, name, amount) for host, row in held for name, amount in row.items() if amount]
@@ -243,12 +243,12 @@ def _needed(cloud: Cloud, server: Server) -> list[tuple[str, str, str, int]]:
 
 def _assert_images(cloud: Cloud, on_hosts: list[Server]) -> None:
     """A server, its request spec, its root disk on record and its guest have the same image."""
-    specs = requests.specs(cloud.files["api"], [server.uuid for server in on_hosts])
+    specs = requests.get_specs(cloud.files["api"], [server.uuid for server in on_hosts])
     with cloud.files["images"].read() as connection:
         bootable = {row["id"] for row in IMAGES.find(connection, {}) if not row["name"].endswith("-shelved")}
     for server in on_hosts:
         guest = cloud.driver._store.get(str(server.host), server.uuid)
-        devices = block_devices.of(cloud.files["cell1"], server.uuid)
+        devices = block_devices.list_for_server(cloud.files["cell1"], server.uuid)
         local = [device.image_id for device in devices if device.boot_index == 0 and device.destination_type == "local"]
         images = {specs[server.uuid].image.id, server.system_metadata["image_base_image_ref"], *local}
         if guest is not None and server.image_ref:
@@ -262,7 +262,9 @@ def _assert_images(cloud: Cloud, on_hosts: list[Server]) -> None:
 
 
 def _snapshots_for_images(cloud: Cloud) -> list[Any]:
-    return [row for row in _rows(cloud, "volumes", sa.select(SNAPSHOTS)) if volume_image.OUR_KEY in row.metadata]
+    return [
+        row for row in _rows(cloud, "volumes", sa.select(SNAPSHOTS)) if volume_image.IMAGE_METADATA_KEY in row.metadata
+    ]
 
 
 def _assert_snapshots(cloud: Cloud, alive: list[Server]) -> None:
@@ -283,7 +285,7 @@ def _assert_volumes(cloud: Cloud, on_hosts: list[Server], kept: frozenset[str]) 
     devices: list[tuple[Server, BlockDevice]] = [
         (server, device)
         for server in on_hosts
-        for device in block_devices.of(cloud.files["cell1"], server.uuid)
+        for device in block_devices.list_for_server(cloud.files["cell1"], server.uuid)
         if device.destination_type == "volume"
     ]
     assert attachments(cloud) == {
@@ -311,7 +313,7 @@ def _assert_shares(cloud: Cloud, alive: Iterable[Server], failed: frozenset[str]
     """
     for _ in range(2 if cloud.manila.rules else 0):  # an access rule takes a moment to go
         cloud.rounds.run("shares")
-    found = [(server, share) for server in alive for share in shares.of(cloud.files["cell1"], server.uuid)]
+    found = [(server, share) for server in alive for share in shares.list_for_server(cloud.files["cell1"], server.uuid)]
     for server, share in found:
         if server.uuid not in failed:
             mounted = share.share_id in cloud.driver._store.mounted(str(server.host), server.uuid)
@@ -340,7 +342,7 @@ def _assert_usage(cloud: Cloud, alive: Iterable[Server]) -> None:
             for resource, amount in (("instances", 1), ("cores", server.vcpus), ("ram", server.memory_mb)):
                 sums[server.project_id, user, resource] += amount
     recorded = _rows(cloud, "api", sa.select(api_schema.quota_usages))
-    resources = quota_usage.Used._fields
+    resources = quota_usage.Usage._fields
     assert sums == Counter({(row[0], row[1], name): getattr(row, name) for row in recorded for name in resources})
 
 

@@ -33,7 +33,7 @@ from kilonova.clients.volumes import HttpVolumes
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.bootstrap import bootstrap_cells, bootstrap_flavors
 from kilonova.compute.servers import external_events
-from kilonova.compute.servers.password_seal import PasswordSeal
+from kilonova.compute.servers.password_seal import PasswordCipher
 from kilonova.compute.settings import ComputeSettings
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.network_cache import NetworkCache
@@ -236,9 +236,9 @@ class Cloud:
             accelerators=self.accelerators,
             baremetal=HttpBareMetal(None),  # type: ignore[arg-type]
             shares=self.shares,
-            agent_of=directory.agent_of,
+            agent_of=directory.find_agent,
             resources_of=resource_amounts,
-            passwords=PasswordSeal(self.password_keys),
+            passwords=PasswordCipher(self.password_keys),
         )
         scheduler = Scheduler(cells, self.placement, SchedulerSettings(max_attempts=self.max_attempts))
         bus.serve(
@@ -347,7 +347,7 @@ class Cloud:
 
     def _waiting(self) -> list[deque[Event]]:
         """The events that the network service and the volume service have not sent yet."""
-        return [service.outbox._waiting for service in (self.net, self.disks) if service.outbox is not None]
+        return [service.outbox._queue for service in (self.net, self.disks) if service.outbox is not None]
 
     # -- life ----------------------------------------------------------------------------------------------------------
 
@@ -420,8 +420,8 @@ class Cloud:
         if isinstance(self.network, SlowNetwork):
             self.network.plugged |= {one["tag"] for one in batch if one["name"] == "network-vif-plugged"}
         told = [(one["name"], one["server_uuid"], one["status"], one["tag"]) for one in batch]
-        external_events.tell(self.process.api, self.context, told)
-        server_events.told(self.files["volumes"], [one for one in batch if one["name"].startswith("volume-")])
+        external_events.deliver(self.process.api, self.context, told)
+        server_events.mark_delivered(self.files["volumes"], [one for one in batch if one["name"].startswith("volume-")])
         return True
 
     # -- for tests -----------------------------------------------------------------------------------------------------

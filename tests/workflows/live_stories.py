@@ -29,7 +29,7 @@ def steer(cloud: Cloud, server: str, how: Steering) -> None:
     with preserved():
         ctx = _request(cloud)
         found = find(cloud.api, ctx, server)
-        for migration in migrations.of_server(cloud.api, found):
+        for migration in migrations.list_in_progress(cloud.api, found):
             getattr(live_migration, how)(cloud.api, ctx, found, str(migration.id))
 
 
@@ -40,7 +40,7 @@ def on_host(cloud: Cloud, count: int = 1, host: str = HOST, **values: Any) -> li
 
 def set_enabled(cloud: Cloud, *, enabled: bool) -> None:
     """Enable or disable HOST, and wait for the agent's thread that tells Placement: it takes no part in stories."""
-    services.set_status(cloud.api, *services.on_host(cloud.api, HOST, COMPUTE), enabled=enabled)
+    services.set_status(cloud.api, *services.get_by_host(cloud.api, HOST, COMPUTE), enabled=enabled)
     cloud.run()
     assert cloud.process.agent is not None
     for thread in list(cloud.process.agent._tracker._threads):

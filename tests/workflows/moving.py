@@ -11,7 +11,7 @@ from kilonova.compute.servers import evacuate as evacuating
 from kilonova.compute.servers import power
 from kilonova.compute.servers import resize as resizing
 from kilonova.compute.servers import shelve as shelving
-from kilonova.compute.servers.begin import begin
+from kilonova.compute.servers.begin import start_action
 from kilonova.compute.servers.lookup import find
 from kilonova.compute.servers.moves import ChangeCell
 from kilonova.core.context import preserved
@@ -66,7 +66,7 @@ def force_down(cloud: Cloud, host: str | None, down: bool = True) -> None:
     with cloud.files["cell1"].write() as connection:
         connection.execute(rows.update().where(rows.c.host == host).values(forced_down=down))
     if hasattr(cloud, "process"):  # the caches of a simulated cloud expire
-        cloud.process.directory.forget()
+        cloud.process.directory.clear_cache()
 
 
 def server_with_bandwidth(cloud: Cloud) -> str:
@@ -97,7 +97,7 @@ def server_reset_after_a_resize(cloud: Cloud) -> str:
 def server_in_the_wrong_cell(cloud: Cloud) -> str:
     """A server whose rows are not in the cell of its host. cell0 stands for a second cell."""
     (server,) = booted(cloud, devices=from_volume(), tags=["red"])
-    mapping = requests.mapping(cloud.files["api"], server)
+    mapping = requests.get_mapping(cloud.files["api"], server)
     assert mapping is not None
     with cloud.files["cell1"].write() as connection:
         rows = server_rows.read(connection, server)
@@ -113,4 +113,4 @@ def change_cell(cloud: Cloud, server: str) -> str:
     """Have the rows of a server follow it, unless they have."""
     if living(cloud)[server][0] == "cell1":
         return server
-    return asking(begin, "change-cell", ChangeCell(cloud.cell1))(cloud, server)
+    return asking(start_action, "change-cell", ChangeCell(cloud.cell1))(cloud, server)

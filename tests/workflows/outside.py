@@ -14,7 +14,7 @@ from kilonova.bus.guest import Disk, GuestSpec, Version
 from kilonova.bus.live_migration import DriverData, Plan, Progress
 from kilonova.bus.local import LocalBus
 from kilonova.clients.network import HttpNetwork
-from kilonova.clients.rest import NoAnswer
+from kilonova.clients.rest import TransportError
 from kilonova.compute.servers import volume_swap
 from kilonova.compute.servers.lookup import find
 from kilonova.core.concurrency.pool import Executor
@@ -37,7 +37,7 @@ class Effects:
 
     def send(self, method: str, url: str, headers: Any, body: Any) -> Any:
         if self._name in self._cloud.away:
-            raise NoAnswer(f"{self._name} is away")
+            raise TransportError(f"{self._name} is away")
         refusal = self._cloud.refuse.get((self._name, method))
         if refusal is not None and refusal[0] in url:
             return refusal[1], {"content-type": "application/json"}, refusal[2]
@@ -51,7 +51,7 @@ class Effects:
         if method != "GET" and answer[0] < 300:
             self._cloud.faults.effect(f"{self._name} {method}")
         if mishap:
-            raise NoAnswer("timed out")
+            raise TransportError("timed out")
         return answer
 
     def open(self, method: str, url: str, headers: Any, body: Any) -> Any:
@@ -203,7 +203,7 @@ class ComputeForVolumes:
         raise AssertionError(events)
 
     def attachment_of(self, server: str, volume: str) -> str | None:
-        devices = block_devices.of(self._cloud.files["cell1"], server)
+        devices = block_devices.list_for_server(self._cloud.files["cell1"], server)
         return next((device.attachment_id for device in devices if device.volume_id == volume), None)
 
     def swap_volume(self, server: str, old: str, new: str) -> None:

@@ -9,9 +9,9 @@ from typing import Any, Final
 from kilonova.compute import assisted_snapshots, flavors, server_groups
 from kilonova.compute.assisted_snapshots import AssistedSnapshot
 from kilonova.compute.servers import attachments, external_events, interfaces, shares
-from kilonova.compute.servers.begin import begin
+from kilonova.compute.servers.begin import start_action
 from kilonova.compute.servers.change_password import change as change_guest_password
-from kilonova.compute.servers.create import NewServers, create
+from kilonova.compute.servers.create import CreateRequest, create
 from kilonova.compute.servers.delete import delete
 from kilonova.compute.servers.lookup import ServerNotFound, find
 from kilonova.compute.servers.rebuild import rebuild as start_rebuild
@@ -49,7 +49,7 @@ def boot(cloud: Cloud, count: int = 1, **values: Any) -> list[str]:
         image = values.pop("image_ref", None)
         if image is None:
             image = cloud.images.list_images(visibility="public")[0]["id"]
-        new = NewServers(
+        new = CreateRequest(
             **{
                 "name": "s",
                 "flavor_ref": NANO,
@@ -92,13 +92,13 @@ def order(cloud: Cloud, uuid: str, action: str) -> None:
     """Ask for a power action, a row of the action table, in a request of its own."""
     with preserved():
         ctx = _request(cloud)
-        begin(cloud.api, ctx, find(cloud.api, ctx, uuid), action)
+        start_action(cloud.api, ctx, find(cloud.api, ctx, uuid), action)
 
 
 def report_event(cloud: Cloud, name: str, server: str, tag: str) -> None:
     """Another service reports an event of a server."""
     with preserved():
-        external_events.tell(cloud.api, _request(cloud), [(name, server, "completed", tag)])
+        external_events.deliver(cloud.api, _request(cloud), [(name, server, "completed", tag)])
 
 
 def rescue(cloud: Cloud, uuid: str) -> None:
@@ -151,14 +151,14 @@ def take_snapshot(cloud: Cloud, volume_id: str) -> None:
     """Have a snapshot of an attached volume taken, as the volume service does, in a request of its own."""
     with preserved():
         wanted = AssistedSnapshot(ids.new_uuid(), volume_id, take="volume.1")
-        assisted_snapshots.begin(cloud.api, _request(cloud), wanted)
+        assisted_snapshots.start_snapshot(cloud.api, _request(cloud), wanted)
 
 
 def attach_interface(cloud: Cloud, uuid: str, port_id: str | None = None) -> None:
     """Ask for an interface with a port, or with a new one on the only network, in a request of its own."""
     with preserved():
         ctx = _request(cloud)
-        wanted = interfaces.Wanted(port=port_id)
+        wanted = interfaces.InterfaceRequest(port=port_id)
         interfaces.attach(cloud.api, ctx, find(cloud.api, ctx, uuid), wanted, may_attach_external=False)
 
 
@@ -240,7 +240,7 @@ def guaranteed_port(cloud: Cloud) -> str:
     policy = rest.call("POST", "/v2.0/qos/policies", json={"policy": {"shared": True}})["policy"]["id"]
     rule = {"minimum_bandwidth_rule": {"min_kbps": 1000}}
     rest.call("POST", f"/v2.0/qos/policies/{policy}/minimum_bandwidth_rules", json=rule)
-    HostBandwidth(cloud.files["network"], cloud.placement, bandwidth=10_000, packet_rate=0).offer()
+    HostBandwidth(cloud.files["network"], cloud.placement, bandwidth=10_000, packet_rate=0).sync_providers()
     made = port(cloud)
     cloud.network.update_port(made, {"qos_policy_id": policy})
     return made

@@ -10,7 +10,7 @@ import pytest
 
 from kilonova.bus.guest import GuestSpec
 from kilonova.clients.accelerators import HttpAccelerators
-from kilonova.clients.auth import catalog_endpoint
+from kilonova.clients.auth import build_endpoint_lookup
 from kilonova.clients.rest import EndpointNotFound, FixedToken, RemoteUnavailable, RestClient
 from kilonova.compute import dry_run
 from kilonova.compute.accelerators import DeviceProfileUnusable
@@ -46,7 +46,7 @@ def states(cloud: Cloud) -> list[str]:
 
 
 def fault(cloud: Cloud, uuid: str) -> str:
-    return str(servers.faults_of(cloud.files["cell1"], [uuid])[uuid].message)
+    return str(servers.get_faults(cloud.files["cell1"], [uuid])[uuid].message)
 
 
 # -- create ------------------------------------------------------------------------------------------------------------
@@ -78,7 +78,7 @@ def test_a_server_gets_the_devices_of_its_profile_on_its_host(cloud: Cloud, monk
 
 def test_a_request_has_the_groups_of_the_profile_by_their_numbers(cloud: Cloud) -> None:
     (uuid,) = accelerated(equip(cloud))
-    first, second = requests.specs(cloud.api.cells.api, [uuid])[uuid].requested_resources
+    first, second = requests.get_specs(cloud.api.cells.api, [uuid])[uuid].requested_resources
     assert (first.requester, first.resources, first.required) == ("device_profile_0", {"FPGA": 2}, ("CUSTOM_FAST",))
     assert (second.requester, second.resources, second.forbidden) == (
         "device_profile_1",
@@ -114,7 +114,7 @@ def test_without_an_accelerator_service_in_the_catalogue_the_flavor_is_refused(c
         def endpoint(self, types: Any, *_rest: Any) -> str:
             raise EndpointNotFound(service=types[0])
 
-    endpoint = catalog_endpoint(Catalogue(), ("accelerator",))  # type: ignore[arg-type]
+    endpoint = build_endpoint_lookup(Catalogue(), ("accelerator",))  # type: ignore[arg-type]
     nothing: Any = None
     client = HttpAccelerators(RestClient("accelerator", endpoint, nothing, FixedToken("token")))
     equip(cloud).process.api = replace(cloud.api, accelerators=client)
@@ -143,7 +143,7 @@ def test_simulations_and_capacities_ask_for_the_devices_too(cloud: Cloud) -> Non
     )
     with preserved():
         cloud.context.update_store()
-        most = dry_run.capacity(cloud.api, cloud.context, DryRunRequest(flavor="fpga"))
+        most = dry_run.get_capacity(cloud.api, cloud.context, DryRunRequest(flavor="fpga"))
         assert most.fits == 8  # two a host
         cloud.cyborg.profiles = []
         with pytest.raises(DeviceProfileUnusable):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kilonova.compute import move_batches, services
-from kilonova.compute.move_batches import BatchInTheWay, HostNotUp
+from kilonova.compute.move_batches import BatchStatusConflict, HostNotUp
 from kilonova.core.context import Context
 from kilonova.db.queries.hosts import COMPUTE
 from tests.workflows.census import assert_stable
@@ -19,7 +19,7 @@ ADMIN = Context(user_id="admin", project_id="admin", is_admin=True, overwrite=Fa
 
 def statuses(cloud: Cloud) -> list[str]:
     """That of the batch, then those of its servers."""
-    batch = move_batches.last(cloud.api, HOST)
+    batch = move_batches.get_latest(cloud.api, HOST)
     return [batch.status, *(member.status for member in batch.servers)]
 
 
@@ -32,7 +32,7 @@ def test_the_plan_counts_the_servers_before_each_and_the_drain_agrees(cloud: Clo
     on_host(cloud, 4, flavor_ref="2", networks="none")
     for host in cloud.driver.hosts()[1:]:  # room for one each
         uuid = cloud.driver.identity(host).uuid
-        inventory, generation = cloud.placement.inventory(uuid)
+        inventory, generation = cloud.placement.get_inventory(uuid)
         inventory["MEMORY_MB"]["reserved"] = inventory["MEMORY_MB"]["total"] - 3000
         cloud.placement.set_inventory(uuid, inventory, generation)
     plan = move_batches.plan_drain(cloud.api, ADMIN, HOST)
@@ -41,7 +41,7 @@ def test_the_plan_counts_the_servers_before_each_and_the_drain_agrees(cloud: Clo
     move_batches.start(cloud.api, ADMIN, HOST, "drain", parallel=1)
     cloud.run()
     assert statuses(cloud) == ["done", "moved", "moved", "moved", "stays"]
-    for member in (plan[-1], move_batches.last(cloud.api, HOST).servers[-1]):
+    for member in (plan[-1], move_batches.get_latest(cloud.api, HOST).servers[-1]):
         assert str(member.reason).startswith("No valid host")
     assert_stable(cloud)
 
@@ -57,16 +57,16 @@ def test_a_paused_drain_starts_no_move_and_a_cancelled_one_finishes_those_under_
     set_enabled(cloud, enabled=False)
     move_batches.start(cloud.api, ADMIN, HOST, "drain", parallel=1)
     cloud.work()
-    move_batches.steer(cloud.api, ADMIN, HOST, "pause")
+    move_batches.control_batch(cloud.api, ADMIN, HOST, "pause")
     cloud.kill(whole=True)
     wait(cloud, 40)
     assert statuses(cloud) == ["paused", "moved", "waiting", "waiting"]
-    with pytest.raises(BatchInTheWay):
+    with pytest.raises(BatchStatusConflict):
         move_batches.start(cloud.api, ADMIN, HOST, "restore")
-    assert services.on_host(cloud.api, HOST, COMPUTE)[0].disabled
-    move_batches.steer(cloud.api, ADMIN, HOST, "resume")
+    assert services.get_by_host(cloud.api, HOST, COMPUTE)[0].disabled
+    move_batches.control_batch(cloud.api, ADMIN, HOST, "resume")
     cloud.work()
-    move_batches.steer(cloud.api, ADMIN, HOST, "cancel")
+    move_batches.control_batch(cloud.api, ADMIN, HOST, "cancel")
     cloud.run()
     assert statuses(cloud) == ["cancelled", "moved", "moved", "stays"]
     assert_stable(cloud)
@@ -93,6 +93,6 @@ def test_a_drain_waits_for_a_busy_server_and_for_one_that_is_on_its_way_there(cl
 
 
 def test_a_host_that_is_down_is_not_drained(cloud: Cloud) -> None:
-    services.set_forced_down(cloud.api, *services.on_host(cloud.api, HOST, COMPUTE), forced_down=True)
+    services.set_forced_down(cloud.api, *services.get_by_host(cloud.api, HOST, COMPUTE), forced_down=True)
     with pytest.raises(HostNotUp, match="evacuate"):
         move_batches.start(cloud.api, ADMIN, HOST, "drain")

@@ -7,7 +7,7 @@ fault, and the full tier makes them all.
 
 import pytest
 
-from kilonova.compute.servers.actions import ACTIONS, CREATE, WITH_TASK
+from kilonova.compute.servers.actions import ACTIONS, CREATE, TASK_STATE_WORKFLOWS
 from kilonova.workflows.catalogue import WORKFLOWS
 from tests.workflows import faults, mishaps
 from tests.workflows.faults import DELETE, TAKE_OVER, disturb, failures_of, overrides_of
@@ -41,7 +41,7 @@ def test_every_workflow_and_every_action_has_its_story() -> None:
 
 def test_workflows_that_override_others_wait_for_them_first() -> None:
     first = {workflow.name: _flat(workflow)[0].name for workflow in WORKFLOWS}
-    without = sorted(name for name in WITH_TASK if first[name] != "settle")
+    without = sorted(name for name in TASK_STATE_WORKFLOWS if first[name] != "settle")
     assert without == [], 'the first step must be Step("settle", others_end(), NOTHING, why=…)'
 
 

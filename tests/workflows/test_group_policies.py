@@ -52,7 +52,7 @@ def test_of_two_servers_that_need_the_same_alternate_one_is_in_error_and_says_wh
     alive = tell(cloud, lambda cloud: boot(cloud, 2, hints={"group": [of]}))
     (there,) = (server for server in alive.values() if server.vm_state == "active")
     (lost,) = (server for server in alive.values() if server.vm_state == "error")
-    fault = servers.faults_of(cloud.files["cell1"], [lost.uuid])[lost.uuid]
+    fault = servers.get_faults(cloud.files["cell1"], [lost.uuid])[lost.uuid]
     assert fault.details is not None
     assert fault.message == (
         f"No valid host was found. The policy anti-affinity of server group {of} forbids the hosts that were left."
@@ -61,7 +61,7 @@ def test_of_two_servers_that_need_the_same_alternate_one_is_in_error_and_says_wh
     assert "The build failed on sim-000" in fault.details
     assert there.host not in failed_builds(cloud)
     assert sum(failed_builds(cloud).values()) == 2
-    (number,) = decisions.numbers_of_server(cloud.files["api"], lost.uuid, 5)
+    (number,) = decisions.list_ids_for_server(cloud.files["api"], lost.uuid, 5)
     decision = decisions.get(cloud.files["api"], number)
     assert decision is not None
     assert (decision.outcome, decision.explanation) == ("no_alternate", fault.details)

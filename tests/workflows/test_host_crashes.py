@@ -31,9 +31,9 @@ def test_placement_knows_the_aggregates_of_a_host_that(cloud: Cloud, joins: bool
         (aggregates.add_host if joins else aggregates.remove_host)(cloud.api, made.id, HOST)
 
     def expect(_alive: dict[str, Server]) -> None:
-        node = hosts.node_of(cloud.api, HOST)
+        node = hosts.get_node(cloud.api, HOST)
         assert node is not None
-        mirrored, _ = cloud.placement.aggregates(node.uuid)
+        mirrored, _ = cloud.placement.get_aggregates(node.uuid)
         assert (made.uuid in mirrored) == (HOST in aggregates.find(cloud.api, made.id).hosts)
 
     assert tell_through_kills(cloud, begin, before=before, expect=expect, whole=(True,)) > 3
@@ -41,10 +41,10 @@ def test_placement_knows_the_aggregates_of_a_host_that(cloud: Cloud, joins: bool
 
 @pytest.mark.parametrize("at", [1, 2, 3])
 def test_a_host_whose_removal_was_killed_leaves_placement_and_its_cell(cloud: Cloud, at: int) -> None:
-    node = hosts.node_of(cloud.api, HOST)
+    node = hosts.get_node(cloud.api, HOST)
     assert node is not None
     cloud.stop_agent()
-    service, cell = services.on_host(cloud.api, HOST, COMPUTE)
+    service, cell = services.get_by_host(cloud.api, HOST, COMPUTE)
     cloud.faults = Faults(at, "after", armed=True)
     with pytest.raises(Crash):
         services.delete(cloud.api, service, cell)
@@ -52,4 +52,4 @@ def test_a_host_whose_removal_was_killed_leaves_placement_and_its_cell(cloud: Cl
     cloud.run()
     assert cloud.placement.list_providers(uuid=node.uuid) == []
     with cloud.files["api"].read() as connection:
-        assert host_rows.cells_of(connection, [HOST]) == {}
+        assert host_rows.get_cells(connection, [HOST]) == {}

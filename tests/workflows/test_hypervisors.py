@@ -95,7 +95,7 @@ def test_a_refusal_that_leaves_the_guest_unharmed_keeps_the_servers_state(
     cloud.run()
     server = server_of(cloud, uuid)
     assert (server.vm_state, server.task_state) == (state, None)
-    assert servers.faults_of(cloud.files["cell1"], [uuid])
+    assert servers.get_faults(cloud.files["cell1"], [uuid])
 
 
 def test_a_hard_reboot_that_reaches_no_agent_leaves_the_server_as_it_is(cloud: Cloud) -> None:

@@ -9,9 +9,9 @@ import pytest
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions, attachments
 from kilonova.compute.servers.actions import ACTIONS, Action
-from kilonova.compute.servers.attachments import OfVolume
-from kilonova.compute.servers.begin import begin
-from kilonova.compute.servers.lookup import FoundServer, in_cell
+from kilonova.compute.servers.attachments import VolumeParams
+from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.server import BlockDevice
@@ -38,14 +38,14 @@ def test_an_undo_that_forgets_the_allocation(walk: Walk, monkeypatch: pytest.Mon
 
 def test_a_workflow_that_a_delete_does_not_cancel(walk: Walk, monkeypatch: pytest.MonkeyPatch) -> None:
     others = {row.workflow for row in ACTIONS}
-    monkeypatch.setattr(actions, "overridden_by", lambda _row: others)
+    monkeypatch.setattr(actions, "get_overridden_workflows", lambda _row: others)
     with pytest.raises(AssertionError, match="build_with_accelerators, deleted after"):
         disturb(walk, BY_NAME["build_with_accelerators"], DELETE)
 
 
 def test_a_volume_that_is_reserved_before_anything_is_journaled(walk: Walk, monkeypatch: pytest.MonkeyPatch) -> None:
     def attach(api: ApiContext, ctx: Context, found: FoundServer, volume_id: str, **_options: Any) -> None:
-        server, cell = in_cell(found)
+        server, cell = require_cell(found)
         reserved = api.volumes.create_attachment(ctx, volume_id, server.uuid)["id"]
         device = BlockDevice(
             uuid=ids.new_uuid(),
@@ -57,7 +57,7 @@ def test_a_volume_that_is_reserved_before_anything_is_journaled(walk: Walk, monk
         )
         with api.cells.database(cell).write() as connection:
             block_devices.insert(connection, server.uuid, [device])
-        begin(api, ctx, found, "attach-volume", OfVolume(device))
+        start_action(api, ctx, found, "attach-volume", VolumeParams(device))
 
     monkeypatch.setattr(attachments, "attach", attach)
     with pytest.raises(AssertionError, match="attach-volume, killed after volume POST"):
@@ -67,7 +67,7 @@ def test_a_volume_that_is_reserved_before_anything_is_journaled(walk: Walk, monk
 def test_a_pause_that_ends_after_a_later_hard_reboot(walk: Walk, monkeypatch: pytest.MonkeyPatch) -> None:
     pause = BY_NAME["pause"]
     (reboot,) = overrides_of(pause)
-    monkeypatch.setattr(actions, "overridden_by", lambda _row: ())
+    monkeypatch.setattr(actions, "get_overridden_workflows", lambda _row: ())
     with pytest.raises(AssertionError, match="pause, overridden by reboot-hard after"):
         disturb(walk, pause, reboot)
 

@@ -30,7 +30,7 @@ ENDLESS = MigrationLink(speed=8, dirty_rate=8)
 
 def status(cloud: Cloud, server: str) -> str:
     with cloud.files["cell1"].read() as connection:
-        return migrations.page(connection, {"instance_uuid": server}, None, 1)[0].status
+        return migrations.list_page(connection, {"instance_uuid": server}, None, 1)[0].status
 
 
 def end(cloud: Cloud, server: str) -> tuple[str, str | None, str]:
@@ -41,7 +41,7 @@ def end(cloud: Cloud, server: str) -> tuple[str, str | None, str]:
 
 
 def fault(cloud: Cloud, server: str) -> str:
-    return servers.faults_of(cloud.files["cell1"], [server])[server].message
+    return servers.get_faults(cloud.files["cell1"], [server])[server].message
 
 
 @pytest.fixture
@@ -114,7 +114,7 @@ def test_a_deletion_aborts_the_migration(cloud: Cloud, moving: str) -> None:
 
 @pytest.mark.parametrize("host", [HOST, OTHER])
 def test_a_migration_is_aborted_when_one_of_its_hosts_is_forced_down(cloud: Cloud, moving: str, host: str) -> None:
-    services.set_forced_down(cloud.api, *services.on_host(cloud.api, host, COMPUTE), forced_down=True)
+    services.set_forced_down(cloud.api, *services.get_by_host(cloud.api, host, COMPUTE), forced_down=True)
     assert end(cloud, moving) == ("cancelled", HOST, states.ACTIVE)
 
 
@@ -193,7 +193,7 @@ def test_a_port_that_fails_on_the_destination_keeps_the_guest_on_its_source(clou
     cloud.work()
     assert status(cloud, server) == "preparing"
     (port,) = ports(cloud)
-    external_events.tell(cloud.api, cloud.context, [("network-vif-plugged", server, "failed", port)])
+    external_events.deliver(cloud.api, cloud.context, [("network-vif-plugged", server, "failed", port)])
     assert end(cloud, server) == ("failed", HOST, states.ACTIVE)
 
 
@@ -226,7 +226,7 @@ def test_the_next_host_is_tried_after_a_refusal_or_for_an_older_hypervisor(cloud
 def test_a_destination_that_runs_full_is_refused_even_with_force(cloud: Cloud, server: str) -> None:
     migrate_live(cloud, server, OTHER, forced=True)
     provider, rival = cloud.driver.identity(OTHER).uuid, ids.new_uuid()
-    memory = cloud.placement.inventory(provider)[0]["MEMORY_MB"]
+    memory = cloud.placement.get_inventory(provider)[0]["MEMORY_MB"]
     everything = {provider: {"resources": {"MEMORY_MB": memory["total"] - memory["reserved"]}}}
     cloud.placement.put_allocations(rival, everything, "p", "u", generation=None)
     cloud.run()

@@ -217,7 +217,7 @@ def test_a_server_in_the_wrong_cell_keeps_its_guest_and_changes_its_cell(cloud: 
     for _ in range(2):
         later(cloud, GRACE_S + 1, "guests")
     assert_stable(cloud)
-    assert servers.tags_of(cloud.files["cell1"], [server]) == {server: ["red"]}
+    assert servers.get_tags(cloud.files["cell1"], [server]) == {server: ["red"]}
 
 
 @pytest.mark.integration

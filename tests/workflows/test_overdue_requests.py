@@ -3,7 +3,7 @@
 import pytest
 
 from kilonova.compute import journaled_call
-from kilonova.compute.journaled_call import JournaledCall, RequestOverdue
+from kilonova.compute.journaled_call import JournaledCall, RequestHoldTimeout
 from tests.workflows.census import assert_stable
 from tests.workflows.stories import attach_interface, booted, port
 from tests.workflows.walk import Places
@@ -28,16 +28,16 @@ RECONCILED = ("resize", "restore")
 
 def stall_next_request(monkeypatch, cloud, meanwhile):
     """Before the next request calls the other service, a conductor takes its workflow, and `meanwhile` is called."""
-    renewed = JournaledCall.renewed
+    renewed = JournaledCall.keep_hold
 
     def stall(call):
-        monkeypatch.setattr(JournaledCall, "renewed", renewed)
+        monkeypatch.setattr(JournaledCall, "keep_hold", renewed)
         journaled_call.release_all(call.api)
         cloud.run()
         meanwhile()
         return renewed(call)
 
-    monkeypatch.setattr(JournaledCall, "renewed", stall)
+    monkeypatch.setattr(JournaledCall, "keep_hold", stall)
 
 
 @pytest.mark.parametrize("name", CLEAN_AT_ONCE + RECONCILED)
@@ -54,7 +54,7 @@ def test_nothing_changes_and_nothing_is_left(walk, name, monkeypatch):
 def test_a_port_that_a_later_request_has_attached_stays_bound(cloud, monkeypatch):
     (server,), own = booted(cloud), port(cloud)
     stall_next_request(monkeypatch, cloud, lambda: attach_interface(cloud, server, own))
-    with pytest.raises(RequestOverdue):
+    with pytest.raises(RequestHoldTimeout):
         attach_interface(cloud, server, own)
     cloud.run()
     assert own in [vif["id"] for vif in assert_stable(cloud)[server].network_info]

@@ -156,7 +156,7 @@ def test_a_build_that_takes_too_long_ends_in_error_and_leaves_nothing(cloud: Clo
     cloud.start_agent()
     cloud.run()
     assert assert_stable(cloud)[uuid].vm_state == states.ERROR
-    assert "30 seconds" in servers.faults_of(cloud.files["cell1"], [uuid])[uuid].message
+    assert "30 seconds" in servers.get_faults(cloud.files["cell1"], [uuid])[uuid].message
 
 
 def test_a_rescue_that_takes_too_long_ends(cloud: Cloud) -> None:

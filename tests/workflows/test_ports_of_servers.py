@@ -23,7 +23,7 @@ def settled(cloud, server):
 
 
 def fault(cloud, server):
-    return servers.faults_of(cloud.files["cell1"], [server])[server].message
+    return servers.get_faults(cloud.files["cell1"], [server])[server].message
 
 
 def dns_name(cloud, key):
@@ -33,10 +33,10 @@ def dns_name(cloud, key):
 @pytest.fixture
 def unbindable(monkeypatch):
     """The hosts on which Neutron cannot bind ports."""
-    hosts, vif = set(), embedded_ports.vif
+    hosts, vif = set(), embedded_ports.get_vif
     failed = {"vif_type": "binding_failed", "vif_details": {}}
     monkeypatch.setattr(
-        embedded_ports, "vif", lambda api, row: failed if row["binding_host_id"] in hosts else vif(api, row)
+        embedded_ports, "get_vif", lambda api, row: failed if row["binding_host_id"] in hosts else vif(api, row)
     )
     return hosts
 

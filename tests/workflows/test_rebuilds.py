@@ -26,7 +26,7 @@ def test_a_volume_that_does_not_get_the_image_in_time_leaves_an_error(cloud: Clo
     assert _root(cloud, server)["status"] == "in-use"
     found = assert_stable(cloud, failed=frozenset((server,)))[server]
     assert found.vm_state == states.ERROR
-    fault = servers.faults_of(cloud.files["cell1"], [server])[server]
+    fault = servers.get_faults(cloud.files["cell1"], [server])[server]
     assert "it has not within 20 seconds" in fault.message
 
 

@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from kilonova.bus.calls import Reconcile
 from kilonova.compute import archive
 from kilonova.compute.servers import device_volumes
-from kilonova.compute.servers.ports import MADE_FOR
+from kilonova.compute.servers.ports import SERVER_PROFILE_KEY
 from kilonova.compute.settings import ComputeSettings
 from kilonova.conductor import reconciler_loop
 from kilonova.conductor.reconcilers import findings
@@ -152,11 +152,11 @@ def test_a_volume_that_was_just_created_is_found_with_one_request(cloud, monkeyp
     for _ in range(3):
         volume(cloud)
     (uuid,) = booted(cloud, devices=from_volume())
-    (device,) = device_volumes.volumes_of(block_devices.of(cloud.files["cell1"], uuid))
+    (device,) = device_volumes.select_volume_devices(block_devices.list_for_server(cloud.files["cell1"], uuid))
     monkeypatch.setattr(lists, "MAX_PAGE", 2)
     cloud.calls.clear()
     unrecorded = msgspec.structs.replace(device, volume_id=None)
-    found = device_volumes.created_for(cloud.api, cloud.context, unrecorded)
+    found = device_volumes.find_created_volume(cloud.api, cloud.context, unrecorded)
     assert (found["id"], len(cloud.calls)) == (device.volume_id, 1)
 
 
@@ -172,7 +172,7 @@ def remove_marks(cloud):
     """Make all ports look like those of release 0.1.0."""
     with cloud.files["network"].write() as connection:
         connection.execute(sa.update(PORTS).values(binding_profile={}))
-    assert all(MADE_FOR not in one["binding:profile"] for one in cloud.network.list_ports())
+    assert all(SERVER_PROFILE_KEY not in one["binding:profile"] for one in cloud.network.list_ports())
 
 
 def test_a_port_of_novas_server_on_a_host_of_the_same_name_has_no_repair(cloud):

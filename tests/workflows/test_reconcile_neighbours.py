@@ -8,8 +8,8 @@ import msgspec
 import pytest
 import sqlalchemy as sa
 
-from kilonova.compute.servers.device_volumes import OUR_KEY
-from kilonova.compute.servers.ports import MADE_FOR
+from kilonova.compute.servers.device_volumes import DEVICE_METADATA_KEY
+from kilonova.compute.servers.ports import SERVER_PROFILE_KEY
 from kilonova.conductor.reconciler_loop import RECONCILERS
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core import ids, states
@@ -71,7 +71,7 @@ def test_an_attachment_of_an_unknown_server_is_reported_on_our_host_and_has_a_re
 ):
     """Another compute service may use the same volume service, and hosts of the same names."""
     if our_volume:
-        cloud.volumes.set_metadata(None, disk, {OUR_KEY: ids.new_uuid()})
+        cloud.volumes.set_metadata(None, disk, {DEVICE_METADATA_KEY: ids.new_uuid()})
     made = cloud.volumes.create_attachment(None, disk, NOBODY, connector=host and {"host": host})
     if host is not None:
         cloud.volumes.complete_attachment(None, made["id"])
@@ -113,7 +113,7 @@ def test_a_server_whose_root_volume_is_gone_is_in_error_and_can_be_deleted(cloud
     cloud.volumes.delete(None, root)
     assert applied(cloud, "volumes") == 1
     assert living(cloud)[uuid][1].vm_state == "error"
-    assert root in servers.faults_of(cloud.files["cell1"], [uuid])[uuid].message
+    assert root in servers.get_faults(cloud.files["cell1"], [uuid])[uuid].message
     assert repaired(cloud, "volumes") == 0
 
 
@@ -144,13 +144,13 @@ def bound(cloud: Cloud, host: str, profile: dict[str, Any]) -> str:
 
 
 def test_an_operator_deletes_a_port_that_was_made_for_an_unknown_server(cloud: Cloud) -> None:
-    made = bound(cloud, "sim-0001", {MADE_FOR: NOBODY})
+    made = bound(cloud, "sim-0001", {SERVER_PROFILE_KEY: NOBODY})
     assert applied(cloud, "ports") == 1
     assert cloud.network.list_ports(id=made) == []
 
 
 def test_a_port_on_a_host_that_is_not_ours_is_left_alone(cloud: Cloud) -> None:
-    kept = bound(cloud, "elsewhere", {MADE_FOR: NOBODY})
+    kept = bound(cloud, "elsewhere", {SERVER_PROFILE_KEY: NOBODY})
     assert repaired(cloud, "ports") == 0
     assert kept in ports(cloud)
 
@@ -159,7 +159,7 @@ def test_an_interface_whose_port_is_gone_leaves_the_server(cloud: Cloud) -> None
     (uuid,) = booted(cloud)
     (vif,) = living(cloud)[uuid][1].network_info
     cloud.network.delete_port(vif["id"])
-    cloud.net.outbox._waiting.clear()  # the event is lost
+    cloud.net.outbox._queue.clear()  # the event is lost
     assert applied(cloud, "ports") == 1
     assert assert_stable(cloud)[uuid].network_info == []
 
@@ -171,10 +171,10 @@ def test_a_server_that_no_mapping_knows_can_be_reached_again(cloud: Cloud) -> No
     (made,) = from_volume()
     (uuid,) = booted(cloud, devices=[made | {"boot_index": 0}])
     with cloud.files["api"].write() as c:
-        requests.forget(c, uuid)
+        requests.delete_unscheduled(c, uuid)
     assert repaired(cloud, "mappings") == 1
     assert set(assert_stable(cloud)) == {uuid}
-    spec = requests.specs(cloud.files["api"], [uuid])[uuid]
+    spec = requests.get_specs(cloud.files["api"], [uuid])[uuid]
     assert (spec.flavor.memory_mb, spec.is_bfv) == (living(cloud)[uuid][1].memory_mb, True)
     tidy(cloud)
 

@@ -83,7 +83,7 @@ def test_an_agent_that_was_cut_off_and_comes_back_unchanged_is_asked_as_well(clo
     cloud.rounds.run("guests")
     agent, cloud.process.agent = cloud.process.agent, None
     cloud.clock.seconds += 100
-    cloud.process.directory.forget()
+    cloud.process.directory.clear_cache()
     remove(cloud, gone)
     cloud.run()
     cloud.rounds.run("guests")
@@ -222,22 +222,22 @@ def test_a_host_that_a_member_holds_without_being_there_is_free_after_a_while(cl
     remove(cloud, gone)
     cloud.run()
     free = [host for host in cloud.driver.hosts() if host != home]
-    taken.take(cloud.api.cells, of, {here: free[0], gone: free[1]})  # by who had stood still and knows of nothing
+    taken.reserve(cloud.api.cells, of, {here: free[0], gone: free[1]})  # by who had stood still and knows of nothing
     assert cloud.rounds.run("group_hosts") == 0
     wait(cloud, GRACE_S + 1)
     assert cloud.rounds.run("group_hosts") == 2
-    assert taken.held(cloud.api.cells, of) == {(here, home)}
+    assert taken.list_member_hosts(cloud.api.cells, of) == {(here, home)}
 
 
 def test_a_member_that_nobody_recorded_is_recorded_where_it_is(cloud: Cloud) -> None:
     of = server_group(cloud)
     uuids = booted(cloud, 2, hints={"group": [of]})
-    before = taken.held(cloud.api.cells, of)
+    before = taken.list_member_hosts(cloud.api.cells, of)
     taken.release(cloud.api.cells.api, uuids)
     cloud.rounds.run("group_hosts")
     wait(cloud, GRACE_S + 1)
     assert cloud.rounds.run("group_hosts") == 2
-    assert taken.held(cloud.api.cells, of) == before
+    assert taken.list_member_hosts(cloud.api.cells, of) == before
 
 
 # -- stuck boots, stuck servers ----------------------------------------------------------------------------------------
@@ -265,7 +265,7 @@ def test_a_held_workflow_of_a_server_that_was_never_handed_over_is_discarded_wit
     (uuid,) = booted(cloud)
     insert_held(cloud, uuid)
     with cloud.files["api"].write() as c:
-        requests.forget(c, uuid)
+        requests.delete_unscheduled(c, uuid)
     wait(cloud, stuck_boots.GRACE_S + 1)
     assert cloud.rounds.run("stuck_boots") == 1
     assert living(cloud) == {}
@@ -294,7 +294,7 @@ def test_a_request_that_no_workflow_knows_ends_in_cell0_with_a_fault(cloud: Clou
 def test_a_server_marked_for_deletion_that_nobody_deletes_is_deleted(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
     with cloud.files["cell1"].write() as c:
-        servers.change(c, uuid, {"task_state": "deleting"})
+        servers.update(c, uuid, {"task_state": "deleting"})
     assert cloud.rounds.run("stuck_servers") == 0
     wait(cloud, stuck_servers.GRACE_S + 1)
     assert cloud.rounds.run("stuck_servers") == 1
@@ -306,24 +306,24 @@ def test_a_server_marked_for_deletion_that_nobody_deletes_is_deleted(cloud: Clou
 def test_a_server_keeps_its_state_and_loses_a_task_that_nobody_does(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
     with cloud.files["cell1"].write() as c:
-        servers.change(c, uuid, {"task_state": "powering-off"})
+        servers.update(c, uuid, {"task_state": "powering-off"})
     wait(cloud, stuck_servers.GRACE_S + 1)
     assert cloud.rounds.run("stuck_servers") == 1
     server = living(cloud)[uuid][1]
     assert (server.vm_state, server.task_state) == ("active", None)
-    assert "powering-off was interrupted" in servers.faults_of(cloud.files["cell1"], [uuid])[uuid].message
+    assert "powering-off was interrupted" in servers.get_faults(cloud.files["cell1"], [uuid])[uuid].message
     tidy(cloud)
 
 
 def test_a_server_being_built_that_nobody_builds_is_in_error(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
     with cloud.files["cell1"].write() as c:
-        servers.change(c, uuid, {"vm_state": "building", "task_state": "spawning"})
+        servers.update(c, uuid, {"vm_state": "building", "task_state": "spawning"})
     wait(cloud, stuck_servers.GRACE_S + 1)
     assert cloud.rounds.run("stuck_servers") == 1
     server = living(cloud)[uuid][1]
     assert (server.vm_state, server.task_state) == ("error", None)
-    assert "interrupted" in servers.faults_of(cloud.files["cell1"], [uuid])[uuid].message
+    assert "interrupted" in servers.get_faults(cloud.files["cell1"], [uuid])[uuid].message
     tidy_error(cloud, uuid)
 
 

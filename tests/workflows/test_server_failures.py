@@ -36,7 +36,7 @@ NO_ADDRESS = b'{"NeutronError": {"type": "IpAddressGenerationFailure", "message"
 
 
 def fault(cloud: Cloud, uuid: str, cell: str = "cell1") -> str:
-    return str(servers.faults_of(cloud.files[cell], [uuid])[uuid].message)
+    return str(servers.get_faults(cloud.files[cell], [uuid])[uuid].message)
 
 
 def only(alive: dict[str, Server]) -> Server:

@@ -56,7 +56,7 @@ def test_a_request_cancelled_between_schedule_and_hand_over_gives_its_room_back(
         f"placement PUT http://placement/allocations/{uuid}",
         f"placement DELETE http://placement/allocations/{uuid}",
     ]
-    assert requests.mapping(cloud.api.cells.api, uuid) is None
+    assert requests.get_mapping(cloud.api.cells.api, uuid) is None
     assert cloud.spawns == []
 
 

@@ -84,7 +84,7 @@ def test_a_server_that_another_conductor_maps_while_it_is_put_into_cell0_is_in_o
 def test_a_server_that_is_deleted_before_its_spec_is_read_takes_no_other_with_it(
     cloud: Cloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    specs = requests.specs
+    specs = requests.get_specs
     first, second = boot(cloud, 2)
     gone: list[str] = []
 
@@ -94,7 +94,7 @@ def test_a_server_that_is_deleted_before_its_spec_is_read_takes_no_other_with_it
             remove(cloud, first)
         return specs(*args)
 
-    monkeypatch.setattr(requests, "specs", late)
+    monkeypatch.setattr(requests, "get_specs", late)
     cloud.run()
     assert gone
     alive = assert_stable(cloud)

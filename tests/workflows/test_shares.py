@@ -28,7 +28,7 @@ def server(cloud: Cloud) -> str:
 
 def found(cloud: Cloud, server: str) -> tuple[Server, list[str]]:
     """The server, and the statuses of its shares."""
-    return living(cloud)[server][1], [one.status for one in shares.of(cloud.files["cell1"], server)]
+    return living(cloud)[server][1], [one.status for one in shares.list_for_server(cloud.files["cell1"], server)]
 
 
 def test_a_server_whose_share_cannot_be_mounted_is_in_error_until_it_can(cloud: Cloud, server: str) -> None:

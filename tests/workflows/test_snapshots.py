@@ -19,7 +19,7 @@ def test_deleting_a_backup_that_is_being_taken_is_no_fault_and_keeps_the_old_one
     cloud.run()
     assert_stable(cloud)
     assert snapshots(cloud).keys() == old
-    assert servers.faults_of(cloud.files["cell1"], [server]) == {}
+    assert servers.get_faults(cloud.files["cell1"], [server]) == {}
 
 
 def test_an_image_that_was_seen_active_outlives_its_server(cloud: Cloud) -> None:
@@ -40,4 +40,4 @@ def test_an_image_that_is_hidden_from_the_agent_is_not_left_without_data(cloud: 
     cloud.faults.armed = True
     cloud.run()
     assert snapshots(cloud) == {}
-    assert server in servers.faults_of(cloud.files["cell1"], [server])
+    assert server in servers.get_faults(cloud.files["cell1"], [server])

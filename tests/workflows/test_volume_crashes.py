@@ -11,7 +11,7 @@ import pytest
 
 from kilonova.clients.rest import RemoteUnavailable
 from kilonova.compute import journaled_call
-from kilonova.compute.journaled_call import RequestOverdue
+from kilonova.compute.journaled_call import RequestHoldTimeout
 from kilonova.compute.servers.attachments import AttachInvalid, DetachInvalid
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core.errors import KilonovaError
@@ -84,7 +84,7 @@ def test_a_request_keeps_its_workflow_as_long_as_it(
         return create(volumes, *args, **more)
 
     monkeypatch.setattr(type(cloud.volumes), "create_attachment", slow)
-    with pytest.raises(RequestOverdue) if stalls else nullcontext():
+    with pytest.raises(RequestHoldTimeout) if stalls else nullcontext():
         attach(cloud, server, disk)
     assert taken == [stalls]
     cloud.run()

@@ -295,7 +295,7 @@ def _delete_host(cloud: Cloud, _server: str) -> None:
     """The agent has been shut down for good, and Placement does not answer the request."""
     cloud.stop_agent()
     cloud.away = {"placement"}
-    services.delete(cloud.api, *services.on_host(cloud.api, f"sim-{HOSTS:04}", COMPUTE))
+    services.delete(cloud.api, *services.get_by_host(cloud.api, f"sim-{HOSTS:04}", COMPUTE))
     cloud.away = set()
 
 

@@ -75,7 +75,7 @@ def _shown(found: Aggregate, req: ComputeRequest, shape: str = "show") -> dict[s
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List all aggregates."""
-    return {"aggregates": AGGREGATE.many(aggregates.every(req.api), req, "show")}
+    return {"aggregates": AGGREGATE.many(aggregates.list_all(req.api), req, "show")}
 
 
 def create(req: ComputeRequest) -> dict[str, Any]:

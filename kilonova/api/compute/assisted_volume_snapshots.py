@@ -45,7 +45,9 @@ def create(req: ComputeRequest) -> dict[str, Any]:
     """Take a snapshot of an attached volume for the volume service."""
     asked = req.body["snapshot"]
     volume, info = asked["volume_id"], asked["create_info"]
-    assisted_snapshots.begin(req.api, req.ctx, AssistedSnapshot(info["snapshot_id"], volume, take=info["new_file"]))
+    assisted_snapshots.start_snapshot(
+        req.api, req.ctx, AssistedSnapshot(info["snapshot_id"], volume, take=info["new_file"])
+    )
     return {"snapshot": {"id": info["snapshot_id"], "volumeId": volume}}
 
 
@@ -54,7 +56,7 @@ def delete(req: ComputeRequest) -> None:
     info = _delete_info(req.query.get("delete_info"))
     merge, into = info.get("file_to_merge"), info.get("merge_target_file")
     wanted = AssistedSnapshot(req.path["id"], info["volume_id"], merge=merge, into=into)
-    assisted_snapshots.begin(req.api, req.ctx, wanted)
+    assisted_snapshots.start_snapshot(req.api, req.ctx, wanted)
 
 
 def _delete_info(text: str | None) -> dict[str, Any]:

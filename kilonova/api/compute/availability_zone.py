@@ -24,7 +24,7 @@ def _hosts(zone: Zone, req: ComputeRequest) -> dict[str, Any] | None:
     return {
         host: {
             service.binary: {
-                "available": service.up(now, down_time),
+                "available": service.is_up(now, down_time),
                 "active": True,
                 "updated_at": clock.raw(service.updated_at),
             }
@@ -46,13 +46,13 @@ ZONE = View(
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the availability zones that servers can be in."""
     internal = req.api.settings.internal_service_availability_zone
-    found = [zone for zone in availability.every_zone(req.api, req.ctx) if zone.name != internal]
+    found = [zone for zone in availability.list_zones(req.api, req.ctx) if zone.name != internal]
     return {"availabilityZoneInfo": ZONE.many(found, req, "index")}
 
 
 def detail(req: ComputeRequest) -> dict[str, Any]:
     """List all availability zones with their hosts and services."""
-    return {"availabilityZoneInfo": ZONE.many(availability.every_zone(req.api, req.ctx), req, "detail")}
+    return {"availabilityZoneInfo": ZONE.many(availability.list_zones(req.api, req.ctx), req, "detail")}
 
 
 OPS: Final = (

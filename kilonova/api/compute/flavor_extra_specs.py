@@ -7,7 +7,7 @@ from typing import Any, Final
 from kilonova.api.compute.flavors import FlavorRequest
 from kilonova.api.compute.requests import ComputeRequest
 from kilonova.compute import extra_spec_rules, flavors
-from kilonova.compute.flavors import SpecNotFound
+from kilonova.compute.flavors import ExtraSpecNotFound
 from kilonova.core.errors import Invalid
 from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.http.fields import METADATA_KEY, Field, Map, Obj, Query, Raw, wrap
@@ -50,7 +50,7 @@ def show(req: FlavorRequest) -> dict[str, Any]:
     """Show an extra spec."""
     key = req.path["id"]
     if key not in req.target.extra_specs:
-        raise SpecNotFound(flavor=req.target.flavorid, key=key)
+        raise ExtraSpecNotFound(flavor=req.target.flavorid, key=key)
     return {key: req.target.extra_specs[key]}
 
 

@@ -167,7 +167,7 @@ def _number(query: dict[str, Any], name: str) -> int | None:
 
 def _list(req: ComputeRequest, path: str, shape: str) -> dict[str, Any]:
     size = paging.page_size(req, req.api.settings.max_limit)
-    found = flavors.page(req.api, req.ctx, _filter(req), size, req.query.get("marker"))
+    found = flavors.list_page(req.api, req.ctx, _filter(req), size, req.query.get("marker"))
     document = {"flavors": FLAVOR.many(found, req, shape)}
     link = paging.next_link(req, path, len(found), size, found[-1].flavorid if found else "")
     return paging.with_links(document, "flavors_links", link)
@@ -227,7 +227,7 @@ def _grants(flavor: FlavorSpec, projects: list[str]) -> dict[str, Any]:
 
 def list_access(req: FlavorRequest) -> dict[str, Any]:
     """List the projects that may use a private flavor."""
-    return _grants(req.target, flavors.access(req.api, req.target))
+    return _grants(req.target, flavors.list_access(req.api, req.target))
 
 
 def add_access(req: FlavorRequest) -> dict[str, Any]:

@@ -32,13 +32,13 @@ RESOURCE = View(
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the services by host."""
     zone = req.query.get("zone", "")
-    found = [one for one in services.every(req.api) if one.service is not None and zone in ("", one.zone)]
+    found = [one for one in services.list_all(req.api) if one.service is not None and zone in ("", one.zone)]
     return {"hosts": HOST.many(found, req)}
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show the resources of a compute host, and the use that each project makes of them."""
-    found = RESOURCE.many(legacy_hosts.resources(req.api, req.path["id"]), req)
+    found = RESOURCE.many(legacy_hosts.list_resources(req.api, req.path["id"]), req)
     return {"host": [{"resource": resource} for resource in found]}
 
 
@@ -46,7 +46,7 @@ def update(req: ComputeRequest) -> dict[str, Any]:
     """Enable or disable a compute host. No driver has a maintenance mode."""
     host, body = req.path["id"], req.body
     if "maintenance_mode" in body:
-        legacy_hosts.act(req.api, host, "maintain")
+        legacy_hosts.reject_action(req.api, host, "maintain")
     enabled = body["status"].lower() == "enable"
     legacy_hosts.set_enabled(req.api, host, enabled=enabled)
     return {"host": host, "status": "enabled" if enabled else "disabled"}
@@ -54,7 +54,7 @@ def update(req: ComputeRequest) -> dict[str, Any]:
 
 def _power(action: str) -> Callable[[ComputeRequest], None]:
     def handler(req: ComputeRequest) -> None:
-        legacy_hosts.act(req.api, req.path["id"], action)
+        legacy_hosts.reject_action(req.api, req.path["id"], action)
 
     handler.__doc__ = f"{action.capitalize()} a compute host. No driver can do this."
     return handler

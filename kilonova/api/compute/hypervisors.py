@@ -7,7 +7,7 @@ from typing import Any, Final
 from kilonova.api.compute.requests import ComputeRequest
 from kilonova.compute import hypervisors
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.hypervisors import Hypervisor, PatternWithPages
+from kilonova.compute.hypervisors import Hypervisor, PatternPagingInvalid
 from kilonova.compute.markers import MarkerNotFound
 from kilonova.core import json
 from kilonova.http import paging
@@ -122,11 +122,11 @@ def _list(req: ComputeRequest, path: str, shape: str) -> dict[str, Any]:
     with_servers = query.get("with_servers", False)
     if "hypervisor_hostname_pattern" in query:
         if "limit" in query or "marker" in query:
-            raise PatternWithPages
-        found = hypervisors.matching(req.api, query["hypervisor_hostname_pattern"], with_servers=with_servers)
+            raise PatternPagingInvalid
+        found = hypervisors.search_by_hostname(req.api, query["hypervisor_hostname_pattern"], with_servers=with_servers)
         return {"hypervisors": HYPERVISOR.many(found, req, shape)}
     size = paging.page_size(req, req.api.settings.max_limit) if req.flag("paged") else None
-    found = hypervisors.page(req.api, size, _marker(req), with_servers=with_servers)
+    found = hypervisors.list_page(req.api, size, _marker(req), with_servers=with_servers)
     document = {"hypervisors": HYPERVISOR.many(found, req, shape)}
     if size is None:
         return document
@@ -141,9 +141,9 @@ def _identifier(found: Hypervisor, req: ComputeRequest) -> str:
 def hypervisor_of(req: ComputeRequest) -> Hypervisor:
     """The hypervisor in the path."""
     if not req.flag("by_uuid"):
-        return hypervisors.by_number(req.api, req.path["id"])
+        return hypervisors.get_by_id(req.api, req.path["id"])
     with_servers = req.query.get("with_servers", False)
-    return hypervisors.by_uuid(req.api, req.path["id"], with_servers=with_servers)
+    return hypervisors.get_by_uuid(req.api, req.path["id"], with_servers=with_servers)
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
@@ -163,23 +163,23 @@ def show(req: HypervisorRequest) -> dict[str, Any]:
 
 def statistics(req: ComputeRequest) -> dict[str, Any]:
     """Show sums of capacity and use over all enabled hypervisors."""
-    return {"hypervisor_statistics": hypervisors.statistics(req.api)}
+    return {"hypervisor_statistics": hypervisors.get_statistics(req.api)}
 
 
 def search(req: ComputeRequest) -> dict[str, Any]:
     """List hypervisors whose host name contains a text."""
-    return {"hypervisors": HYPERVISOR.many(hypervisors.matching(req.api, req.path["id"]), req, "basic")}
+    return {"hypervisors": HYPERVISOR.many(hypervisors.search_by_hostname(req.api, req.path["id"]), req, "basic")}
 
 
 def servers(req: ComputeRequest) -> dict[str, Any]:
     """List hypervisors whose host name contains a text, with their servers."""
-    found = hypervisors.matching(req.api, req.path["id"], with_servers=True)
+    found = hypervisors.search_by_hostname(req.api, req.path["id"], with_servers=True)
     return {"hypervisors": HYPERVISOR.many(found, req, "servers")}
 
 
 def uptime(req: HypervisorRequest) -> dict[str, Any]:
     """Show the uptime of a hypervisor."""
-    told = hypervisors.uptime(req.target)
+    told = hypervisors.get_uptime(req.target)
     return {"hypervisor": HYPERVISOR.one(req.target, req, "basic") | {"uptime": told}}
 
 

@@ -44,12 +44,12 @@ LOG = View(
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """Show the log of the last audit period."""
-    return {"instance_usage_audit_logs": LOG.one(usage_audit_log.before(req.api), req)}
+    return {"instance_usage_audit_logs": LOG.one(usage_audit_log.get_log_before(req.api), req)}
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show the log of the last audit period before a time."""
-    return {"instance_usage_audit_log": LOG.one(usage_audit_log.before(req.api, req.path["id"]), req)}
+    return {"instance_usage_audit_log": LOG.one(usage_audit_log.get_log_before(req.api, req.path["id"]), req)}
 
 
 OPS: Final = (

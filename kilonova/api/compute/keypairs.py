@@ -74,7 +74,7 @@ def whose(req: ComputeRequest) -> dict[str, Any]:
 def index(req: OwnerRequest) -> dict[str, Any]:
     """List a user's key pairs by name."""
     size = paging.page_size(req, req.api.settings.max_limit)
-    found = keypairs.page(req.api, req.target["user_id"], size, req.query.get("marker"))
+    found = keypairs.list_page(req.api, req.target["user_id"], size, req.query.get("marker"))
     document = {"keypairs": [{"keypair": one} for one in KEYPAIR.many(found, req, "list")]}
     if not req.flag("paged"):
         return document

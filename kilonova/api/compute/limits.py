@@ -53,7 +53,7 @@ def index(req: ComputeRequest) -> dict[str, Any]:
     project = str(req.query.get("tenant_id") or req.ctx.project_id)
     if project != req.ctx.project_id:
         req.authorize(_OTHER, {"project_id": project})
-    usage = quota_sets.own_usage(req.api, project)
+    usage = quota_sets.get_own_usage(req.api, project)
     return {"limits": {"rate": [], "absolute": ABSOLUTE.one(usage, req)}}
 
 

@@ -8,7 +8,7 @@ from kilonova.api.compute.requests import ComputeRequest
 from kilonova.api.compute.server_instance_actions import TIME, changed_between
 from kilonova.api.compute.server_view import links_to
 from kilonova.compute import migrations
-from kilonova.compute.servers.listing import boolean
+from kilonova.compute.servers.listing import parse_boolean
 from kilonova.core import clock
 from kilonova.http import paging
 from kilonova.http.fields import Param, Query
@@ -82,8 +82,10 @@ def index(req: ComputeRequest) -> dict[str, Any]:
     if req.query.get("project_id") != req.ctx.project_id:
         req.authorize(_ALL)
     size = paging.page_size(req, req.api.settings.max_limit)
-    only_hidden = "hidden" in req.query and boolean("hidden", req.query["hidden"])  # hidden ones appear in no list
-    found = [] if only_hidden else migrations.page(req.api, _filters(req.query), req.query.get("marker"), size)
+    only_hidden = "hidden" in req.query and parse_boolean(
+        "hidden", req.query["hidden"]
+    )  # hidden ones appear in no list
+    found = [] if only_hidden else migrations.list_page(req.api, _filters(req.query), req.query.get("marker"), size)
     document = {"migrations": MIGRATION.many(found, req)}
     link = paging.next_link(req, "os-migrations", len(found), size, found[-1].uuid if found else "")
     return paging.with_links(document, "migrations_links", link if req.flag("paged") else None)

@@ -36,7 +36,7 @@ QUOTA_CLASS_SET = View(
 
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show the limits of a quota class."""
-    found = quota_sets.class_limits(req.api, req.path["id"])
+    found = quota_sets.get_class_limits(req.api, req.path["id"])
     return {"quota_class_set": {"id": req.path["id"]} | QUOTA_CLASS_SET.one(found, req)}
 
 

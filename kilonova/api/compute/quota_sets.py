@@ -55,18 +55,18 @@ def _detailed(usage: Usage) -> dict[str, int]:
 
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show the limits of a project or user."""
-    return _answer(quota_sets.limits(req.api, req.path["id"], req.query.get("user_id")), req)
+    return _answer(quota_sets.get_limits(req.api, req.path["id"], req.query.get("user_id")), req)
 
 
 def detail(req: ComputeRequest) -> dict[str, Any]:
     """Show limits and usage of a project or user."""
-    found = quota_sets.usage(req.api, req.path["id"], req.query.get("user_id"))
+    found = quota_sets.get_usage(req.api, req.path["id"], req.query.get("user_id"))
     return _answer({name: _detailed(usage) for name, usage in found.items()}, req)
 
 
 def defaults(req: ComputeRequest) -> dict[str, Any]:
     """Show the default limits."""
-    return _answer(quota_sets.defaults(req.api, req.path["id"]), req)
+    return _answer(quota_sets.get_defaults(req.api, req.path["id"]), req)
 
 
 def update(req: ComputeRequest) -> dict[str, Any]:
@@ -79,7 +79,7 @@ def update(req: ComputeRequest) -> dict[str, Any]:
 
 def delete(req: ComputeRequest) -> None:
     """Delete the limits of a project or user, so that the defaults apply again."""
-    quota_sets.drop(req.api, req.path["id"], req.query.get("user_id"))
+    quota_sets.reset_limits(req.api, req.path["id"], req.query.get("user_id"))
 
 
 _ONE = "/os-quota-sets/{id}"

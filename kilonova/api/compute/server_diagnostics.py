@@ -74,7 +74,7 @@ def _flat(found: Any) -> Iterator[tuple[str, int | None]]:
 
 def index(req: ServerRequest) -> dict[str, Any]:
     """Show the counters of a running guest. From 2.48 on, their names are the same for all drivers."""
-    found = diagnostics.of_server(req.api, req.ctx, req.target)
+    found = diagnostics.get_diagnostics(req.api, req.ctx, req.target)
     if req.flag("same_names"):
         return DIAGNOSTICS.one(found, req)
     return {name: value for name, value in _flat(found) if value is not None}

@@ -47,13 +47,13 @@ def post(req: ComputeRequest) -> Answer:
         (event["name"], event["server_uuid"], event.get("status", "completed"), event.get("tag"))
         for event in req.body["events"]
     ]
-    answers = external_events.tell(req.api, req.ctx, told)
+    answers = external_events.deliver(req.api, req.ctx, told)
     return Answer(
         {"events": [_shown(one) for one in answers]}, status=200 if all(one.accepted for one in answers) else 207
     )
 
 
-def _shown(one: external_events.Told) -> dict[str, Any]:
+def _shown(one: external_events.EventResult) -> dict[str, Any]:
     document: dict[str, Any] = {"name": one.name, "server_uuid": one.server, "status": one.status, "code": one.code}
     if one.tag is not None:
         document["tag"] = one.tag

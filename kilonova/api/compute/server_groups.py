@@ -56,7 +56,7 @@ def index(req: ComputeRequest) -> dict[str, Any]:
         req.authorize(_RULE + "index:all_projects")
     most = req.api.settings.max_limit
     start, size = req.query.get("offset", 0), min(req.query.get("limit") or most, most)
-    found = server_groups.every(req.api, None if everybody else req.ctx.project_id, start, size)
+    found = server_groups.list_page(req.api, None if everybody else req.ctx.project_id, start, size)
     return {"server_groups": GROUP.many(found, req)}
 
 

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from kilonova.api.compute.requests import ComputeRequest, ServerRequest
 from kilonova.compute.servers import history, lookup
-from kilonova.compute.servers.fault_text import for_owner
-from kilonova.compute.servers.listing import moment
+from kilonova.compute.servers.fault_text import redact
+from kilonova.compute.servers.listing import parse_time
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core import clock
 from kilonova.core.errors import Invalid
@@ -55,7 +55,7 @@ def _host_id(event: Any, req: ServerRequest) -> str:
 
 
 def _details(event: Any, req: ServerRequest) -> Any:
-    return for_owner(event.details) if event.details and not req.ctx.is_admin else event.details
+    return redact(event.details) if event.details and not req.ctx.is_admin else event.details
 
 
 EVENT = View(
@@ -86,7 +86,9 @@ def index(req: ServerRequest) -> dict[str, Any]:
     """List the actions on a server, newest first."""
     size = paging.page_size(req, req.api.settings.max_limit)
     since, before = changed_between(req.query)
-    rows = history.every(req.api, req.target, since=since, before=before, marker=req.query.get("marker"), limit=size)
+    rows = history.list_actions(
+        req.api, req.target, since=since, before=before, marker=req.query.get("marker"), limit=size
+    )
     document = {"instanceActions": ACTION.many(rows, req, "list")}
     if not req.flag("paged"):
         return document
@@ -98,7 +100,7 @@ def index(req: ServerRequest) -> dict[str, Any]:
 def changed_between(query: dict[str, Any]) -> tuple[datetime | None, datetime | None]:
     """Return the times between which the actions changed. Raises TimesReversed."""
     names = ("changes-since", "changes-before")
-    since, before = (moment(name, query[name]) if name in query else None for name in names)
+    since, before = (parse_time(name, query[name]) if name in query else None for name in names)
     if since and before and since > before:
         raise TimesReversed
     return since, before
@@ -106,7 +108,7 @@ def changed_between(query: dict[str, Any]) -> tuple[datetime | None, datetime | 
 
 def show(req: ServerRequest) -> dict[str, Any]:
     """Show an action on a server, with its events."""
-    action, events = history.one(req.api, req.target, req.path["id"])
+    action, events = history.get_action(req.api, req.target, req.path["id"])
     document = ACTION.one(action, req, "show", req.target)
     if req.flag("events_for_all") or req.allowed(_EVENTS, req.target):
         document["events"] = [EVENT.one(event, req, "show", req.target) for event in events]

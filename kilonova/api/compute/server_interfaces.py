@@ -8,8 +8,13 @@ from kilonova.api.compute.requests import ServerRequest
 from kilonova.api.compute.server_metadata import server_of
 from kilonova.clients.network import NoMoreFixedIps
 from kilonova.compute.servers import interfaces
-from kilonova.compute.servers.boot_networks import EXTERNAL_RULE, AddressTaken, NetworkAmbiguous, NetworkMissing
-from kilonova.compute.servers.interfaces import Interface, Wanted
+from kilonova.compute.servers.boot_networks import (
+    EXTERNAL_RULE,
+    AddressInUse,
+    NetworkAmbiguous,
+    RequestedNetworkNotFound,
+)
+from kilonova.compute.servers.interfaces import Interface, InterfaceRequest
 from kilonova.http.fields import IP, TAG, UUID, Arr, Field, Obj, Query, wrap
 from kilonova.http.op import Op
 from kilonova.http.response_types import TEXT, TEXT_OR_NONE, whole
@@ -54,19 +59,19 @@ INTERFACE = View(
 
 def index(req: ServerRequest) -> dict[str, Any]:
     """List the interfaces of a server."""
-    return {"interfaceAttachments": INTERFACE.many(interfaces.of(req.api, req.target), req)}
+    return {"interfaceAttachments": INTERFACE.many(interfaces.list_interfaces(req.api, req.target), req)}
 
 
 def show(req: ServerRequest) -> dict[str, Any]:
     """Show an interface of a server."""
-    return {"interfaceAttachment": INTERFACE.one(interfaces.one(req.api, req.target, req.path["id"]), req)}
+    return {"interfaceAttachment": INTERFACE.one(interfaces.get_interface(req.api, req.target, req.path["id"]), req)}
 
 
 def create(req: ServerRequest) -> dict[str, Any]:
     """Attach a port to a server, or create one on a network."""
     body = req.body.get("interfaceAttachment") or {}
     fixed_ip = body["fixed_ips"][0]["ip_address"] if "fixed_ips" in body else None
-    wanted = Wanted(body.get("net_id"), body.get("port_id"), fixed_ip, body.get("tag"))
+    wanted = InterfaceRequest(body.get("net_id"), body.get("port_id"), fixed_ip, body.get("tag"))
     external = req.allowed(EXTERNAL_RULE)
     made = interfaces.attach(req.api, req.ctx, req.target, wanted, may_attach_external=external)
     return {"interfaceAttachment": INTERFACE.one(made, req)}
@@ -87,7 +92,7 @@ OPS: Final = (
     Op(
         "POST", _PATH, create, policy=_RULE + "create", also=(EXTERNAL_RULE,), target=server_of, body=CREATE,
         errors=(400, 403, 404, 409, 500, 501),
-        faults={NetworkMissing: 404, AddressTaken: 409, NetworkAmbiguous: 400, NoMoreFixedIps: 400},
+        faults={RequestedNetworkNotFound: 404, AddressInUse: 409, NetworkAmbiguous: 400, NoMoreFixedIps: 400},
         response=wrap("interfaceAttachment", INTERFACE.type()),
     ),
     Op(

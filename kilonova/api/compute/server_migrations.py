@@ -39,12 +39,12 @@ MIGRATION = View(
 
 def index(req: ServerRequest) -> dict[str, Any]:
     """List the live migrations in progress of a server."""
-    return {"migrations": MIGRATION.many(migrations.of_server(req.api, req.target), req, "list")}
+    return {"migrations": MIGRATION.many(migrations.list_in_progress(req.api, req.target), req, "list")}
 
 
 def show(req: ServerRequest) -> dict[str, Any]:
     """Show a live migration in progress, with its hosts."""
-    found = migrations.one_of_server(req.api, req.target, req.path["id"])
+    found = migrations.get_in_progress(req.api, req.target, req.path["id"])
     return {"migration": MIGRATION.one(found, req, "show")}
 
 

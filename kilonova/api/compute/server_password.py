@@ -17,7 +17,7 @@ _PATH = "/servers/{server_id}/os-server-password"
 
 def index(req: ServerRequest) -> dict[str, Any]:
     """Show the password that a server's guest has set. It is empty if there is none."""
-    return {"password": instance_metadata.password_of(req.target.server)}
+    return {"password": instance_metadata.get_password(req.target.server)}
 
 
 def clear(req: ServerRequest) -> None:

@@ -67,7 +67,7 @@ def _port_range(rule: Rule) -> tuple[int | None, int | None]:
 
 def index(req: ServerRequest) -> dict[str, Any]:
     """List the security groups of a server."""
-    found = security_groups.of(req.api, req.ctx, req.target)
+    found = security_groups.list_for_server(req.api, req.ctx, req.target)
     return {"security_groups": [group_view(group, found.sources) for group in found.groups]}
 
 

@@ -34,7 +34,7 @@ SHARE = View(
 
 def index(req: ServerRequest) -> dict[str, Any]:
     """List the shares attached to a server."""
-    return {"shares": SHARE.many(shares.of(req.api, req.target), req)}
+    return {"shares": SHARE.many(shares.list_shares(req.api, req.target), req)}
 
 
 def create(req: ServerRequest) -> dict[str, Any]:
@@ -46,7 +46,7 @@ def create(req: ServerRequest) -> dict[str, Any]:
 
 def show(req: ServerRequest) -> dict[str, Any]:
     """Show a share that is attached to a server."""
-    return {"share": SHARE.one(shares.one(req.api, req.target, req.path["id"]), req, "show")}
+    return {"share": SHARE.one(shares.get_share(req.api, req.target, req.path["id"]), req, "show")}
 
 
 def delete(req: ServerRequest) -> None:

@@ -18,7 +18,7 @@ _RULE = "os_compute_api:os-server-tags:"
 
 def index(req: ServerRequest) -> dict[str, Any]:
     """List a server's tags."""
-    return {"tags": labels.tags_of(req.api, req.target)}
+    return {"tags": labels.list_tags(req.api, req.target)}
 
 
 def update_all(req: ServerRequest) -> dict[str, Any]:
@@ -33,7 +33,7 @@ def delete_all(req: ServerRequest) -> None:
 
 def show(req: ServerRequest) -> None:
     """Check whether a server has a tag."""
-    if req.path["id"] not in labels.tags_of(req.api, req.target):
+    if req.path["id"] not in labels.list_tags(req.api, req.target):
         raise labels.TagNotFound(server=req.target.server.uuid, tag=req.path["id"])
 
 

@@ -18,7 +18,7 @@ _RULE, _HOST_RULE = "compute:server:topology:index", "compute:server:topology:ho
 
 def index(req: ServerRequest) -> dict[str, Any]:
     """Show a server's NUMA topology. A server that asked for none has no cells."""
-    found = topology.of_server(req.api, req.target)
+    found = topology.get_topology(req.api, req.target)
     if found is None:
         return {"nodes": [], "pagesize_kb": None}
     on_host = req.allowed(_HOST_RULE)

@@ -1,6 +1,6 @@
 """The representation of a server: one row for each key, with the versions in which each shape has it.
 
-The shapes are show, detail (in lists), update (PUT) and rebuild. Getters take a `Shown`, and read no database.
+The shapes are show, detail (in lists), update (PUT) and rebuild. Getters take a `ServerDetail`, and read no database.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ from functools import cache
 from typing import Any
 
 from kilonova.api.compute.requests import ComputeRequest
-from kilonova.compute.servers.fault_text import for_owner
-from kilonova.compute.servers.show import Shown, Wants
+from kilonova.compute.servers.fault_text import redact
+from kilonova.compute.servers.show import ExpectedAttrs, ServerDetail
 from kilonova.core import clock, states
 from kilonova.core.image_properties import KNOWN_PROPERTIES
 from kilonova.core.server import Server
@@ -50,14 +50,14 @@ def host_id(server: Server) -> str:
     return hashlib.sha224((server.project_id + server.host).encode()).hexdigest()
 
 
-def _image(shown: Shown, req: ComputeRequest) -> Any:
+def _image(shown: ServerDetail, req: ComputeRequest) -> Any:
     server = shown.server
     if not server.image_ref:
         return ""
     return {"id": server.image_ref, "links": links_to(req, "images", server.image_ref)[1:]}
 
 
-def _image_with_properties(shown: Shown, req: ComputeRequest) -> Any:
+def _image_with_properties(shown: ServerDetail, req: ComputeRequest) -> Any:
     image = _image(shown, req)
     return image and {**image, "properties": image_properties(shown.server)}
 
@@ -68,12 +68,12 @@ def image_properties(server: Server) -> dict[str, Any]:
     return {key: value for key, value in stored.items() if key in KNOWN_PROPERTIES and value is not None}
 
 
-def _flavor(shown: Shown, req: ComputeRequest) -> dict[str, Any]:
+def _flavor(shown: ServerDetail, req: ComputeRequest) -> dict[str, Any]:
     flavorid = shown.server.flavor["flavorid"]
     return {"id": flavorid, "links": links_to(req, "flavors", flavorid)[1:]}
 
 
-def _flavor_copy(shown: Shown, req: ComputeRequest) -> dict[str, Any]:
+def _flavor_copy(shown: ServerDetail, req: ComputeRequest) -> dict[str, Any]:
     flavor = shown.server.flavor
     document = {
         "vcpus": flavor["vcpus"],
@@ -106,50 +106,50 @@ def addresses_of(server: Server, *, lean: bool) -> dict[str, list[dict[str, Any]
 def _addresses(*, lean: bool) -> Getter:
     """Return a getter for the addresses. They are empty until the server is built."""
 
-    def get(shown: Shown, req: ComputeRequest) -> dict[str, Any]:
+    def get(shown: ServerDetail, req: ComputeRequest) -> dict[str, Any]:
         return {} if shown.server.vm_state == states.BUILDING else addresses_of(shown.server, lean=lean)
 
     return get
 
 
-def _updated(shown: Shown, req: ComputeRequest) -> str | None:
+def _updated(shown: ServerDetail, req: ComputeRequest) -> str | None:
     return clock.iso_z(shown.server.updated_at or clock.utcnow())
 
 
-def _fault(shown: Shown, req: ComputeRequest) -> Any:
+def _fault(shown: ServerDetail, req: ComputeRequest) -> Any:
     fault = shown.fault
     if fault is None or shown.server.status not in ("ERROR", "DELETED"):
         return ABSENT
-    message = fault.message if req.ctx.is_admin else for_owner(fault.message)
+    message = fault.message if req.ctx.is_admin else redact(fault.message)
     document = {"code": fault.code, "created": clock.iso_z(fault.created_at), "message": message}
     if fault.details and req.ctx.is_admin:
         document["details"] = fault.details
     return document
 
 
-def _progress(shown: Shown, req: ComputeRequest) -> Any:
+def _progress(shown: ServerDetail, req: ComputeRequest) -> Any:
     return shown.server.progress if shown.server.status in _WITH_PROGRESS else ABSENT
 
 
-def _attachments(shown: Shown, req: ComputeRequest) -> list[dict[str, Any]]:
+def _attachments(shown: ServerDetail, req: ComputeRequest) -> list[dict[str, Any]]:
     return [dict(entry) for entry in shown.server.attachments]
 
 
-def _attachment_ids(shown: Shown, req: ComputeRequest) -> list[dict[str, Any]]:
+def _attachment_ids(shown: ServerDetail, req: ComputeRequest) -> list[dict[str, Any]]:
     return [{"id": entry["id"]} for entry in shown.server.attachments]
 
 
-def _groups(shown: Shown, req: ComputeRequest) -> Any:
+def _groups(shown: ServerDetail, req: ComputeRequest) -> Any:
     names = shown.security_groups
     return ABSENT if not names else [{"name": name} for name in names]
 
 
-def _instance_name(shown: Shown, req: ComputeRequest) -> str:
+def _instance_name(shown: ServerDetail, req: ComputeRequest) -> str:
     template: str = req.api.settings.instance_name_template
     return "" if not shown.scheduled else template % shown.server.id
 
 
-def _host_status(shown: Shown, req: ComputeRequest) -> Any:
+def _host_status(shown: ServerDetail, req: ComputeRequest) -> Any:
     if req.allowed("os_compute_api:servers:show:host_status", shown):
         return shown.host_status
     unknown_only = shown.host_status == "UNKNOWN" and req.allowed(
@@ -158,15 +158,15 @@ def _host_status(shown: Shown, req: ComputeRequest) -> Any:
     return shown.host_status if unknown_only else ABSENT
 
 
-def _hints(shown: Shown, req: ComputeRequest) -> Any:
+def _hints(shown: ServerDetail, req: ComputeRequest) -> Any:
     return None if shown.spec is None else shown.spec.scheduler_hints
 
 
-def _pinned(shown: Shown, req: ComputeRequest) -> Any:
+def _pinned(shown: ServerDetail, req: ComputeRequest) -> Any:
     return None if shown.spec is None else shown.spec.availability_zone
 
 
-def _zone_or_unknown(shown: Shown, req: ComputeRequest) -> str:
+def _zone_or_unknown(shown: ServerDetail, req: ComputeRequest) -> str:
     return shown.server.availability_zone or "UNKNOWN"
 
 
@@ -312,10 +312,10 @@ PARTIAL = View(
 
 
 @cache
-def wants(version: Version | None, shape: str) -> Wants:
+def wants(version: Version | None, shape: str) -> ExpectedAttrs:
     """Return the parts of a server that its representation shows. Others are not read from the databases."""
     keys = SERVER.keys(version, shape)
-    return Wants(
+    return ExpectedAttrs(
         tags="tags" in keys,
         extra=not keys.isdisjoint(("OS-EXT-SRV-ATTR:user_data", "user_data", "trusted_image_certificates")),
         host_status="host_status" in keys,

@@ -8,7 +8,7 @@ from kilonova.api.compute import server_fields as fields
 from kilonova.api.compute.requests import ComputeRequest, ServerRequest
 from kilonova.api.compute.server_view import INDEX, PARTIAL, SERVER, links_to, wants
 from kilonova.compute.servers import create, delete, down_cells, listing, lookup, show, update
-from kilonova.compute.servers.create import NewServers
+from kilonova.compute.servers.create import CreateRequest
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core.errors import Invalid
 from kilonova.core.server import Server
@@ -93,9 +93,9 @@ def hints_as_lists(hints: dict[str, Any]) -> dict[str, list[str]]:
     }
 
 
-def _new_servers(req: ComputeRequest, server: dict[str, Any], hints: dict[str, Any]) -> NewServers:
+def _new_servers(req: ComputeRequest, server: dict[str, Any], hints: dict[str, Any]) -> CreateRequest:
     least = server.get("min_count") or 1
-    return NewServers(
+    return CreateRequest(
         name=server["name"].strip(),
         flavor_ref=str(server["flavorRef"]),
         image_ref=server.get("imageRef") or "",
@@ -136,18 +136,18 @@ def _new_servers(req: ComputeRequest, server: dict[str, Any], hints: dict[str, A
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List servers by id and name."""
     found, asked = _list(req, "index")
-    shown = [show.Shown(item.server, item.cell is not None, partial=item.partial) for item in found]
+    shown = [show.ServerDetail(item.server, item.cell is not None, partial=item.partial) for item in found]
     return _with_next(req, "servers", {"servers": _many(req, INDEX, shown, "index")}, found, asked)
 
 
 def detail(req: ComputeRequest) -> dict[str, Any]:
     """List servers with all their details."""
     found, asked = _list(req, "detail")
-    shown = show.several(req.api, req.ctx, found, wants(req.version, "detail"))
+    shown = show.load_details(req.api, req.ctx, found, wants(req.version, "detail"))
     return _with_next(req, "servers/detail", {"servers": _many(req, SERVER, shown, "detail")}, found, asked)
 
 
-def _many(req: ComputeRequest, view: View, shown: list[show.Shown], shape: str) -> list[dict[str, Any]]:
+def _many(req: ComputeRequest, view: View, shown: list[show.ServerDetail], shape: str) -> list[dict[str, Any]]:
     """Representations of a list, in which partial servers come first."""
     partial = next((place for place, one in enumerate(shown) if not one.partial), len(shown))
     return PARTIAL.many(shown[:partial], req, shape) + view.many(shown[partial:], req, shape)
@@ -163,7 +163,7 @@ def _with_next(
 def _list(req: ComputeRequest, name: str) -> tuple[list[FoundServer], listing.ListRequest]:
     query = req.query
     every = query.get("all_tenants")
-    all_tenants = every is not None and listing.boolean("all_tenants", every)
+    all_tenants = every is not None and listing.parse_boolean("all_tenants", every)
     if all_tenants:
         req.authorize(f"{_PREFIX}{name}:get_all_tenants")
     keys, dirs = _sort(req)
@@ -177,7 +177,7 @@ def _list(req: ComputeRequest, name: str) -> tuple[list[FoundServer], listing.Li
         status_strict=req.flag("strict_status"),
         partial=req.flag("partial") and query.keys() <= {"all_tenants"},
     )
-    return listing.page(req.api, req.ctx, asked), asked
+    return listing.list_page(req.api, req.ctx, asked), asked
 
 
 def _sort(req: ComputeRequest) -> tuple[list[str], list[str]]:
@@ -215,7 +215,7 @@ def _with_task(req: ServerRequest) -> str | None:
 
 def shown(req: ComputeRequest, found: FoundServer, shape: str) -> dict[str, Any]:
     """A server's representation, in one of the shapes of `server_view`."""
-    one = show.one(req.api, req.ctx, found, wants(req.version, shape))
+    one = show.load_detail(req.api, req.ctx, found, wants(req.version, shape))
     return (PARTIAL if found.partial else SERVER).one(one, req, shape, one)
 
 

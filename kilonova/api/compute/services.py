@@ -7,7 +7,7 @@ from typing import Any, Final
 from kilonova.api.compute.requests import ComputeRequest
 from kilonova.compute import services
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.services import FoundService, ListedService
+from kilonova.compute.services import FoundService, ServiceStatus
 from kilonova.core import clock
 from kilonova.core.errors import Invalid, NotFound
 from kilonova.http.fields import BOOL, FQDN, AnyOf, Arr, Enum, Field, Obj, Param, Query, Str, wrap
@@ -35,7 +35,7 @@ BY_UUID = Obj(
 )
 
 
-def _status(found: ListedService, req: ComputeRequest) -> str:
+def _status(found: ServiceStatus, req: ComputeRequest) -> str:
     assert found.service is not None
     return "disabled" if found.service.disabled else "enabled"
 
@@ -79,13 +79,13 @@ class FieldMissing(Invalid):
 
 def service_of(req: ComputeRequest) -> FoundService:
     """The service in the path, and its cell."""
-    find = services.by_uuid if req.flag("by_uuid") else services.by_number
+    find = services.get_by_uuid if req.flag("by_uuid") else services.get_by_id
     return find(req.api, req.path["id"])
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the services."""
-    found = services.every(req.api, req.query.get("host"), req.query.get("binary"))
+    found = services.list_all(req.api, req.query.get("host"), req.query.get("binary"))
     down = [one for one in found if one.service is None] if req.flag("down_cells") else []
     known = SERVICE.many([one for one in found if one.service is not None], req)
     return {"services": known + UNKNOWN.many(down, req)}
@@ -112,13 +112,13 @@ def _act(req: ComputeRequest) -> dict[str, Any]:
 
 
 def _enable(req: ComputeRequest) -> dict[str, Any]:
-    service, cell = services.on_host(req.api, req.body["host"], req.body["binary"])
+    service, cell = services.get_by_host(req.api, req.body["host"], req.body["binary"])
     services.set_status(req.api, service, cell, enabled=True)
     return {"status": "enabled"}
 
 
 def _disable(req: ComputeRequest) -> dict[str, Any]:
-    service, cell = services.on_host(req.api, req.body["host"], req.body["binary"])
+    service, cell = services.get_by_host(req.api, req.body["host"], req.body["binary"])
     services.set_status(req.api, service, cell, enabled=False)
     return {"status": "disabled"}
 
@@ -127,7 +127,7 @@ def _disable_with_reason(req: ComputeRequest) -> dict[str, Any]:
     reason = req.body.get("disabled_reason")
     if reason is None:
         raise FieldMissing(field="disabled_reason")
-    service, cell = services.on_host(req.api, req.body["host"], req.body["binary"])
+    service, cell = services.get_by_host(req.api, req.body["host"], req.body["binary"])
     services.set_status(req.api, service, cell, enabled=False, reason=reason)
     return {"status": "disabled", "disabled_reason": reason}
 
@@ -136,7 +136,7 @@ def _force_down(req: ComputeRequest) -> dict[str, Any]:
     forced_down = req.body.get("forced_down")
     if forced_down is None:
         raise FieldMissing(field="forced_down")
-    service, cell = services.on_host(req.api, req.body["host"], req.body["binary"])
+    service, cell = services.get_by_host(req.api, req.body["host"], req.body["binary"])
     services.set_forced_down(req.api, service, cell, forced_down=forced_down)
     return {"forced_down": forced_down}
 

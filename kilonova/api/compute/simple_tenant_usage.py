@@ -45,10 +45,14 @@ PROJECT = View(
     Out("tenant_id", attr("project_id")),
     Out("start", lambda usage, req: clock.raw(usage.period.start)),
     Out("stop", lambda usage, req: clock.raw(usage.period.end)),
-    Out("total_hours", lambda usage, req: usage.total(lambda one: 1), type=DECIMAL),
-    Out("total_vcpus_usage", lambda usage, req: usage.total(lambda one: one.server.vcpus), type=DECIMAL),
-    Out("total_memory_mb_usage", lambda usage, req: usage.total(lambda one: one.server.memory_mb), type=DECIMAL),
-    Out("total_local_gb_usage", lambda usage, req: usage.total(lambda one: one.local_gb), type=DECIMAL),
+    Out("total_hours", lambda usage, req: usage.sum_resource_hours(lambda one: 1), type=DECIMAL),
+    Out("total_vcpus_usage", lambda usage, req: usage.sum_resource_hours(lambda one: one.server.vcpus), type=DECIMAL),
+    Out(
+        "total_memory_mb_usage",
+        lambda usage, req: usage.sum_resource_hours(lambda one: one.server.memory_mb),
+        type=DECIMAL,
+    ),
+    Out("total_local_gb_usage", lambda usage, req: usage.sum_resource_hours(lambda one: one.local_gb), type=DECIMAL),
     Out(
         "server_usages",
         lambda usage, req: SERVER.many(usage.servers, req),
@@ -66,8 +70,8 @@ def project_of(req: ComputeRequest) -> dict[str, str]:
 def _page(req: ComputeRequest, project: str | None) -> tuple[list[ServerUsage], list[dict[str, str]] | None]:
     """Return the usage of servers, and the link to the next page."""
     size = paging.page_size(req, req.api.settings.max_limit)
-    period = tenant_usage.period_of(req.query.get("start"), req.query.get("end"))
-    found = tenant_usage.of_servers(req.api, period, project, req.query.get("marker"), size)
+    period = tenant_usage.parse_period(req.query.get("start"), req.query.get("end"))
+    found = tenant_usage.list_server_usages(req.api, period, project, req.query.get("marker"), size)
     path = "os-simple-tenant-usage" + (f"/{project}" if project is not None else "")
     link = paging.next_link(req, path, len(found), size, found[-1].server.uuid if found else "")
     return found, link if req.flag("paged") else None
@@ -77,14 +81,14 @@ def index(req: ComputeRequest) -> dict[str, Any]:
     """List the usage of all projects in a period. A page is a number of servers, not of projects."""
     found, link = _page(req, None)
     shape = "detail" if req.query.get("detailed") == "1" else "sums"
-    document = {"tenant_usages": PROJECT.many(tenant_usage.by_project(found), req, shape)}
+    document = {"tenant_usages": PROJECT.many(tenant_usage.group_by_project(found), req, shape)}
     return paging.with_links(document, "tenant_usages_links", link)
 
 
 def show(req: ProjectRequest) -> dict[str, Any]:
     """Show the usage of a project in a period, with its servers."""
     found, link = _page(req, req.target["project_id"])
-    usages = PROJECT.many(tenant_usage.by_project(found), req, "detail")
+    usages = PROJECT.many(tenant_usage.group_by_project(found), req, "detail")
     return paging.with_links({"tenant_usage": usages[0] if usages else {}}, "tenant_usage_links", link)
 
 

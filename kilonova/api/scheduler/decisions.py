@@ -49,7 +49,7 @@ LISTED = View(
 def index(req: SchedulerRequest) -> dict[str, Any]:
     """List scheduling decisions, newest first."""
     size = page_size(req, req.api.settings.max_limit)
-    found = decisions.page(req.api, _wanted(req.query), size, req.query.get("marker"))
+    found = decisions.list_page(req.api, _wanted(req.query), size, req.query.get("marker"))
     document = {"decisions": LISTED.many(found, req)}
     marker = str(found[-1].id) if found else ""
     return with_links(document, "decisions_links", next_link(req, "decisions", len(found), size, marker))

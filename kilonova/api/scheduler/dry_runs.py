@@ -64,7 +64,7 @@ def simulate(req: SchedulerRequest) -> dict[str, Any]:
 
 def capacity(req: SchedulerRequest) -> dict[str, Any]:
     """Count the servers that still fit, by zone and aggregate, and name the resource that runs out first."""
-    found = dry_run.capacity(req.api, req.ctx, _asked(req.body["capacity"]))
+    found = dry_run.get_capacity(req.api, req.ctx, _asked(req.body["capacity"]))
     return {"capacity": msgspec.to_builtins(found)}
 
 

@@ -28,7 +28,7 @@ _BODY = wrap(
 
 def compute(req: SchedulerRequest) -> dict[str, Any]:
     """Show which flavors, images and projects may land in which aggregates, with the reasons."""
-    spec, found = eligibility.board(req.api, req.ctx, eligibility.BoardRequest(**req.body["board"]))
+    spec, found = eligibility.compute_eligibility(req.api, req.ctx, eligibility.EligibilityRequest(**req.body["board"]))
     base = {
         "flavor": spec.flavor.name,
         "image": spec.image.name or spec.image.id or None,
@@ -39,7 +39,7 @@ def compute(req: SchedulerRequest) -> dict[str, Any]:
 
 def filters(req: SchedulerRequest) -> dict[str, Any]:
     """List the filters and request filters that a dry run can switch on and off."""
-    return {"filters": msgspec.to_builtins(eligibility.filters(req.api, req.ctx))}
+    return {"filters": msgspec.to_builtins(eligibility.list_filter_switches(req.api, req.ctx))}
 
 
 OPS: Final = (

@@ -24,17 +24,21 @@ def start(req: SchedulerRequest) -> dict[str, Any]:
 
 def show(req: SchedulerRequest) -> dict[str, Any]:
     """Show the last drain or restore of a host, with each of its servers."""
-    return {"batch": msgspec.to_builtins(move_batches.last(req.api, req.path["host"]))}
+    return {"batch": msgspec.to_builtins(move_batches.get_latest(req.api, req.path["host"]))}
 
 
 def steer(req: SchedulerRequest) -> dict[str, Any]:
     """Pause, resume or cancel a drain or restore."""
-    return {"batch": msgspec.to_builtins(move_batches.steer(req.api, req.ctx, req.path["host"], **req.body["batch"]))}
+    return {
+        "batch": msgspec.to_builtins(
+            move_batches.control_batch(req.api, req.ctx, req.path["host"], **req.body["batch"])
+        )
+    }
 
 
 _RULE, _BATCH = "scheduler:hosts:", "/hosts/{host}/batch"
 _START = wrap("batch", Obj(Field("kind", Enum(*move_batches.KINDS), required=True), Field("parallel", Int(1, 100))))
-_STEER = wrap("batch", Obj(Field("order", Enum(*move_batches.ORDERS), required=True)))
+_STEER = wrap("batch", Obj(Field("order", Enum(*move_batches.STATUS_BY_COMMAND), required=True)))
 
 OPS: Final = (
     Op("GET", "/hosts/{host}/drain-plan", plan, policy=_RULE + "plan", errors=(404, 503)),

@@ -15,7 +15,7 @@ from kilonova.http.op import Op
 
 def index(req: SchedulerRequest) -> dict[str, Any]:
     """List the reconcilers."""
-    return {"reconcilers": msgspec.to_builtins(reconcilers.every(req.api, req.ctx))}
+    return {"reconcilers": msgspec.to_builtins(reconcilers.list_all(req.api, req.ctx))}
 
 
 def reconcile(req: SchedulerRequest) -> dict[str, Any]:

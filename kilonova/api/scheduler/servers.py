@@ -33,7 +33,7 @@ def show_story(req: ServerRequest) -> dict[str, Any]:
 def list_actions(req: ServerRequest) -> dict[str, Any]:
     """List the actions on a server, each with the reason why the server's state does not allow it now, if any."""
     rows = (row for row in actions.ACTIONS if row.action)
-    return {"actions": [_action(row, actions.refusal(req.api, row, req.target.server, req.ctx)) for row in rows]}
+    return {"actions": [_action(row, actions.find_rejection(req.api, row, req.target.server, req.ctx)) for row in rows]}
 
 
 def _action(row: actions.Action, refusal: KilonovaError | None) -> dict[str, Any]:

@@ -205,19 +205,19 @@ def _readable_errors(settings: AllInOne) -> Iterator[None]:
 
     Raises AddressTaken and CannotStart.
     """
-    from kilonova.sql.connectivity import is_database_error, reason
-    from kilonova.sql.transient_errors import shortage
+    from kilonova.sql.connectivity import format_error, is_database_error
+    from kilonova.sql.transient_errors import to_try_again
 
     try:
         yield
     except Exception as error:
         if isinstance(error, OSError) and error.errno == errno.EADDRINUSE:  # taken after the check
             raise AddressTaken(host=settings.host, port=settings.port) from error
-        if not isinstance(error, OSError) and not is_database_error(error) and shortage(error) is None:
+        if not isinstance(error, OSError) and not is_database_error(error) and to_try_again(error) is None:
             raise
         name = f" ({error.filename})" if isinstance(error, OSError) and error.filename else ""
         lacks = isinstance(error, MemoryError | RuntimeError | ImportError)
-        why = "the system is out of memory or threads" if lacks else f"{reason(error).lower()}{name}"
+        why = "the system is out of memory or threads" if lacks else f"{format_error(error).lower()}{name}"
         raise CannotStart(path=str(settings.state_dir), reason=why) from error
 
 

@@ -24,7 +24,7 @@ from kilonova.cmd.support import qemu_guests, scheduler_api, server_names, state
 from kilonova.conf.all_in_one import KEY_PAIR, SSH_KEY
 from kilonova.core import clock, ids
 from kilonova.core.errors import Conflict, NotFound
-from kilonova.embedded.network.dataplane.names import namespace_of
+from kilonova.embedded.network.dataplane.names import format_network_namespace
 from kilonova.rootless.client import Yard, YardError
 
 _USERS: Final = ("ubuntu", "debian", "cirros", "fedora", "rocky", "almalinux", "alpine", "freebsd", "arch")
@@ -114,7 +114,7 @@ def _addresses(compute: RestClient, server: dict[str, Any]) -> list[tuple[str, s
     if server["status"] in ("BUILD", "REBUILD", "REBOOT", "HARD_REBOOT"):
         return []
     ports = compute.call("GET", f"/servers/{server['id']}/os-interface")["interfaceAttachments"]
-    found = [(namespace_of(port["net_id"]), ip["ip_address"]) for port in ports for ip in port["fixed_ips"]]
+    found = [(format_network_namespace(port["net_id"]), ip["ip_address"]) for port in ports for ip in port["fixed_ips"]]
     if not found and not busy:
         raise CannotLogIn(name=server["name"], reason="it has no address; use `openstack console url show`")
     return found

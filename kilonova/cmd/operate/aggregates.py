@@ -82,8 +82,8 @@ def _facts(cloud: Any, conf: Any) -> Any:
     from kilonova.scheduler import settings
 
     compute = HttpAggregates(cloud.compute)
-    rows = [Aggregate(row["name"], frozenset(row["hosts"]), row["metadata"]) for row in compute.aggregates()]
-    nodes = compute.nodes()
+    rows = [Aggregate(row["name"], frozenset(row["hosts"]), row["metadata"]) for row in compute.list_aggregates()]
+    nodes = compute.get_hosts_by_node()
     traits: dict[str, frozenset[str]] = {}
     for trait in wanted_traits(rows):
         try:
@@ -91,4 +91,6 @@ def _facts(cloud: Any, conf: Any) -> Any:
         except RemoteInvalid:  # no such trait: no host has it
             having = []
         traits[trait] = frozenset(nodes[row["uuid"]] for row in having if row["uuid"] in nodes)
-    return CloudState(rows, frozenset(compute.hosts()), settings.from_conf(conf), compute.flavors(), traits)
+    return CloudState(
+        rows, frozenset(compute.list_hosts()), settings.from_conf(conf), compute.get_extra_specs_by_flavor(), traits
+    )

@@ -40,10 +40,10 @@ def run(arguments: argparse.Namespace) -> int:
             return _failed(cloud)
         compute = HttpAggregates(cloud.compute)
         nodes: dict[str, list[str]] = {}
-        for provider, host in compute.nodes().items():
+        for provider, host in compute.get_hosts_by_node().items():
             nodes.setdefault(host, []).append(provider)
         code = DONE
-        for step in sync(compute.aggregates(), nodes, cloud.placement, dry_run=arguments.dry_run):
+        for step in sync(compute.list_aggregates(), nodes, cloud.placement, dry_run=arguments.dry_run):
             print(step.text, file=sys.stderr if step.code else sys.stdout)
             code = code or step.code
     except KilonovaError as error:
@@ -71,7 +71,7 @@ def _join(placement: Placement, provider: str, aggregate: Doc, host: str, *, dry
     where = f"{host} in aggregate {aggregate['name']}"
     try:
         for _ in range(_TRIES):
-            known, generation = placement.aggregates(provider)
+            known, generation = placement.get_aggregates(provider)
             if aggregate["uuid"] in known:
                 return
             if dry_run:

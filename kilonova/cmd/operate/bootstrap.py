@@ -17,7 +17,7 @@ from kilonova.cmd.support import configuration, credentials
 from kilonova.core import clock
 
 if TYPE_CHECKING:
-    from kilonova.clients.accounts import Accounts
+    from kilonova.clients.accounts import KeystoneBootstrap
 
 PASSWORD: Final = "KILONOVA_SERVICE_PASSWORD"
 _INTERFACES: Final = ("public", "internal", "admin")
@@ -52,12 +52,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Create what is missing, and print each result."""
-    from kilonova.clients.accounts import Accounts
+    from kilonova.clients.accounts import KeystoneBootstrap
 
     logging.getLogger("keystoneauth").setLevel(logging.ERROR)  # this command reports the same errors itself
     login = credentials.from_client_config(arguments.os_cloud)
     region = arguments.region or login.region or "RegionOne"
-    accounts = Accounts(login.session, login.auth_url, region, arguments.domain)
+    accounts = KeystoneBootstrap(login.session, login.auth_url, region, arguments.domain)
     _wait(accounts, arguments.wait)
     urls = {kind: _by_interface(getattr(arguments, f"{option}_url")) for option, (kind, _) in _SERVICES.items()}
     password = arguments.service_password or os.environ.get(PASSWORD) or None
@@ -66,7 +66,7 @@ def run(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def _wait(accounts: Accounts, seconds: float, say: Callable[[str], None] = configuration.say) -> None:
+def _wait(accounts: KeystoneBootstrap, seconds: float, say: Callable[[str], None] = configuration.say) -> None:
     """Wait until the identity service answers."""
     from kilonova.clients.accounts import IdentityUnreachable
 

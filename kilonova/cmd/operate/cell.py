@@ -80,7 +80,7 @@ def run(arguments: argparse.Namespace) -> int:
     api = databases.open_database(conf, "api_database")
     try:
         connectivity.wait(api, arguments.wait, report=configuration.say)
-        with connectivity.translated_errors(api):
+        with connectivity.translate_errors(api):
             require_api(api)
             return action.run(arguments, conf, api)
     except KilonovaError as error:
@@ -129,7 +129,7 @@ def _list(arguments: argparse.Namespace, _conf: Any, api: Database) -> int:
             shown(masked_database, row.database_connection),
             bool(row.disabled),
         )
-        for row in registry.listed(api)
+        for row in registry.list_cells(api)
     ]
     tables.show(("Name", "UUID", "Transport URL", "Database Connection", "Disabled"), rows, arguments.format)
     return 0
@@ -177,7 +177,7 @@ def _discover(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
 def _hosts(arguments: argparse.Namespace, _conf: Any, api: Database) -> int:
     from kilonova.cells import registry
 
-    rows = registry.hosts_of(api, arguments.cell_uuid)
+    rows = registry.list_hosts(api, arguments.cell_uuid)
     tables.show(("Cell Name", "Cell UUID", "Hostname"), rows, arguments.format)
     return 0
 

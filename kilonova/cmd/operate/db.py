@@ -90,7 +90,7 @@ def sync(arguments: argparse.Namespace) -> int:
 def version(arguments: argparse.Namespace) -> int:
     """Print the revision of each database. Raises BadConfiguration."""
     from kilonova.sql import connectivity, migrate
-    from kilonova.sql.address import masked
+    from kilonova.sql.address import mask_password
 
     if not configuration.files(arguments) and not Path(configuration.load(arguments).state_path).exists():
         raise BadConfiguration(
@@ -99,17 +99,17 @@ def version(arguments: argparse.Namespace) -> int:
         )
     rows = []
     for target in targets(arguments):
-        known = migrate.revisions(target.revisions)
+        known = migrate.list_revisions(target.revisions)
         try:
             connectivity.wait(target.database, arguments.wait, report=configuration.say)
-            with connectivity.translated_errors(target.database):
-                revision = migrate.stamp(target.database)
+            with connectivity.translate_errors(target.database):
+                revision = migrate.get_revision(target.database)
             state = _state(revision, known)
             if revision == known[-1]:
                 state = _derived_state(target) or state
         except KilonovaError as error:
             revision, state = None, error.text
-        rows.append((target.name, masked(target.database.url), revision, known[-1], state))
+        rows.append((target.name, mask_password(target.database.url), revision, known[-1], state))
         target.database.dispose()
     tables.show(("Database", "Address", "Revision", "Newest", "State"), rows, arguments.format)
     return 0
@@ -165,10 +165,10 @@ def _registered(conf: Any, patience: float) -> dict[str, str]:
     api = databases.open_database(conf, "api_database")
     try:
         connectivity.wait(api, patience, report=configuration.say)
-        with connectivity.translated_errors(api):
-            if migrate.stamp(api) is None:
+        with connectivity.translate_errors(api):
+            if migrate.get_revision(api) is None:
                 return {}
-            return {row.database_connection: row.name or row.uuid for row in registry.listed(api)}
+            return {row.database_connection: row.name or row.uuid for row in registry.list_cells(api)}
     finally:
         api.dispose()
 
@@ -176,14 +176,14 @@ def _registered(conf: Any, patience: float) -> dict[str, str]:
 def _synced(target: DatabaseTarget, patience: float) -> str:
     from kilonova.db.prepare import API_REVISIONS
     from kilonova.sql import connectivity, migrate
-    from kilonova.sql.address import masked
+    from kilonova.sql.address import mask_password
 
     connectivity.wait(target.database, patience, report=configuration.say)
-    with connectivity.translated_errors(target.database):
-        before = migrate.stamp(target.database)
+    with connectivity.translate_errors(target.database):
+        before = migrate.get_revision(target.database)
         target.prepare(target.database)
-        after = migrate.stamp(target.database)
-    where = masked(target.database.url)
+        after = migrate.get_revision(target.database)
+    where = mask_password(target.database.url)
     if before == after:
         return f"{where} is at revision {after} already"
     if before is None or before == migrate.INCOMPLETE:
@@ -216,12 +216,12 @@ def _check_api(conf: Any, api: Database, repair: bool) -> list[TableCheck]:
     from kilonova.conf import databases
     from kilonova.sql import connectivity, derived
 
-    with connectivity.translated_errors(api):
+    with connectivity.translate_errors(api):
         cells = Cells(api, databases.opener(conf))
     try:
-        return derived.check(derived_tables.of_api(cells), repair=repair)
+        return derived.check(derived_tables.list_api_tables(cells), repair=repair)
     finally:
-        for cell in cells.every():
+        for cell in cells.list_all():
             cell.database.dispose()
 
 
@@ -229,7 +229,7 @@ def _check_cell(database: Database, repair: bool) -> list[TableCheck]:
     from kilonova.cells import derived_tables
     from kilonova.sql import derived
 
-    return derived.check(derived_tables.of_cell(database), repair=repair)
+    return derived.check(derived_tables.list_cell_tables(database), repair=repair)
 
 
 def _check_placement(database: Database, repair: bool) -> list[TableCheck]:

@@ -96,16 +96,16 @@ def _cells(arguments: argparse.Namespace) -> Iterator[Cells]:
     api = databases.open_database(conf, "api_database")
     try:
         connectivity.wait(api, arguments.wait, report=configuration.say)
-        with connectivity.translated_errors(api):
+        with connectivity.translate_errors(api):
             require_api(api)
             cells = Cells(api, databases.opener(conf))
     except BaseException:
         api.dispose()
         raise
     try:
-        for cell in cells.every():
+        for cell in cells.list_all():
             connectivity.wait(cell.database, arguments.wait, report=configuration.say)
-            with connectivity.translated_errors(cell.database):
+            with connectivity.translate_errors(cell.database):
                 require_cell(cell.database)
         yield cells
     finally:

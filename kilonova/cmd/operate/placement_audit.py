@@ -68,7 +68,7 @@ def run(arguments: argparse.Namespace, conf: Any) -> int:
     report.wants = lambda finding: not arguments.check or finding.check in arguments.check
     try:
         connectivity.wait(database, arguments.wait, report=configuration.say)
-        with connectivity.translated_errors(database):
+        with connectivity.translate_errors(database):
             migrate.require(database, REVISIONS)
             if not (arguments.consumer or arguments.provider):
                 _check_database(database, report)

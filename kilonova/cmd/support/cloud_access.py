@@ -12,7 +12,7 @@ import os
 from dataclasses import dataclass
 from typing import Any, Final
 
-from kilonova.clients.auth import ServiceTokens, catalog_endpoint, refused
+from kilonova.clients.auth import ServiceTokens, build_endpoint_lookup, is_credentials_rejected
 from kilonova.clients.placement import HttpPlacement
 from kilonova.clients.rest import EndpointNotFound, RemoteUnavailable, RestClient, Transport
 from kilonova.clients.servers import HttpServers
@@ -53,7 +53,7 @@ def open_cloud(arguments: argparse.Namespace, conf: Any) -> Services | str:
     interfaces = login.interfaces if login else _INTERFACES
 
     def rest(kind: str) -> RestClient:
-        endpoint = catalog_endpoint(tokens, (kind,), interfaces=interfaces, region=region)
+        endpoint = build_endpoint_lookup(tokens, (kind,), interfaces=interfaces, region=region)
         return RestClient(kind, endpoint, transport, tokens)
 
     compute, placement = rest("compute"), rest("placement")
@@ -63,7 +63,7 @@ def open_cloud(arguments: argparse.Namespace, conf: Any) -> Services | str:
     except EndpointNotFound as error:
         return error.text
     except RemoteUnavailable as error:
-        if refused(error):
+        if is_credentials_rejected(error):
             raise
         return error.text
     return Services(HttpServers(compute), HttpPlacement(placement), compute)

@@ -146,10 +146,10 @@ def compute(arguments: argparse.Namespace) -> RestClient:
 
 def in_catalog(arguments: argparse.Namespace, kind: str) -> RestClient:
     """Return a client of another service in the same cloud. kind: its type in the catalogue."""
-    from kilonova.clients.auth import catalog_endpoint
+    from kilonova.clients.auth import build_endpoint_lookup
 
     def endpoint(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> Callable[[], str]:
-        return catalog_endpoint(tokens, (kind,), interfaces=interfaces, region=region)
+        return build_endpoint_lookup(tokens, (kind,), interfaces=interfaces, region=region)
 
     return _client(arguments, kind, endpoint)
 
@@ -191,19 +191,19 @@ def _client(
 
 
 def _compute_endpoint(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> Callable[[], str]:
-    from kilonova.clients.auth import catalog_endpoint
+    from kilonova.clients.auth import build_endpoint_lookup
 
-    return catalog_endpoint(tokens, ("compute",), interfaces=interfaces, region=region)
+    return build_endpoint_lookup(tokens, ("compute",), interfaces=interfaces, region=region)
 
 
 def _endpoint(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> Callable[[], str]:
     """Return the scheduler's endpoint in the catalogue, or else `/scheduler` at the address of the compute service."""
-    from kilonova.clients.auth import catalog_endpoint
+    from kilonova.clients.auth import build_endpoint_lookup
     from kilonova.clients.rest import EndpointNotFound
 
     def find() -> str:
         try:
-            return catalog_endpoint(tokens, ("scheduler",), interfaces=interfaces, region=region)()
+            return build_endpoint_lookup(tokens, ("scheduler",), interfaces=interfaces, region=region)()
         except EndpointNotFound:
             return urljoin(_compute_endpoint(tokens, region, interfaces)(), "/scheduler")
 

@@ -101,9 +101,9 @@ def _started(name: str, conf: Any, build: Callable[[Any], Cloud], stopped: Signa
     error of a thread that fails during the start.
     """
     from kilonova.conf.load import ConfigError
-    from kilonova.sql.connectivity import reason
+    from kilonova.sql.connectivity import format_error
     from kilonova.sql.deadlocks import is_deadlock
-    from kilonova.sql.engine import unreachable
+    from kilonova.sql.engine import is_unreachable
 
     while not stopped.is_set():
         try:
@@ -115,8 +115,8 @@ def _started(name: str, conf: Any, build: Callable[[Any], Cloud], stopped: Signa
         except Exception as error:
             if is_deadlock(error):
                 why = "Another process was changing the same data."
-            elif unreachable(error):
-                why = f"The database does not answer: {reason(error)}."
+            elif is_unreachable(error):
+                why = f"The database does not answer: {format_error(error)}."
             else:
                 raise
         threads.check()  # the error of a thread is final, whatever its kind

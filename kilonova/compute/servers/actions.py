@@ -208,19 +208,21 @@ ACTIONS: Final[tuple[Action, ...]] = (
 
 ROWS: Final[dict[str, Action]] = {row.name: row for row in ACTIONS}
 
-WITH_TASK: Final = frozenset(row.workflow for row in ACTIONS if row.task_state and row.workflow not in ("", "delete"))
+TASK_STATE_WORKFLOWS: Final = frozenset(
+    row.workflow for row in ACTIONS if row.task_state and row.workflow not in ("", "delete")
+)
 """The workflows that hold a server's task_state, and lose it to the next action that is accepted.
 
 Delete is excluded: it continues even if an administrator resets the server's state.
 """
 
 
-def action_of(workflow: str) -> Action | None:
+def find_by_workflow(workflow: str) -> Action | None:
     """Return the action that a workflow performs. Needed for release 0.1.0 journals, which do not record it."""
     return next((row for row in (CREATE, *ACTIONS) if row.workflow and workflow.startswith(row.workflow)), None)
 
 
-def overridden_by(row: Action) -> Collection[str] | None:
+def get_overridden_workflows(row: Action) -> Collection[str] | None:
     """Return the names of the running workflows that this action cancels when accepted; None means all.
 
     An action that sets a task_state takes the server from the workflow that held the task_state before: the row's
@@ -229,7 +231,7 @@ def overridden_by(row: Action) -> Collection[str] | None:
     """
     if row.task_state is None:
         return ()
-    return None if row.tasks == ANY else WITH_TASK
+    return None if row.tasks == ANY else TASK_STATE_WORKFLOWS
 
 
 def check(api: ApiContext, row: Action, server: Server, ctx: Context) -> None:
@@ -259,7 +261,7 @@ def check(api: ApiContext, row: Action, server: Server, ctx: Context) -> None:
         raise NeverActive(action=row.action, server=server.uuid)
 
 
-def refusal(api: ApiContext, row: Action, server: Server, ctx: Context) -> KilonovaError | None:
+def find_rejection(api: ApiContext, row: Action, server: Server, ctx: Context) -> KilonovaError | None:
     """Return the error that would reject the action on this server now, or None if it is allowed."""
     try:
         check(api, row, server, ctx)
@@ -269,7 +271,7 @@ def refusal(api: ApiContext, row: Action, server: Server, ctx: Context) -> Kilon
 
 
 def _is_up(api: ApiContext, host: str) -> bool:
-    agent = hosts.agent_now(api, host)
+    agent = hosts.get_agent_uncached(api, host)
     return agent is not None and agent.up
 
 
@@ -281,7 +283,7 @@ def claim(connection: Connection, row: Action, server: Server) -> bool:
     """
     changes = {} if row.task_state is None else {"task_state": row.task_state}
     if row.tasks == ANY:
-        return servers.change(connection, server.uuid, changes, version=server.version)
+        return servers.update(connection, server.uuid, changes, version=server.version)
     tasks = (None,) if row.tasks == NONE else (None, *row.tasks)
     vm_states = None if isinstance(row.vm_states, str) else row.vm_states
-    return servers.change(connection, server.uuid, changes, tasks=tasks, states=vm_states, host=server.host)
+    return servers.update(connection, server.uuid, changes, tasks=tasks, states=vm_states, host=server.host)

@@ -8,8 +8,8 @@ from kilonova.clients.network import FixedIpInUse, FloatingIpNotFound, NoMoreFix
 from kilonova.clients.rest import RemoteConflict, RemoteNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions, network_info
-from kilonova.compute.servers.lookup import FoundServer, in_cell
-from kilonova.compute.servers.ports import Port, attached
+from kilonova.compute.servers.lookup import FoundServer, require_cell
+from kilonova.compute.servers.ports import Port, is_attached
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid
 
@@ -26,7 +26,7 @@ class FloatingIpUnusable(Invalid):
     code, message = "floating_ip_unusable", "Floating IP {address} cannot be associated with {fixed}: {reason}"
 
 
-class FloatingIpElsewhere(Conflict):
+class FloatingIpNotAssociated(Conflict):
     """The floating IP is not associated with this server."""
 
     code, message = "floating_ip_elsewhere", "Floating IP {address} is not associated with instance {server}."
@@ -56,8 +56,8 @@ def associate(api: ApiContext, ctx: Context, found: FoundServer, address: str, f
     fixed: the server's fixed address to use; None for the first IPv4 address. Raises FloatingIpNotFound, NoFixedAddress
     and FloatingIpUnusable.
     """
-    port, fixed_address = _fixed_address(found, fixed)
-    floating = _floating_ip(api, ctx, address)
+    port, fixed_address = _find_fixed_address(found, fixed)
+    floating = _find_floating_ip(api, ctx, address)
     old_ports = floating["port_id"] and api.network.list_ports(id=floating["port_id"])
     body = {"port_id": port, "fixed_ip_address": fixed_address}
     try:
@@ -70,9 +70,9 @@ def associate(api: ApiContext, ctx: Context, found: FoundServer, address: str, f
 
 def disassociate(api: ApiContext, ctx: Context, found: FoundServer, address: str) -> None:
     """Disassociate a floating IP from a server. Raises FloatingIpNotFound and FloatingIpNotAssociated."""
-    floating = _floating_ip(api, ctx, address)
+    floating = _find_floating_ip(api, ctx, address)
     if floating["port_id"] not in {vif["id"] for vif in found.server.network_info}:
-        raise FloatingIpElsewhere(address=address, server=found.uuid)
+        raise FloatingIpNotAssociated(address=address, server=found.uuid)
     api.network.as_user(ctx).update_floatingip(floating["id"], {"port_id": None})
     network_info.refresh_server(api, found.uuid)
 
@@ -80,11 +80,11 @@ def disassociate(api: ApiContext, ctx: Context, found: FoundServer, address: str
 def add_fixed(api: ApiContext, ctx: Context, found: FoundServer, network: str) -> None:
     """Add a fixed IP to the server's port on a network. Raises ServerLocked, NotOnNetwork and NoFreeAddress."""
     actions.check(api, actions.ROWS["addFixedIp"], found.server, ctx)
-    port = next((port for port in _ports(api, found) if port["network_id"] == network), None)
+    port = next((port for port in _list_ports(api, found) if port["network_id"] == network), None)
     if port is None:
         raise NotOnNetwork(server=found.uuid, network=network)
     for subnet in api.network.list_subnets(network_id=network):
-        if _change(api, port, [*port["fixed_ips"], {"subnet_id": subnet["id"]}]):
+        if _set_fixed_ips(api, port, [*port["fixed_ips"], {"subnet_id": subnet["id"]}]):
             network_info.refresh_server(api, found.uuid)
             return
     raise NoFreeAddress(server=found.uuid, network=network)
@@ -93,26 +93,26 @@ def add_fixed(api: ApiContext, ctx: Context, found: FoundServer, network: str) -
 def remove_fixed(api: ApiContext, ctx: Context, found: FoundServer, address: str) -> None:
     """Remove a fixed IP from the server's port. Raises ServerLocked and AddressNotOnServer."""
     actions.check(api, actions.ROWS["removeFixedIp"], found.server, ctx)
-    for port in _ports(api, found):
+    for port in _list_ports(api, found):
         remaining = [fixed for fixed in port["fixed_ips"] if fixed["ip_address"] != address]
         if remaining != port["fixed_ips"]:
-            _change(api, port, remaining)
+            _set_fixed_ips(api, port, remaining)
             network_info.refresh_server(api, found.uuid)
             return
     raise AddressNotOnServer(server=found.uuid, address=address)
 
 
-def inject(api: ApiContext, ctx: Context, found: FoundServer) -> None:
+def inject_network_info(api: ApiContext, ctx: Context, found: FoundServer) -> None:
     """Refresh the server's network info from Neutron (injectNetworkInfo).
 
     Raises ServerHasNoCell and ServerHasNoHost.
     """
-    server, cell = in_cell(found)
+    server, cell = require_cell(found)
     actions.check(api, actions.ROWS["injectNetworkInfo"], server, ctx)
     network_info.refresh(api, cell, server.uuid)
 
 
-def _fixed_address(found: FoundServer, requested: str | None) -> tuple[str, str]:
+def _find_fixed_address(found: FoundServer, requested: str | None) -> tuple[str, str]:
     """Return the port id and fixed IPv4 address with which to associate a floating IP."""
     for vif in found.server.network_info:
         for fixed in vif["fixed_ips"]:
@@ -121,20 +121,20 @@ def _fixed_address(found: FoundServer, requested: str | None) -> tuple[str, str]
     raise NoFixedAddress(server=found.uuid, wanted=f" {requested}" if requested else "")
 
 
-def _floating_ip(api: ApiContext, ctx: Context, address: str) -> dict[str, Any]:
+def _find_floating_ip(api: ApiContext, ctx: Context, address: str) -> dict[str, Any]:
     matches = api.network.as_user(ctx).list_floatingips(floating_ip_address=address)
     if not matches:
         raise FloatingIpNotFound(floatingip=address)
     return matches[0]
 
 
-def _ports(api: ApiContext, found: FoundServer) -> list[Port]:
+def _list_ports(api: ApiContext, found: FoundServer) -> list[Port]:
     if not found.server.network_info:
         return []
-    return [port for port in api.network.list_ports(device_id=found.uuid) if attached(port, found.server)]
+    return [port for port in api.network.list_ports(device_id=found.uuid) if is_attached(port, found.server)]
 
 
-def _change(api: ApiContext, port: Port, fixed_ips: list[dict[str, str]]) -> bool:
+def _set_fixed_ips(api: ApiContext, port: Port, fixed_ips: list[dict[str, str]]) -> bool:
     """Set the fixed IPs of a port; return False if no address is free.
 
     Uses the service token, because users may not change addresses on a shared network.

@@ -8,10 +8,10 @@ import msgspec
 
 from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.availability import zone_of_host
+from kilonova.compute.availability import get_host_zone
 from kilonova.compute.journaled_call import begin_call
 from kilonova.compute.servers import actions, device_names, lookup, moves, volume_zones
-from kilonova.compute.servers.lookup import FoundServer, in_cell
+from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, NotFound
@@ -22,7 +22,7 @@ from kilonova.sql.connection import Connection
 _SHELVED = ("shelved", "shelved_offloaded")
 
 
-class NotAttached(NotFound):
+class VolumeAttachmentNotFound(NotFound):
     """The volume is not attached to the server."""
 
     code, message = "not_attached", "volume_id not found: {volume}"
@@ -46,36 +46,36 @@ class DeviceInUse(Conflict):
     code, message = "device_in_use", "The supplied device path ({device}) is in use."
 
 
-class ShelvedTooEarly(Conflict):
+class ShelvedServerUnsupported(Conflict):
     """Attaching or detaching a volume of a shelved server requires microversion 2.20."""
 
     code = "wrong_state"
     message = "Cannot '{action}' instance {server} while it is in vm_state {state}"
 
 
-class ImmutableChanged(Invalid):
+class AttachmentUpdateInvalid(Invalid):
     """The request changes an attribute of a volume attachment other than delete_on_termination."""
 
     code, message = "immutable_changed", "The attribute {name} of volume attachment {volume} cannot be changed."
 
 
-class OfVolume(msgspec.Struct, frozen=True):
+class VolumeParams(msgspec.Struct, frozen=True):
     """Parameters of the workflows `attach_volume` and `detach_volume`."""
 
     device: BlockDevice
 
 
-def of(api: ApiContext, found: FoundServer) -> list[BlockDevice]:
+def list_attachments(api: ApiContext, found: FoundServer) -> list[BlockDevice]:
     """Return the block devices of a server that are volumes."""
-    return [device for device in lookup.devices_of(api, found) if device.volume_id]
+    return [device for device in lookup.list_block_devices(api, found) if device.volume_id]
 
 
-def one(api: ApiContext, found: FoundServer, volume: str) -> BlockDevice:
+def get_attachment(api: ApiContext, found: FoundServer, volume: str) -> BlockDevice:
     """Return the block device of an attached volume. Raises VolumeAttachmentNotFound."""
-    for device in of(api, found):
+    for device in list_attachments(api, found):
         if device.volume_id == volume:
             return device
-    raise NotAttached(volume=volume)
+    raise VolumeAttachmentNotFound(volume=volume)
 
 
 def attach(
@@ -91,14 +91,14 @@ def attach(
     shelved_allowed: bool,
 ) -> BlockDevice:
     """Reserve a volume for a server and start to attach it. Returns the block device."""
-    server, _ = in_cell(found)
-    _check(api, ctx, server, "attach-volume", shelved_allowed)
+    server, _ = require_cell(found)
+    _check_action(api, ctx, server, "attach-volume", shelved_allowed)
     volume = api.volumes.show(ctx, volume_id)
-    _check_volume(volume, server, of(api, found), multiattach)
+    _check_volume(volume, server, list_attachments(api, found), multiattach)
     if server.vm_state == states.SHELVED_OFFLOADED and (tag or volume.get("multiattach")):
         raise AttachInvalid(volume=volume_id, why="an offloaded server takes no volume with a tag or with multiattach")
     if not api.settings.cross_az_attach:
-        zone = zone_of_host(api, server.host) or moves.stored_spec(api, server).availability_zone
+        zone = get_host_zone(api, server.host) or moves.load_request_spec(api, server).availability_zone
         volume_zones.check(zone or api.settings.default_availability_zone, volume["availability_zone"])
     new_device = BlockDevice(
         uuid=ids.new_uuid(),
@@ -111,36 +111,40 @@ def attach(
         delete_on_termination=delete_on_termination,
     )
     call = begin_call(
-        api, ctx, found, "attach-volume", lambda connection: OfVolume(_add(connection, server, new_device))
+        api,
+        ctx,
+        found,
+        "attach-volume",
+        lambda connection: VolumeParams(_insert_device(connection, server, new_device)),
     )
     try:
-        with call.made(refused=lambda connection: block_devices.delete(connection, new_device.uuid)):
+        with call.guard(refused=lambda connection: block_devices.delete(connection, new_device.uuid)):
             attachment_id: str = api.volumes.create_attachment(ctx, volume_id, server.uuid)["id"]
     except VolumeUnusable as error:
         raise AttachInvalid(volume=volume_id, why=error.text) from None
-    attached = msgspec.structs.replace(call.params(OfVolume).device, attachment_id=attachment_id)
-    call.go_on(
-        OfVolume(attached),
-        lambda connection: block_devices.change(connection, attached.uuid, attachment_id=attachment_id),
+    attached = msgspec.structs.replace(call.get_params(VolumeParams).device, attachment_id=attachment_id)
+    call.proceed(
+        VolumeParams(attached),
+        lambda connection: block_devices.update(connection, attached.uuid, attachment_id=attachment_id),
         remove=lambda: api.volumes.delete_attachment(None, attachment_id),
     )
     return attached
 
 
-def _add(connection: Connection, server: Server, device: BlockDevice) -> BlockDevice:
+def _insert_device(connection: Connection, server: Server, device: BlockDevice) -> BlockDevice:
     """Store a block device of a server, with the next free device name if it has none."""
     existing = block_devices.read(connection, server.uuid)
     if any(other.volume_id == device.volume_id for other in existing):
         raise AttachInvalid(volume=device.volume_id, why="it is attached to the server already")
-    added = msgspec.structs.replace(device, device_name=_device(device.device_name, existing))
+    added = msgspec.structs.replace(device, device_name=_choose_device_name(device.device_name, existing))
     block_devices.insert(connection, server.uuid, [added])
     return added
 
 
-def _check(api: ApiContext, ctx: Context, server: Server, name: str, shelved_allowed: bool) -> None:
+def _check_action(api: ApiContext, ctx: Context, server: Server, name: str, shelved_allowed: bool) -> None:
     actions.check(api, actions.ROWS[name], server, ctx)
     if server.vm_state in _SHELVED and not shelved_allowed:
-        raise ShelvedTooEarly(action=actions.ROWS[name].action, server=server.uuid, state=server.vm_state)
+        raise ShelvedServerUnsupported(action=actions.ROWS[name].action, server=server.uuid, state=server.vm_state)
 
 
 def _check_volume(volume: dict[str, Any], server: Server, existing: list[BlockDevice], multiattach: bool) -> None:
@@ -154,51 +158,51 @@ def _check_volume(volume: dict[str, Any], server: Server, existing: list[BlockDe
         raise AttachInvalid(volume=volume_id, why="it is attached to the server already")
 
 
-def _device(requested: str | None, existing: list[BlockDevice]) -> str:
+def _choose_device_name(requested: str | None, existing: list[BlockDevice]) -> str:
     taken = {device.device_name for device in existing}
     if requested:
         if requested in taken:
             raise DeviceInUse(device=requested)
         return requested
-    return next(device_names.free(taken))
+    return next(device_names.iter_free(taken))
 
 
 def detach(api: ApiContext, ctx: Context, found: FoundServer, volume_id: str, *, shelved_allowed: bool) -> None:
     """Start detaching a volume. The checks run in the same order as in Nova's API."""
-    server, _ = in_cell(found)
+    server, _ = require_cell(found)
     if server.vm_state in _SHELVED and not shelved_allowed:
-        raise ShelvedTooEarly(action="detach_volume", server=server.uuid, state=server.vm_state)
+        raise ShelvedServerUnsupported(action="detach_volume", server=server.uuid, state=server.vm_state)
     api.volumes.show(ctx, volume_id)
-    device = one(api, found, volume_id)
+    device = get_attachment(api, found, volume_id)
     if device.boot_index == 0:
         raise DetachInvalid(volume=volume_id, why="it is the root device of the server")
-    params = OfVolume(device)
+    params = VolumeParams(device)
     call = begin_call(api, ctx, found, "detach-volume", lambda _connection: params)
     try:
-        with call.made():
+        with call.guard():
             if server.host:  # the volumes of an offloaded server are only reserved
                 api.volumes.begin_detaching(ctx, volume_id)
     except VolumeUnusable as error:
         raise DetachInvalid(volume=volume_id, why=error.text) from None
-    call.go_on(params, remove=lambda: api.volumes.roll_detaching(ctx, volume_id))
+    call.proceed(params, remove=lambda: api.volumes.roll_detaching(ctx, volume_id))
 
 
-def change(api: ApiContext, found: FoundServer, volume_id: str, requested: dict[str, Any]) -> None:
+def update_attachment(api: ApiContext, found: FoundServer, volume_id: str, requested: dict[str, Any]) -> None:
     """Update a volume attachment's delete_on_termination flag.
 
     Raises AttachmentUpdateInvalid if the request changes any other attribute.
     """
-    server, cell = in_cell(found)
-    device = one(api, found, volume_id)
+    server, cell = require_cell(found)
+    device = get_attachment(api, found, volume_id)
     current = {"id": volume_id, "serverId": server.uuid, "device": device.device_name, "tag": device.tag}
     for name, value in current.items():
         if name in requested and requested[name] != value:
-            raise ImmutableChanged(name=name, volume=volume_id)
+            raise AttachmentUpdateInvalid(name=name, volume=volume_id)
     flag = requested.get("delete_on_termination", device.delete_on_termination)
     with api.cells.database(cell).write() as connection:
-        block_devices.change(connection, device.uuid, delete_on_termination=flag)
+        block_devices.update(connection, device.uuid, delete_on_termination=flag)
         mirrored = [
             {**entry, "delete_on_termination": flag} if entry["id"] == volume_id else entry
             for entry in server.attachments
         ]
-        servers.change(connection, server.uuid, {"attachments": mirrored})
+        servers.update(connection, server.uuid, {"attachments": mirrored})

@@ -16,7 +16,7 @@ import msgspec
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions
 from kilonova.compute.servers.actions import ROWS, Action
-from kilonova.compute.servers.lookup import FoundServer, in_cell
+from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.waking import wake
 from kilonova.core import ids
 from kilonova.core.context import Context
@@ -24,11 +24,11 @@ from kilonova.core.server import Server
 from kilonova.db.queries import actions as records
 from kilonova.db.queries import journal, servers
 from kilonova.db.queries.journal import JournalTables
-from kilonova.db.queries.new_workflow import NO_PARAMS, NewWorkflow, Order
+from kilonova.db.queries.new_workflow import NO_PARAMS, ActionRecord, NewWorkflow
 from kilonova.sql.connection import Connection
 
 
-def begin(
+def start_action(
     api: ApiContext,
     ctx: Context,
     found: FoundServer,
@@ -43,17 +43,17 @@ def begin(
     before_wake: called after the commit, before a conductor is notified. Raises the errors of `actions.check`, and
     WrongState if a concurrent request claimed the server first.
     """
-    server, cell = in_cell(found)
+    server, cell = require_cell(found)
     actions.check(api, ROWS[name], server, ctx)
     with api.cells.database(cell).write() as connection:
         built_params = params(connection) if callable(params) else params
-        workflow = accept(connection, api, ctx, cell, server, ROWS[name], built_params)
+        workflow = accept_action(connection, api, ctx, cell, server, ROWS[name], built_params)
     if before_wake is not None:
         before_wake()
     wake(api, cell, workflow.id, ctx)
 
 
-def accept(
+def accept_action(
     connection: Connection,
     api: ApiContext,
     ctx: Context,
@@ -70,15 +70,17 @@ def accept(
     Raises WrongState if the server has changed meanwhile.
     """
     if not actions.claim(connection, row, server):
-        raise _changed(row, servers.read(connection, server.uuid), server)
+        raise _build_state_error(row, servers.read(connection, server.uuid), server)
     if row.task_state is not None:
         connection.announce(server.uuid)  # this task replaces any previous task
     _, tables = api.database(cell)
-    overrides = tuple(override(connection, tables, server.uuid, actions.overridden_by(row)))
+    overrides = tuple(cancel_workflows(connection, tables, server.uuid, actions.get_overridden_workflows(row)))
     if row.action:
         records.start(connection, server.uuid, row.action, ctx)
     token = api.passwords.seal_token(ctx.auth_token) if row.as_user else None
-    order = Order(row.name, row.action, row.event, server.host, overrides, answered=held_s is None, sealed_token=token)
+    order = ActionRecord(
+        row.name, row.action, row.event, server.host, overrides, answered=held_s is None, sealed_token=token
+    )
     workflow = NewWorkflow(ids.new_uuid(), row.workflow, server.uuid, params, ctx.to_message(), order)
     if held_s is None:
         journal.insert(connection, tables, workflow)
@@ -87,33 +89,35 @@ def accept(
     return workflow
 
 
-def follow(
+def start_follow_up(
     connection: Connection,
     api: ApiContext,
     ctx: Context,
     cell: str,
     server: Server,
-    before: Order,
+    before: ActionRecord,
     name: str,
     params: msgspec.Struct,
 ) -> None:
     """Start the follow-up action `name` of a workflow that ends in this transaction, in the same instance action."""
     row = ROWS[name]
-    servers.change(connection, server.uuid, {"task_state": row.task_state})
-    order = Order(row.name, row.action and before.action, row.event, server.host, ())
+    servers.update(connection, server.uuid, {"task_state": row.task_state})
+    order = ActionRecord(row.name, row.action and before.action, row.event, server.host, ())
     workflow = NewWorkflow(ids.new_uuid(), row.workflow, server.uuid, params, ctx.to_message(), order)
     journal.insert(connection, api.database(cell)[1], workflow)
     connection.after_commit.append(lambda: wake(api, cell, workflow.id, ctx))
 
 
-def override(connection: Connection, tables: JournalTables, server: str, names: Collection[str] | None) -> list[str]:
+def cancel_workflows(
+    connection: Connection, tables: JournalTables, server: str, names: Collection[str] | None
+) -> list[str]:
     """Cancel the server's workflows with these names, or all its workflows if `names` is None.
 
     Returns the ids of the cancelled workflows and of recently failed workflows, whose commands agents may still hold.
     """
     matching = [
         workflow
-        for workflow in journal.unfinished(connection, tables, server)
+        for workflow in journal.list_not_succeeded(connection, tables, server)
         if names is None or workflow.name in names
     ]
     for workflow in matching:
@@ -122,7 +126,7 @@ def override(connection: Connection, tables: JournalTables, server: str, names: 
     return [workflow.id for workflow in matching]
 
 
-def _changed(row: Action, now: Server | None, before: Server) -> actions.WrongState:
+def _build_state_error(row: Action, now: Server | None, before: Server) -> actions.WrongState:
     server = now or before
     what, value = ("task_state", server.task_state) if server.task_state else ("vm_state", server.vm_state)
     return actions.WrongState(action=row.action, server=server.uuid, what=what, value=value)

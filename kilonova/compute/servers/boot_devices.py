@@ -13,10 +13,10 @@ import msgspec
 
 from kilonova.clients.volumes import SnapshotNotFound, VolumeNotFound
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.images import check_fits, for_boot
+from kilonova.compute.images import check_fits, get_for_boot
 from kilonova.compute.servers import device_names, device_syntax
 from kilonova.compute.servers.device_syntax import EPHEMERAL, SWAP, DeviceInvalid
-from kilonova.compute.servers.volume_zones import zone_with
+from kilonova.compute.servers.volume_zones import choose_zone
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec
@@ -24,7 +24,7 @@ from kilonova.core.server import BlockDevice, boots_from_volume
 
 
 @dataclass(frozen=True, slots=True)
-class Devices:
+class BootDevices:
     """The validated block devices that each server of a create request gets.
 
     is_bfv: the root disk is a volume. image: the source image of the root disk. zone: the requested availability zone,
@@ -48,7 +48,7 @@ def from_request(
     zone: str | None,
     multiattach_allowed: bool,
     count: int,
-) -> Devices:
+) -> BootDevices:
     """Merge and validate the block devices of a server create request.
 
     legacy: block_device_mapping. modern: block_device_mapping_v2. zone: the requested availability zone. Raises
@@ -56,42 +56,42 @@ def from_request(
     """
     if legacy and modern:
         raise DeviceInvalid(why="block_device_mapping and block_device_mapping_v2 cannot be used together.")
-    root_name = device_syntax.root_name(image)
+    root_name = device_syntax.get_root_device_name(image)
     requested = [device_syntax.from_legacy(entry, root_name) for entry in legacy or []]
     for entry in modern or []:
-        requested.append(device_syntax.from_modern(entry, has_image=image is not None))
+        requested.append(device_syntax.from_v2(entry, has_image=image is not None))
         if image is not None and requested[-1].destination_type == "volume" and requested[-1].device_name == root_name:
             raise DeviceInvalid(why=f"{root_name} is the root disk, which the image {image.id} becomes.")
-    source = image or _source_image(api, ctx, requested)
-    devices = _with_flavors(_with_images(requested, source, root_name), flavor)
+    source = image or _find_root_volume_image(api, ctx, requested)
+    devices = _add_flavor_disks(_add_image_devices(requested, source, root_name), flavor)
     _check_order(devices)
     _check_local(api, devices, flavor)
     root = next(device for device in devices if device.boot_index == 0)
-    volumes = _volumes(api, ctx, devices)
+    volumes = _fetch_volumes(api, ctx, devices)
     for key, volume in volumes.items():
         bootable = source is None and key == root.volume_id
         _check_volume(volume, multiattach_allowed=multiattach_allowed, count=count, bootable=bootable)
-    devices = [_sized(api, ctx, device, volumes) for device in _named(devices)]
+    devices = [_resolve_size(api, ctx, device, volumes) for device in _assign_names(devices)]
     root = next(device for device in devices if device.boot_index == 0)
     is_bfv = boots_from_volume(devices)
-    boot_image = source or _recorded_image(api, ctx, root, volumes)
+    boot_image = source or _get_image_from_volume(api, ctx, root, volumes)
     if boot_image is not None:
         check_fits(boot_image, flavor, root_gb=root.volume_size if is_bfv else flavor.root_gb)
-    return Devices(devices, is_bfv, boot_image, zone_with(api.settings, zone, volumes.values()))
+    return BootDevices(devices, is_bfv, boot_image, choose_zone(api.settings, zone, volumes.values()))
 
 
-def _source_image(api: ApiContext, ctx: Context, requested: list[BlockDevice]) -> ImageSpec | None:
+def _find_root_volume_image(api: ApiContext, ctx: Context, requested: list[BlockDevice]) -> ImageSpec | None:
     """Return the source image of the root volume, for a request without imageRef. Raises ImageUnusable."""
     image_id = next((device.image_id for device in requested if device.boot_index == 0 and device.image_id), None)
-    return for_boot(api, ctx, image_id) if image_id else None
+    return get_for_boot(api, ctx, image_id) if image_id else None
 
 
-def _with_images(requested: list[BlockDevice], image: ImageSpec | None, root_name: str) -> list[BlockDevice]:
+def _add_image_devices(requested: list[BlockDevice], image: ImageSpec | None, root_name: str) -> list[BlockDevice]:
     """Add the image's block device mappings, and the image itself as root disk if no device is the root.
 
     A requested device replaces the image's device of the same name; with no_device it suppresses that device.
     """
-    image_devices = device_syntax.of_image(image, root_name) if image is not None else []
+    image_devices = device_syntax.parse_image_mappings(image, root_name) if image is not None else []
     # Clients also request the image itself as the root disk.
     if any(device.boot_index == 0 for device in image_devices):
         requested = [device for device in requested if not (device.boot_index == 0 and device.source_type == "image")]
@@ -115,29 +115,29 @@ def _with_images(requested: list[BlockDevice], image: ImageSpec | None, root_nam
     return [root, *devices]
 
 
-def _with_flavors(devices: list[BlockDevice], flavor: FlavorSpec) -> list[BlockDevice]:
+def _add_flavor_disks(devices: list[BlockDevice], flavor: FlavorSpec) -> list[BlockDevice]:
     """Add the flavor's ephemeral and swap disks unless already listed, and default their sizes to the flavor's."""
     sizes = {EPHEMERAL: flavor.ephemeral_gb, SWAP: flavor.swap}
-    present = {_kind(device) for device in devices}
-    combined = devices + [device_syntax.local_disk(kind) for kind in sizes if kind not in present]
+    present = {_get_local_disk_kind(device) for device in devices}
+    combined = devices + [device_syntax.build_local_disk(kind) for kind in sizes if kind not in present]
     sized = [
         msgspec.structs.replace(device, volume_size=sizes[kind])
-        if (kind := _kind(device)) and device.volume_size is None
+        if (kind := _get_local_disk_kind(device)) and device.volume_size is None
         else device
         for device in combined
     ]
-    return [device for device in sized if not (_kind(device) and device.volume_size == 0)]
+    return [device for device in sized if not (_get_local_disk_kind(device) and device.volume_size == 0)]
 
 
-def with_swap(devices: list[BlockDevice], size: int) -> list[BlockDevice]:
+def replace_swap(devices: list[BlockDevice], size: int) -> list[BlockDevice]:
     """Return the devices with the swap disk replaced by one of `size` MiB, or removed if `size` is 0."""
-    others = [device for device in devices if _kind(device) != SWAP]
-    names = [device.device_name for device in devices if _kind(device) == SWAP]
-    name = names[0] if names else next(device_names.free({device.device_name for device in others}))
-    return [*others, device_syntax.local_disk(SWAP, name, size)] if size else others
+    others = [device for device in devices if _get_local_disk_kind(device) != SWAP]
+    names = [device.device_name for device in devices if _get_local_disk_kind(device) == SWAP]
+    name = names[0] if names else next(device_names.iter_free({device.device_name for device in others}))
+    return [*others, device_syntax.build_local_disk(SWAP, name, size)] if size else others
 
 
-def _kind(device: BlockDevice) -> str | None:
+def _get_local_disk_kind(device: BlockDevice) -> str | None:
     """Return EPHEMERAL or SWAP for a blank local disk, and None for any other device."""
     if device.source_type != "blank" or device.destination_type != "local":
         return None
@@ -154,18 +154,21 @@ def _check_local(api: ApiContext, devices: list[BlockDevice], flavor: FlavorSpec
     limit = api.settings.max_local_block_devices
     if 0 <= limit < sum(device.destination_type == "local" for device in devices):
         raise DeviceInvalid(why=f"there are more than {limit} local devices.")
-    swap = [device.volume_size or 0 for device in devices if _kind(device) == SWAP]
+    swap = [device.volume_size or 0 for device in devices if _get_local_disk_kind(device) == SWAP]
     if len(swap) > 1:
         raise DeviceInvalid(why="more than one swap drive was requested.")
     if sum(swap) > flavor.swap:
         raise DeviceInvalid(why=f"the swap drive is larger than the {flavor.swap} MiB of the flavor.")
-    if sum(device.volume_size or 0 for device in devices if _kind(device) == EPHEMERAL) > flavor.ephemeral_gb:
+    if (
+        sum(device.volume_size or 0 for device in devices if _get_local_disk_kind(device) == EPHEMERAL)
+        > flavor.ephemeral_gb
+    ):
         raise DeviceInvalid(why=f"the ephemeral disks are larger than the {flavor.ephemeral_gb} GiB of the flavor.")
 
 
-def _named(devices: list[BlockDevice]) -> list[BlockDevice]:
+def _assign_names(devices: list[BlockDevice]) -> list[BlockDevice]:
     """Sort the devices in boot order, and assign a free path to each device that has none."""
-    free = device_names.free({device.device_name for device in devices})
+    free = device_names.iter_free({device.device_name for device in devices})
     ordered = sorted(devices, key=lambda device: (device.boot_index is None, device.boot_index or 0))
     return [
         device if device.device_name else msgspec.structs.replace(device, device_name=next(free)) for device in ordered
@@ -175,7 +178,7 @@ def _named(devices: list[BlockDevice]) -> list[BlockDevice]:
 # -- checks against the volume service -------------------------------------------------------------------------------
 
 
-def _volumes(api: ApiContext, ctx: Context, devices: list[BlockDevice]) -> dict[str, dict[str, Any]]:
+def _fetch_volumes(api: ApiContext, ctx: Context, devices: list[BlockDevice]) -> dict[str, dict[str, Any]]:
     """Return the volumes that the devices name, by id. Raises DeviceInvalid."""
     volumes = {}
     for volume in filter(None, (device.volume_id for device in devices)):
@@ -201,7 +204,9 @@ def _check_volume(volume: dict[str, Any], *, multiattach_allowed: bool, count: i
         raise DeviceInvalid(why=f"volume {volume['id']} is not bootable.")
 
 
-def _sized(api: ApiContext, ctx: Context, device: BlockDevice, volumes: dict[str, dict[str, Any]]) -> BlockDevice:
+def _resolve_size(
+    api: ApiContext, ctx: Context, device: BlockDevice, volumes: dict[str, dict[str, Any]]
+) -> BlockDevice:
     """Validate the source of a volume device, and return the device with its size filled in.
 
     Raises DeviceInvalid and ImageUnusable.
@@ -219,7 +224,7 @@ def _sized(api: ApiContext, ctx: Context, device: BlockDevice, volumes: dict[str
         elif device.snapshot_id:
             size = size or int(api.volumes.show_snapshot(ctx, device.snapshot_id)["size"])
         elif device.image_id:
-            for_boot(api, ctx, device.image_id)
+            get_for_boot(api, ctx, device.image_id)
     except SnapshotNotFound:
         raise DeviceInvalid(why=f"snapshot {device.snapshot_id} could not be found.") from None
     if not size:
@@ -227,7 +232,7 @@ def _sized(api: ApiContext, ctx: Context, device: BlockDevice, volumes: dict[str
     return msgspec.structs.replace(device, volume_size=size)
 
 
-def _recorded_image(
+def _get_image_from_volume(
     api: ApiContext, ctx: Context, root: BlockDevice, volumes: dict[str, dict[str, Any]]
 ) -> ImageSpec | None:
     """Return the source image of a root volume or snapshot, from Cinder's volume_image_metadata."""

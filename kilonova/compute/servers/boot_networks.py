@@ -13,8 +13,8 @@ from typing import Any
 from kilonova.clients.network import NetworkNotFound, PortNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import port_names
-from kilonova.compute.servers.port_binding import network_of
-from kilonova.compute.servers.ports import voucher
+from kilonova.compute.servers.port_binding import to_vif_network
+from kilonova.compute.servers.ports import get_owner_fields
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Forbidden, Invalid, OverQuota
@@ -32,13 +32,13 @@ class NetworkUnusable(Invalid):
     code, message = "network_unusable", "{what} {id} {why}."
 
 
-class NetworkMissing(NetworkUnusable):
+class RequestedNetworkNotFound(NetworkUnusable):
     """A requested network or port does not exist, or the caller may not see it."""
 
     code = "network_missing"
 
 
-class AddressTaken(NetworkUnusable):
+class AddressInUse(NetworkUnusable):
     """Another port has a requested address."""
 
     code = "address_taken"
@@ -57,7 +57,7 @@ class PortTaken(Conflict):
     code, message = "port_taken", "Port {id} is in use by {device}."
 
 
-class ExternalNetwork(Forbidden):
+class ExternalNetworkForbidden(Forbidden):
     """The caller may not attach servers to external networks."""
 
     code, message = "external_network", "It is not allowed to create an interface on external network {id}."
@@ -85,7 +85,7 @@ class SecurityGroupAmbiguous(Conflict):
     code, message = "security_group_ambiguous", "Multiple security groups found matching '{name}'. Use an ID."
 
 
-def interfaces(
+def resolve_interfaces(
     api: ApiContext, ctx: Context, requested: list[dict[str, Any]] | str | None, *, may_attach_external: bool
 ) -> list[Interface]:
     """Resolve a request's `networks` to the interfaces that each new server gets.
@@ -96,14 +96,16 @@ def interfaces(
     if requested == "none":
         return []
     if requested and not isinstance(requested, str):
-        return _named(api, ctx, list(requested), may_attach_external)
-    usable = [_checked(net, may_attach_external) for net in _default_network(api, ctx, auto=requested == "auto")]
+        return _resolve_requested(api, ctx, list(requested), may_attach_external)
+    usable = [
+        _check_network(net, may_attach_external) for net in _find_default_network(api, ctx, auto=requested == "auto")
+    ]
     if not usable and requested == "auto":
         usable = [api.network.show_network(api.network.auto_allocate(ctx.project_id))]
     return [_from_network(net, {}) for net in usable]
 
 
-def _default_network(api: ApiContext, ctx: Context, *, auto: bool) -> list[dict[str, Any]]:
+def _find_default_network(api: ApiContext, ctx: Context, *, auto: bool) -> list[dict[str, Any]]:
     """Return a list of the project's only network, if any; a shared external network is the fallback."""
     networks = api.network.as_user(ctx).list_networks(ctx.project_id)
     if auto:  # Neutron keeps a network disabled while it builds or removes an allocated topology
@@ -116,7 +118,7 @@ def _default_network(api: ApiContext, ctx: Context, *, auto: bool) -> list[dict[
     return usable
 
 
-def _named(
+def _resolve_requested(
     api: ApiContext, ctx: Context, requested: list[dict[str, Any]], may_attach_external: bool
 ) -> list[Interface]:
     network = api.network.as_user(ctx)
@@ -135,8 +137,8 @@ def _named(
         if not uuid or not ids.is_uuid_like(uuid):
             raise NetworkUnusable(what="Network", id=uuid, why="is neither a network's nor a port's UUID")
         if uuid not in networks:
-            raise NetworkMissing(what="Network", id=uuid, why="could not be found")
-        resolved.append(_from_network(_checked(networks[uuid], may_attach_external), entry))
+            raise RequestedNetworkNotFound(what="Network", id=uuid, why="could not be found")
+        resolved.append(_from_network(_check_network(networks[uuid], may_attach_external), entry))
         if entry.get("fixed_ip"):
             _check_address(api, ctx, uuid, entry["fixed_ip"])
     return resolved
@@ -149,24 +151,24 @@ def _check_address(api: ApiContext, ctx: Context, net: str, address: str) -> Non
     if not any(parsed in ip_network(subnet["cidr"]) for subnet in network.list_subnets(network_id=net)):
         raise NetworkUnusable(what="Fixed IP", id=address, why=f"is in no subnet of network {net}")
     if network.list_ports(network_id=net, fixed_ips=f"ip_address={address}"):
-        raise AddressTaken(what="Fixed IP", id=address, why="is in use")
+        raise AddressInUse(what="Fixed IP", id=address, why="is in use")
 
 
-def _checked(net: dict[str, Any], may_attach_external: bool) -> dict[str, Any]:
+def _check_network(net: dict[str, Any], may_attach_external: bool) -> dict[str, Any]:
     if not net.get("subnets"):
         raise NetworkUnusable(what="Network", id=net["id"], why="requires a subnet in order to boot servers on")
     if net.get("router:external") and not net.get("shared") and not may_attach_external:
-        raise ExternalNetwork(id=net["id"])
+        raise ExternalNetworkForbidden(id=net["id"])
     return net
 
 
 def _from_network(net: dict[str, Any], entry: dict[str, Any], port: dict[str, Any] | None = None) -> Interface:
     return {
-        "network": network_of(net),
+        "network": to_vif_network(net),
         "port": None,
         "fixed_ip": entry.get("fixed_ip"),
         "tag": entry.get("tag"),
-    } | port_names.asked(net, port)
+    } | port_names.get_dns_domain_entry(net, port)
 
 
 def _from_port(api: ApiContext, ctx: Context, port_id: str, entry: dict[str, Any]) -> Interface:
@@ -177,7 +179,7 @@ def _from_port(api: ApiContext, ctx: Context, port_id: str, entry: dict[str, Any
         port = network.show_port(port_id)
         net = network.show_network(port["network_id"])
     except PortNotFound:
-        raise NetworkMissing(what="Port", id=port_id, why="could not be found") from None
+        raise RequestedNetworkNotFound(what="Port", id=port_id, why="could not be found") from None
     except NetworkNotFound:
         raise NetworkUnusable(what="Port", id=port_id, why="is on a network that could not be found") from None
     if port.get("device_id"):
@@ -185,16 +187,19 @@ def _from_port(api: ApiContext, ctx: Context, port_id: str, entry: dict[str, Any
     if not port.get("fixed_ips") and port.get("ip_allocation") not in ("deferred", "none"):
         raise NetworkUnusable(what="Port", id=port_id, why="requires a fixed IP in order to be used")
     return (
-        _from_network(net, {"tag": entry.get("tag")}, port) | {"port": port_id} | voucher(port, ctx) | _needs(api, port)
+        _from_network(net, {"tag": entry.get("tag")}, port)
+        | {"port": port_id}
+        | get_owner_fields(port, ctx)
+        | _get_host_requirements(api, port)
     )
 
 
-def _needs(api: ApiContext, port: dict[str, Any]) -> dict[str, Any]:
+def _get_host_requirements(api: ApiContext, port: dict[str, Any]) -> dict[str, Any]:
     """Return a port's vnic_type and resource_request. Neutron shows the latter only to service users."""
     kind = port.get("binding:vnic_type", "normal")
     needs = {} if kind == "normal" else {"vnic_type": kind}
     policies = [port.get(name, "not shown") for name in ("qos_policy_id", "qos_network_policy_id")]
-    if any(policies) and QOS_EXTENSIONS & api.network.extensions():
+    if any(policies) and QOS_EXTENSIONS & api.network.list_extensions():
         resource_request = api.network.show_port(port["id"]).get("resource_request")
         needs |= {"resource_request": resource_request} if resource_request else {}
     return needs
@@ -208,7 +213,7 @@ def check_quota(api: ApiContext, ctx: Context, requested: list[Interface], least
     new_ports = sum(1 for interface in requested if not interface["port"])
     if not new_ports:
         return most
-    limit, used = api.network.as_user(ctx).quota_usage(ctx.project_id, "port")
+    limit, used = api.network.as_user(ctx).get_quota_usage(ctx.project_id, "port")
     if limit < 0:
         return most
     fitting = max(0, limit - used) // new_ports
@@ -217,7 +222,7 @@ def check_quota(api: ApiContext, ctx: Context, requested: list[Interface], least
     return min(most, fitting)
 
 
-def security_groups(api: ApiContext, ctx: Context, names: list[str]) -> list[str]:
+def resolve_security_groups(api: ApiContext, ctx: Context, names: list[str]) -> list[str]:
     """Resolve security group names or ids to ids; return an empty list if only `default` is requested.
 
     The project's own groups take precedence over groups shared with it.
@@ -226,10 +231,10 @@ def security_groups(api: ApiContext, ctx: Context, names: list[str]) -> list[str
         return []
     network = api.network.as_user(ctx)
     own = network.list_security_groups(ctx.project_id, fields=["id", "name"])
-    shared = [] if all(_matching(own, name) for name in names) else shared_groups(api, ctx)
+    shared = [] if all(_match_groups(own, name) for name in names) else list_shared_groups(api, ctx)
     chosen: dict[str, None] = {}
     for name in names:
-        matching = _matching(own, name) or _matching(shared, name)
+        matching = _match_groups(own, name) or _match_groups(shared, name)
         if not matching:
             raise SecurityGroupUnusable(name=name, project=ctx.project_id)
         if len(matching) > 1:
@@ -238,14 +243,14 @@ def security_groups(api: ApiContext, ctx: Context, names: list[str]) -> list[str
     return list(chosen)
 
 
-def shared_groups(api: ApiContext, ctx: Context) -> list[dict[str, Any]]:
+def list_shared_groups(api: ApiContext, ctx: Context) -> list[dict[str, Any]]:
     """Return the ids and names of the security groups that RBAC policies share with the caller's project."""
-    if "security-groups-shared-filtering" not in api.network.extensions():
+    if "security-groups-shared-filtering" not in api.network.list_extensions():
         return []
     return api.network.as_user(ctx).list_security_groups(shared=True, fields=["id", "name"])
 
 
-def _matching(groups: list[dict[str, Any]], name: str) -> list[str]:
+def _match_groups(groups: list[dict[str, Any]], name: str) -> list[str]:
     return [group["id"] for group in groups if group["id"] == name] or [
         group["id"] for group in groups if group["name"] == name
     ]

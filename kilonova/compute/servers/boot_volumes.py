@@ -42,9 +42,9 @@ class DeleteVolumes(msgspec.Struct, frozen=True):
     devices: tuple[BlockDevice, ...] = ()
 
 
-def has_work(devices: Iterable[BlockDevice], *, creates: bool) -> bool:
+def needs_cinder_calls(devices: Iterable[BlockDevice], *, creates: bool) -> bool:
     """Return whether a create request with these devices must reserve or create volumes in Cinder."""
-    return any(device.volume_id or creates for device in device_volumes.volumes_of(devices))
+    return any(device.volume_id or creates for device in device_volumes.select_volume_devices(devices))
 
 
 def prepare(call: JournaledCall, build_requests: Sequence[BuildRequest], *, creates: bool) -> None:
@@ -55,26 +55,29 @@ def prepare(call: JournaledCall, build_requests: Sequence[BuildRequest], *, crea
     api, ctx = call.api, call.ctx
 
     def release_for_deleted(connection: Connection) -> None:
-        existing = requests.mappings(connection, [request.server.uuid for request in build_requests])
+        existing = requests.get_mappings(connection, [request.server.uuid for request in build_requests])
         for request in build_requests:
             if request.server.uuid not in existing:
-                give_back_later(connection, api, ctx, request.server, request.devices, deleted=True)
+                release_volumes_later(connection, api, ctx, request.server, request.devices, deleted=True)
 
     def remove(connection: Connection) -> None:
         for request in build_requests:
-            if requests.drop_request(connection, request.server.uuid):
-                requests.forget(connection, request.server.uuid)
-            give_back_later(connection, api, ctx, request.server, request.devices)
+            if requests.delete_request(connection, request.server.uuid):
+                requests.delete_unscheduled(connection, request.server.uuid)
+            release_volumes_later(connection, api, ctx, request.server, request.devices)
 
     try:
-        with call.renewed():
+        with call.keep_hold():
             _reserve_and_create(api, ctx, build_requests, creates=creates)
-        call.go_on(call.params(msgspec.Struct), release_for_deleted)
+        call.proceed(call.get_params(msgspec.Struct), release_for_deleted)
     except KilonovaError as error:
         if not isinstance(error, Unavailable):  # release now, so the volumes are available when we respond
             with suppress(KilonovaError):
-                device_volumes.give_back(
-                    api, _owner(build_requests[0].server, ctx), build_requests[0].server.uuid, build_requests[0].devices
+                device_volumes.release_volumes(
+                    api,
+                    _build_owner_context(build_requests[0].server, ctx),
+                    build_requests[0].server.uuid,
+                    build_requests[0].devices,
                 )
         call.finish(remove)
         raise
@@ -87,33 +90,33 @@ def _reserve_and_create(
 
     Cinder reserves a multiattach volume for one server at a time, so the other servers reserve it during their builds.
     """
-    for device in device_volumes.volumes_of(build_requests[0].devices):
+    for device in device_volumes.select_volume_devices(build_requests[0].devices):
         if device.volume_id:
             try:
                 api.volumes.create_attachment(ctx, device.volume_id, build_requests[0].server.uuid)
             except (VolumeNotFound, VolumeUnusable) as error:
                 raise DeviceInvalid(why=error.text) from None
     for request in build_requests if creates else ():
-        for device in device_volumes.to_create(request.devices):
+        for device in device_volumes.select_new_volume_devices(request.devices):
             device_volumes.create(api, ctx, request.server, device)
 
 
-def _owner(server: Server, ctx: Context) -> Context:
+def _build_owner_context(server: Server, ctx: Context) -> Context:
     return Context(user_id=server.user_id, project_id=server.project_id, request_id=ctx.request_id, overwrite=False)
 
 
-def give_back(api: ApiContext, ctx: Context, server: Server, devices: Sequence[BlockDevice]) -> None:
+def release_volumes(api: ApiContext, ctx: Context, server: Server, devices: Sequence[BlockDevice]) -> None:
     """Release the volumes of a server that will not be built, deferring to a workflow if that cannot finish now."""
     try:
-        if device_volumes.give_back(api, _owner(server, ctx), server.uuid, devices):
+        if device_volumes.release_volumes(api, _build_owner_context(server, ctx), server.uuid, devices):
             return
     except KilonovaError as error:
         LOG.warning("Failed to release the volumes of server %s; will retry: %s", server.uuid, error.text)
     with api.cells.api.write() as connection:
-        give_back_later(connection, api, ctx, server, devices)
+        release_volumes_later(connection, api, ctx, server, devices)
 
 
-def give_back_later(
+def release_volumes_later(
     connection: Connection,
     api: ApiContext,
     ctx: Context,
@@ -126,14 +129,14 @@ def give_back_later(
 
     deleted: the user deleted the server, so delete_on_termination applies.
     """
-    volume_devices = tuple(device_volumes.volumes_of(devices))
+    volume_devices = tuple(device_volumes.select_volume_devices(devices))
     if volume_devices:
         to_delete = tuple(
             device.volume_id
             for device in volume_devices
             if deleted and device.volume_id and device.delete_on_termination
         )
-        params, owner = DeleteVolumes(to_delete, volume_devices), _owner(server, ctx)
+        params, owner = DeleteVolumes(to_delete, volume_devices), _build_owner_context(server, ctx)
         workflow = NewWorkflow(ids.new_uuid(), "delete_volumes", server.uuid, params, owner.to_message())
         journal.insert(connection, api.database(API)[1], workflow)
         connection.after_commit.append(lambda: wake(api, API, workflow.id, ctx))

@@ -11,12 +11,12 @@ from kilonova.bus.calls import NewPassword, guest_password
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.journaled_call import begin_call
 from kilonova.compute.servers import host_agent
-from kilonova.compute.servers.lookup import FoundServer, in_cell
+from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, KilonovaError, Unavailable, Unsupported
 
 
-class PasswordUnchanged(Conflict):
+class PasswordChangeFailed(Conflict):
     """The guest is not running, or its guest agent rejected the password."""
 
     code, message = "password_unchanged", "The administrator's password of instance {server} is unchanged: {reason}"
@@ -33,18 +33,20 @@ def change(api: ApiContext, ctx: Context, found: FoundServer, password: str) -> 
 
     Raises PasswordChangeFailed, NotInDriver if the hypervisor does not support it, and the errors of `actions.check`.
     """
-    server, _ = in_cell(found)
+    server, _ = require_cell(found)
     call = begin_call(api, ctx, found, "changePassword", lambda _connection: PasswordChange())
     refusal: KilonovaError | None = None
-    with call.made():
+    with call.guard():
         try:
-            host_agent.ask(api, ctx, server, guest_password, NewPassword(server.host or "", server.uuid, password))
+            host_agent.call_agent(
+                api, ctx, server, guest_password, NewPassword(server.host or "", server.uuid, password)
+            )
         except Unavailable:
             raise  # the guest may have changed it
         except KilonovaError as error:
             refusal = error
-    call.go_on(PasswordChange("" if refusal is None else refusal.text))
+    call.proceed(PasswordChange("" if refusal is None else refusal.text))
     if isinstance(refusal, Unsupported):
         raise refusal
     if refusal is not None:
-        raise PasswordUnchanged(server=server.uuid, reason=refusal.text)
+        raise PasswordChangeFailed(server=server.uuid, reason=refusal.text)

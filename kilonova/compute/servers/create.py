@@ -15,8 +15,8 @@ import msgspec
 from kilonova.cells.cells import API
 from kilonova.compute import accelerators, images, journaled_call, quotas
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.flavors import for_boot as flavor_for_boot
-from kilonova.compute.keypairs import for_boot as key_for_boot
+from kilonova.compute.flavors import get_for_boot as flavor_for_boot
+from kilonova.compute.keypairs import get_for_boot as key_for_boot
 from kilonova.compute.servers import (
     boot_devices,
     boot_networks,
@@ -26,9 +26,9 @@ from kilonova.compute.servers import (
     guest_rules,
     unique_names,
 )
-from kilonova.compute.servers.boot_devices import Devices
-from kilonova.compute.servers.group_membership import group_of_hint, join
-from kilonova.compute.servers.names import hostname_of, numbered
+from kilonova.compute.servers.boot_devices import BootDevices
+from kilonova.compute.servers.group_membership import join, resolve_group_hint
+from kilonova.compute.servers.names import derive_hostname, format_numbered_name
 from kilonova.compute.waking import wake
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
@@ -37,9 +37,9 @@ from kilonova.core.pci.requests import to_text
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec
 from kilonova.core.server import BlockDevice, Server, ServerExtra
 from kilonova.db.queries import journal, requests
-from kilonova.db.queries.new_workflow import NewWorkflow, Order
+from kilonova.db.queries.new_workflow import ActionRecord, NewWorkflow
 
-_MOST_AT_ONCE = 1000
+_MAX_SERVERS_PER_REQUEST = 1000
 
 
 class CountsInvalid(Invalid):
@@ -61,7 +61,7 @@ class MultiCreateInvalid(Invalid):
     code, message = "multi_create_invalid", "{what} cannot be used when more than one server is requested."
 
 
-class ZeroDiskFlavor(Forbidden):
+class ZeroDiskFlavorForbidden(Forbidden):
     """The flavor has no root disk, the server is not volume-backed, and policy does not allow that."""
 
     code = "zero_disk_flavor"
@@ -80,14 +80,14 @@ class FilesOverQuota(OverQuota):
     code, message = "files_over_quota", "The quota for injected {what} ({limit}) is exceeded."
 
 
-class CertificatesNeedImage(Invalid):
+class CertificatesUnsupported(Invalid):
     """Trusted image certificates were given for a server that boots from a volume."""
 
     code = "certificates_need_image"
     message = "Image certificate validation is not supported when booting from volume"
 
 
-class PortNeedsVersion(Invalid):
+class PortResourceRequestUnsupported(Invalid):
     """The port has a resource request, which requires microversion 2.72."""
 
     code = "port_needs_version"
@@ -98,7 +98,7 @@ class PortNeedsVersion(Invalid):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class NewServers:
+class CreateRequest:
     """A request to create one or more identical servers. The `may_*` fields are policy decisions."""
 
     name: str
@@ -135,7 +135,7 @@ class NewServers:
 
 
 @dataclass(frozen=True, slots=True)
-class Created:
+class CreateResult:
     """The created servers, their reservation id, and their shared administrator password, if any."""
 
     servers: list[Server]
@@ -143,7 +143,7 @@ class Created:
     admin_password: str | None
 
 
-def create(api: ApiContext, ctx: Context, request: NewServers) -> Created:
+def create(api: ApiContext, ctx: Context, request: CreateRequest) -> CreateResult:
     """Validate a server create request, store it, and start the workflow `boot`.
 
     Raises flavor, image, network, volume and quota errors, and NameTaken; nothing is stored in that case.
@@ -154,7 +154,7 @@ def create(api: ApiContext, ctx: Context, request: NewServers) -> Created:
     target = destination.resolve(
         api, request.availability_zone, request.host, request.node, may_force=request.may_force_host, ctx=ctx
     )
-    image = images.for_boot(api, ctx, request.image_ref) if request.image_ref else None
+    image = images.get_for_boot(api, ctx, request.image_ref) if request.image_ref else None
     devices = boot_devices.from_request(
         api,
         ctx,
@@ -170,14 +170,16 @@ def create(api: ApiContext, ctx: Context, request: NewServers) -> Created:
     check_limits(api, ctx, request.metadata, request.personality)
     boot_image = devices.image or ImageSpec()
     pci_requests = guest_rules.check(flavor, boot_image, api.settings.pci_aliases)
-    profile_groups = accelerators.groups_of(api, ctx, flavor)
-    interfaces = boot_networks.interfaces(api, ctx, request.networks, may_attach_external=request.may_attach_external)
+    profile_groups = accelerators.fetch_resource_groups(api, ctx, flavor)
+    interfaces = boot_networks.resolve_interfaces(
+        api, ctx, request.networks, may_attach_external=request.may_attach_external
+    )
     _check_ports(request, interfaces)
-    _check_multi(request, interfaces)
-    groups = boot_networks.security_groups(api, ctx, request.security_groups)
+    _check_multi_create(request, interfaces)
+    groups = boot_networks.resolve_security_groups(api, ctx, request.security_groups)
     most = boot_networks.check_quota(api, ctx, interfaces, request.min_count, request.max_count)
     key = key_for_boot(api, ctx, request.key_name)
-    group = group_of_hint(api, ctx, request.hints.get("group"))
+    group = resolve_group_hint(api, ctx, request.hints.get("group"))
     spec = RequestSpec(
         project_id=ctx.project_id,
         user_id=ctx.user_id,
@@ -195,11 +197,11 @@ def create(api: ApiContext, ctx: Context, request: NewServers) -> Created:
         pci_requests=pci_requests,
         requested_resources=profile_groups,
     )
-    template = _template(api, ctx, request, flavor, boot_image, devices, key)
+    template = _build_template(api, ctx, request, flavor, boot_image, devices, key)
     return _store(api, ctx, request, spec, template, devices, most)
 
 
-class Boot(msgspec.Struct, frozen=True, omit_defaults=True):
+class BootParams(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflow `boot`.
 
     fault: {"code", "text"}, for servers that go to ERROR without scheduling. sealed_password: the encrypted
@@ -212,11 +214,11 @@ class Boot(msgspec.Struct, frozen=True, omit_defaults=True):
     password: str | None = None
 
 
-def _check_root(request: NewServers, flavor: FlavorSpec, devices: Devices) -> None:
+def _check_root(request: CreateRequest, flavor: FlavorSpec, devices: BootDevices) -> None:
     if flavor.root_gb == 0 and not devices.is_bfv and not request.may_zero_disk:
-        raise ZeroDiskFlavor
+        raise ZeroDiskFlavorForbidden
     if request.trusted_certs and devices.is_bfv:
-        raise CertificatesNeedImage
+        raise CertificatesUnsupported
     if devices.image is not None:
         images.check_use(devices.image, is_bfv=devices.is_bfv, resized=request.disk_config == "AUTO")
 
@@ -225,7 +227,7 @@ def check_limits(
     api: ApiContext, ctx: Context, metadata: Mapping[str, str], personality: Sequence[dict[str, str]]
 ) -> None:
     """Check the quotas of metadata and injected files. Raises MetadataOverQuota and FilesOverQuota."""
-    limits = quotas.limits_for(api, ctx)
+    limits = quotas.get_caller_limits(api, ctx)
     if 0 <= limits["metadata_items"] < len(metadata):
         raise MetadataOverQuota(limit=limits["metadata_items"])
     if 0 <= limits["injected_files"] < len(personality):
@@ -237,13 +239,13 @@ def check_limits(
             raise FilesOverQuota(what="file content bytes", limit=limits["injected_file_content_bytes"])
 
 
-def _check_ports(request: NewServers, interfaces: list[boot_networks.Interface]) -> None:
+def _check_ports(request: CreateRequest, interfaces: list[boot_networks.Interface]) -> None:
     port_with_request = next((interface["port"] for interface in interfaces if "resource_request" in interface), None)
     if port_with_request and not request.port_resources_allowed:
-        raise PortNeedsVersion(port=port_with_request)
+        raise PortResourceRequestUnsupported(port=port_with_request)
 
 
-def _check_multi(request: NewServers, interfaces: list[boot_networks.Interface]) -> None:
+def _check_multi_create(request: CreateRequest, interfaces: list[boot_networks.Interface]) -> None:
     if request.max_count == 1:
         return
     if any(interface["port"] for interface in interfaces):
@@ -254,13 +256,13 @@ def _check_multi(request: NewServers, interfaces: list[boot_networks.Interface])
         raise MultiCreateInvalid(what="A hostname")
 
 
-def _template(
+def _build_template(
     api: ApiContext,
     ctx: Context,
-    request: NewServers,
+    request: CreateRequest,
     flavor: FlavorSpec,
     image: ImageSpec,
-    devices: Devices,
+    devices: BootDevices,
     key: Any,
 ) -> tuple[Server, ServerExtra]:
     root = next(device for device in devices.devices if device.boot_index == 0)
@@ -290,9 +292,9 @@ def _template(
         access_ip_v4=request.access_ip_v4,
         access_ip_v6=request.access_ip_v6,
         config_drive=request.config_drive or properties.get("img_config_drive") == "mandatory",
-        auto_disk_config=_auto_disk_config(request, properties),
+        auto_disk_config=_get_auto_disk_config(request, properties),
         metadata=request.metadata,
-        system_metadata=images.system_metadata(image) | {"boot_roles": ",".join(ctx.roles or ())},
+        system_metadata=images.build_system_metadata(image) | {"boot_roles": ",".join(ctx.roles or ())},
         flavor=msgspec.to_builtins(flavor),
         security_groups=list(request.security_groups),
         created_at=clock.utcnow(),
@@ -307,49 +309,49 @@ def _template(
     return server, extra
 
 
-def _auto_disk_config(request: NewServers, properties: dict[str, Any]) -> bool:
+def _get_auto_disk_config(request: CreateRequest, properties: dict[str, Any]) -> bool:
     if request.disk_config is not None:
         return request.disk_config == "AUTO"
-    return images.auto_disk_config(properties) is not False
+    return images.get_auto_disk_config(properties) is not False
 
 
 def _store(
     api: ApiContext,
     ctx: Context,
-    request: NewServers,
+    request: CreateRequest,
     spec: RequestSpec,
     template: tuple[Server, ServerExtra],
-    devices: Devices,
+    devices: BootDevices,
     most: int,
-) -> Created:
+) -> CreateResult:
     server, extra = template
     if spec.pci_requests:
         extra = msgspec.structs.replace(extra, pci_requests=to_text(spec.pci_requests))
     database, tables = api.database(API)
-    workflow, password = ids.new_uuid(), _password(api, request)
+    workflow, password = ids.new_uuid(), _choose_password(api, request)
     sealed = None if password is None else api.passwords.seal(password)
-    as_user = device_volumes.to_create(devices.devices) or any(
+    as_user = device_volumes.select_new_volume_devices(devices.devices) or any(
         item.get("dns_domain") for item in spec.requested_networks
     )
     token = api.passwords.seal_token(ctx.auth_token) if as_user else None
-    calls_cinder = boot_volumes.has_work(devices.devices, creates=token is None)
-    order = Order(answered=not calls_cinder, sealed_token=token)
-    fit = quotas.server_fitter(api, ctx, spec)
-    read_limits = quotas.limits_reader(api, ctx.project_id) if spec.group is not None else None
+    calls_cinder = boot_volumes.needs_cinder_calls(devices.devices, creates=token is None)
+    order = ActionRecord(answered=not calls_cinder, sealed_token=token)
+    fit = quotas.build_quota_check(api, ctx, spec)
+    read_limits = quotas.build_limits_reader(api, ctx.project_id) if spec.group is not None else None
     with database.write() as connection:
         unique_names.lock(api, connection, ctx.project_id)
         count = fit(connection, request.min_count, most)
-        if count > _MOST_AT_ONCE:  # other writers are blocked until these servers are stored
-            raise TooManyServers(most=_MOST_AT_ONCE, count=count)
-        servers = [_numbered(server, index, count, request.hostname) for index in range(count)]
+        if count > _MAX_SERVERS_PER_REQUEST:  # other writers are blocked until these servers are stored
+            raise TooManyServers(most=_MAX_SERVERS_PER_REQUEST, count=count)
+        servers = [_build_numbered_server(server, index, count, request.hostname) for index in range(count)]
         unique_names.check(api, connection, ctx.project_id, [build_requests.display_name for build_requests in servers])
         if spec.group is not None and read_limits is not None:
             join(connection, read_limits, spec.group.uuid, [build_requests.uuid for build_requests in servers])
         build_requests = [
-            requests.BuildRequest(item, extra, _own(devices.devices), list(request.tags)) for item in servers
+            requests.BuildRequest(item, extra, _copy_devices(devices.devices), list(request.tags)) for item in servers
         ]
         requests.insert(connection, build_requests, msgspec.structs.replace(spec, num_instances=count))
-        params = Boot(tuple(item.uuid for item in servers), sealed_password=sealed)
+        params = BootParams(tuple(item.uuid for item in servers), sealed_password=sealed)
         row = NewWorkflow(workflow, "boot", servers[0].uuid, params, ctx.to_message(), order)
         if calls_cinder:
             call = journaled_call.hold(connection, api, ctx, API, row)
@@ -359,21 +361,21 @@ def _store(
         boot_volumes.prepare(call, build_requests, creates=token is None)
     else:
         wake(api, API, workflow, ctx)
-    return Created(servers, server.reservation_id, password)
+    return CreateResult(servers, server.reservation_id, password)
 
 
-def _password(api: ApiContext, request: NewServers) -> str | None:
+def _choose_password(api: ApiContext, request: CreateRequest) -> str | None:
     """Return the requested or a generated password; None if no key is configured to encrypt a generated one."""
     return request.admin_password or (ids.new_server_password(api.settings.password_length) if api.passwords else None)
 
 
-def _numbered(server: Server, index: int, count: int, hostname: str | None) -> Server:
+def _build_numbered_server(server: Server, index: int, count: int, hostname: str | None) -> Server:
     uuid = ids.new_uuid()
-    name = numbered(server.display_name, index) if count > 1 else server.display_name
+    name = format_numbered_name(server.display_name, index) if count > 1 else server.display_name
     return msgspec.structs.replace(
-        server, uuid=uuid, display_name=name, hostname=hostname or hostname_of(name, uuid), launch_index=index
+        server, uuid=uuid, display_name=name, hostname=hostname or derive_hostname(name, uuid), launch_index=index
     )
 
 
-def _own(devices: list[BlockDevice]) -> list[BlockDevice]:
+def _copy_devices(devices: list[BlockDevice]) -> list[BlockDevice]:
     return [msgspec.structs.replace(device, uuid=ids.new_uuid()) for device in devices]

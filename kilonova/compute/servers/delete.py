@@ -13,8 +13,8 @@ from typing import Final
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions, boot_volumes
-from kilonova.compute.servers.begin import begin
-from kilonova.compute.servers.lookup import FoundServer, ServerNotFound, find, in_cell
+from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers.lookup import FoundServer, ServerNotFound, find, require_cell
 from kilonova.core import states
 from kilonova.core.context import Context
 from kilonova.core.server import BlockDevice, Server
@@ -23,7 +23,7 @@ from kilonova.sql import deadlocks
 
 _DELETE: Final = actions.ROWS["delete"]
 _SOFT_DELETE: Final = actions.ROWS["soft-delete"]
-_TRIES = 5  # other requests may change the server between the read and the claim
+_MAX_ATTEMPTS = 5  # other requests may change the server between the read and the claim
 
 
 def delete(api: ApiContext, ctx: Context, found: FoundServer, *, forced: bool = False) -> None:
@@ -37,51 +37,51 @@ def delete(api: ApiContext, ctx: Context, found: FoundServer, *, forced: bool = 
     cell = found.cell
     if cell is None:
         actions.check(api, _DELETE, found.server, ctx)
-        if _cancel(api, ctx, found.server, found.request.devices if found.request else ()):
+        if _cancel_build(api, ctx, found.server, found.request.devices if found.request else ()):
             return
-        mapping = requests.mapping(api.cells.api, found.server.uuid)
+        mapping = requests.get_mapping(api.cells.api, found.server.uuid)
         if mapping is None or mapping.cell_uuid is None:
             raise ServerNotFound(server=found.server.uuid)
         cell = mapping.cell_uuid
-    _in_cell(api, ctx, found.server.uuid, cell, forced)
+    _delete_in_cell(api, ctx, found.server.uuid, cell, forced)
 
 
-def _cancel(api: ApiContext, ctx: Context, server: Server, devices: Iterable[BlockDevice]) -> bool:
+def _cancel_build(api: ApiContext, ctx: Context, server: Server, devices: Iterable[BlockDevice]) -> bool:
     """Cancel a build by deleting its build request; return False if a conductor has already taken it.
 
     A workflow releases the server's volumes and deletes those with delete_on_termination.
     """
     with api.cells.api.write() as connection:
-        if not requests.drop_request(connection, server.uuid):
+        if not requests.delete_request(connection, server.uuid):
             return False
-        requests.forget(connection, server.uuid)
-        boot_volumes.give_back_later(connection, api, ctx, server, devices, deleted=True)
+        requests.delete_unscheduled(connection, server.uuid)
+        boot_volumes.release_volumes_later(connection, api, ctx, server, devices, deleted=True)
     return True
 
 
-def _in_cell(api: ApiContext, ctx: Context, uuid: str, cell: str, forced: bool) -> None:
-    for _ in range(_TRIES):
+def _delete_in_cell(api: ApiContext, ctx: Context, uuid: str, cell: str, forced: bool) -> None:
+    for _ in range(_MAX_ATTEMPTS):
         server = servers.get(api.cells.database(cell), uuid)
         if server is not None and server.task_state == states.CHANGING_CELL:
             actions.check(api, _DELETE, server, ctx)
-            _uncount(api, uuid)  # the workflow `change_cell` deletes such a server when the new cell has it
+            _release_quota(api, uuid)  # the workflow `change_cell` deletes such a server when the new cell has it
         if server is None or server.task_state == states.CHANGING_CELL:
-            server, cell = in_cell(find(api, ctx, uuid))
+            server, cell = require_cell(find(api, ctx, uuid))
             if server.task_state == states.CHANGING_CELL:
                 return
-        row = _DELETE if forced or not _can_be_kept(api, server) else _SOFT_DELETE
+        row = _DELETE if forced or not _can_soft_delete(api, server) else _SOFT_DELETE
         if _is_deleted(server, row):
             actions.check(api, _DELETE, server, ctx)
             return
         try:
-            begin(api, ctx, FoundServer(server, cell), row.name, before_wake=lambda: _uncount(api, uuid))
+            start_action(api, ctx, FoundServer(server, cell), row.name, before_wake=lambda: _release_quota(api, uuid))
             return
         except (actions.WrongState, servers.ChangingCell):  # another request changed the server after we read it
             continue
     raise actions.WrongState(action=_DELETE.action, server=uuid, what="task_state", value="changing")
 
 
-def _can_be_kept(api: ApiContext, server: Server) -> bool:
+def _can_soft_delete(api: ApiContext, server: Server) -> bool:
     """Return whether the server can be soft-deleted.
 
     Servers that never ran have nothing to restore, and servers on a down host cannot be powered off.
@@ -99,24 +99,24 @@ def _is_deleted(server: Server, row: actions.Action) -> bool:
     return server.task_state in (_DELETE.task_state, row.task_state)
 
 
-def _uncount(api: ApiContext, uuid: str) -> None:
+def _release_quota(api: ApiContext, uuid: str) -> None:
     """Remove the server from quota usage, retrying here on deadlock since the deletion is already committed."""
 
     def write() -> None:
         with api.cells.api.write() as connection:
             requests.queue_delete(connection, uuid)
 
-    deadlocks.repeated(write)
+    deadlocks.retry(write)
 
 
-def again(api: ApiContext, server: Server, cell: str) -> bool:
+def resume_deletion(api: ApiContext, server: Server, cell: str) -> bool:
     """Start the real deletion of a server that its user already deleted; return False if it changed meanwhile.
 
     For servers that are `deleting` without a workflow, and for expired soft-deleted servers.
     """
     ctx = Context(user_id=server.user_id, project_id=server.project_id, is_admin=True, overwrite=False)
     try:
-        begin(api, ctx, FoundServer(server, cell), _DELETE.name)
+        start_action(api, ctx, FoundServer(server, cell), _DELETE.name)
     except actions.WrongState:
         return False
     return True

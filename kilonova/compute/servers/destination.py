@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.availability import available_zones
+from kilonova.compute.availability import list_available_zones
 from kilonova.compute.cell_fanout import read_each
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid
@@ -29,7 +29,7 @@ class ForcedHostForbidden(Forbidden):
 
 
 @dataclass(frozen=True, slots=True)
-class Placed:
+class RequestedLocation:
     """The availability zone (None for any) and the hosts to which a new server is restricted."""
 
     zone: str | None = None
@@ -46,36 +46,36 @@ def resolve(
     *,
     may_force: bool,
     ctx: Context | None = None,
-) -> Placed:
+) -> RequestedLocation:
     """Parse and validate a new server's `availability_zone`, `host` and `hypervisor_hostname`.
 
     requested_zone: `zone`, `zone:host`, `zone:host:node` or `zone::node`. A forced host (`zone:host`) skips the
     scheduler's filters and the zone check; a host given as `host` does not.
     """
-    zone, forced_host, forced_node = _split(requested_zone)
+    zone, forced_host, forced_node = _split_zone(requested_zone)
     zone = zone or api.settings.default_schedule_zone
     if forced_host or forced_node:
         if not may_force:
             raise ForcedHostForbidden
         if host or node:
             raise ZoneInvalid(why="A host cannot be given both in the availability zone and as host or node.")
-        return Placed(zone or None, _one(forced_host), _one(forced_node))
+        return RequestedLocation(zone or None, _to_tuple(forced_host), _to_tuple(forced_node))
     if host or node:
         _check_host(api, host, node)
     if zone:
         check_zone(api, ctx, zone)
     destination = Destination(host=host, node=node) if host or node else None
-    return Placed(zone or None, destination=destination)
+    return RequestedLocation(zone or None, destination=destination)
 
 
 def check_zone(api: ApiContext, ctx: Context | None, zone: str) -> None:
     """Raise ZoneInvalid unless the caller can have servers in the zone."""
-    if zone not in (available := available_zones(api, ctx)):
+    if zone not in (available := list_available_zones(api, ctx)):
         zone_names = ", ".join(sorted(available)) or "none"
         raise ZoneInvalid(why=f"The requested availability zone {zone} is not available. Available: {zone_names}.")
 
 
-def _split(requested_zone: str | None) -> tuple[str | None, str | None, str | None]:
+def _split_zone(requested_zone: str | None) -> tuple[str | None, str | None, str | None]:
     if not requested_zone:
         return None, None, None
     parts = requested_zone.split(":")
@@ -85,13 +85,17 @@ def _split(requested_zone: str | None) -> tuple[str | None, str | None, str | No
     return zone, host or None, node or None
 
 
-def _one(name: str | None) -> tuple[str, ...]:
+def _to_tuple(name: str | None) -> tuple[str, ...]:
     return (name,) if name else ()
 
 
 def _check_host(api: ApiContext, host: str | None, node: str | None) -> None:
     def read(connection: Connection) -> list[ComputeNode]:
-        return compute_nodes.nodes_of(connection, [host]) if host else compute_nodes.named(connection, node or "")
+        return (
+            compute_nodes.list_for_hosts(connection, [host])
+            if host
+            else compute_nodes.list_by_hostname(connection, node or "")
+        )
 
     for _, nodes in read_each(api, read):
         if any(node in (None, row.hypervisor_hostname) for row in nodes or ()):

@@ -9,12 +9,12 @@ from string import ascii_lowercase
 ROOT = "/dev/vda"
 
 
-def path_of(name: str | None) -> str | None:
+def to_path(name: str | None) -> str | None:
     """Return the /dev path for a device name or path; None if the name is empty."""
     return None if not name else name if name.startswith("/dev/") else f"/dev/{name}"
 
 
-def free(taken: Collection[str | None]) -> Iterator[str]:
+def iter_free(taken: Collection[str | None]) -> Iterator[str]:
     """Yield unused device paths indefinitely, starting from /dev/vda."""
     for length in count(1):
         for letters in product(ascii_lowercase, repeat=length):

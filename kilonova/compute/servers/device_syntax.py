@@ -35,10 +35,10 @@ def from_legacy(entry: dict[str, Any], root: str) -> BlockDevice:
     volume, snapshot = entry.get("volume_id"), entry.get("snapshot_id")
     virtual = entry.get("virtual_name")
     no_device = bool(entry.get("no_device"))
-    device = device_names.path_of(entry.get("device_name"))
+    device = device_names.to_path(entry.get("device_name"))
     if not (volume or snapshot or no_device):
         if virtual and _is_local(virtual):
-            return local_disk(virtual, device, entry.get("volume_size"))
+            return build_local_disk(virtual, device, entry.get("volume_size"))
         raise DeviceInvalid(why="a volume, a snapshot, or a virtual name like ephemeral0 or swap is needed.")
     return BlockDevice(
         uuid=ids.new_uuid(),
@@ -58,7 +58,7 @@ def _is_local(virtual: str) -> bool:
     return virtual == SWAP or (virtual.startswith(EPHEMERAL) and virtual.removeprefix(EPHEMERAL).isdigit())
 
 
-def local_disk(virtual: str, device: str | None = None, size: int | None = None) -> BlockDevice:
+def build_local_disk(virtual: str, device: str | None = None, size: int | None = None) -> BlockDevice:
     """Build an ephemeral disk (size in GiB) or a swap disk (size in MiB).
 
     virtual: `swap`, or a name like ephemeral0.
@@ -75,7 +75,7 @@ def local_disk(virtual: str, device: str | None = None, size: int | None = None)
     )
 
 
-def from_modern(entry: dict[str, Any], *, has_image: bool) -> BlockDevice:
+def from_v2(entry: dict[str, Any], *, has_image: bool) -> BlockDevice:
     """Parse a block_device_mapping_v2 entry. has_image: the request has an imageRef. Raises DeviceInvalid."""
     source, uuid = entry.get("source_type"), entry.get("uuid")
     no_device = bool(entry.get("no_device"))
@@ -86,7 +86,7 @@ def from_modern(entry: dict[str, Any], *, has_image: bool) -> BlockDevice:
     if source not in (None, "blank") and not uuid:
         raise DeviceInvalid(why=f"a device from {source} needs a uuid.")
     destination = entry.get("destination_type") or ("local" if source in ("blank", "image") else "volume")
-    boot_index = _boot_index(entry.get("boot_index"))
+    boot_index = _parse_boot_index(entry.get("boot_index"))
     if source == "image" and destination == "local" and not (boot_index == 0 and has_image):
         raise DeviceInvalid(why="an image can be mapped to local only as the boot disk of the server's own image.")
     if source in ("volume", "snapshot") and destination == "local":
@@ -112,11 +112,11 @@ def from_modern(entry: dict[str, Any], *, has_image: bool) -> BlockDevice:
         delete_on_termination=bool(entry.get("delete_on_termination", destination == "local")),
         no_device=no_device,
         tag=entry.get("tag"),
-        device_name=device_names.path_of(entry.get("device_name")),
+        device_name=device_names.to_path(entry.get("device_name")),
     )
 
 
-def _boot_index(value: Any) -> int | None:
+def _parse_boot_index(value: Any) -> int | None:
     try:
         number = None if value is None else int(value)
     except (TypeError, ValueError):
@@ -151,30 +151,30 @@ class _ImageDevice(msgspec.Struct, frozen=True, omit_defaults=True):
     tag: Annotated[str, msgspec.Meta(max_length=60)] | None = None
 
 
-class _Virtual(msgspec.Struct, frozen=True):
+class _LocalDiskMapping(msgspec.Struct, frozen=True):
     """An entry of an image's `mappings`: the device name of a local disk."""
 
     virtual: _Text
     device: _Text
 
 
-def root_name(image: ImageSpec | None) -> str:
+def get_root_device_name(image: ImageSpec | None) -> str:
     """Return the root device's path: the image's root_device_name, or the default."""
-    name = _property(image, "root_device_name") if image else None
-    return device_names.path_of(str(name)) if name else device_names.ROOT  # type: ignore[return-value]
+    name = _get_property(image, "root_device_name") if image else None
+    return device_names.to_path(str(name)) if name else device_names.ROOT  # type: ignore[return-value]
 
 
-def of_image(image: ImageSpec, root: str) -> list[BlockDevice]:
+def parse_image_mappings(image: ImageSpec, root: str) -> list[BlockDevice]:
     """Parse the block device mappings in an image's properties. Raises DeviceInvalid."""
-    entries = _entries(image, "block_device_mapping", list[_ImageDevice])
-    if str(_property(image, "bdm_v2")).lower() in ("true", "1"):
+    entries = _parse_list_property(image, "block_device_mapping", list[_ImageDevice])
+    if str(_get_property(image, "bdm_v2")).lower() in ("true", "1"):
         mapped = [_from_image(entry) for entry in entries]
     else:
         mapped = [from_legacy(msgspec.structs.asdict(entry), root) for entry in entries]
     taken = {device.device_name for device in mapped}
     local = [
-        local_disk(entry.virtual, device_names.path_of(entry.device))
-        for entry in _entries(image, "mappings", list[_Virtual])
+        build_local_disk(entry.virtual, device_names.to_path(entry.device))
+        for entry in _parse_list_property(image, "mappings", list[_LocalDiskMapping])
         if _is_local(entry.virtual)
     ]
     return mapped + [device for device in local if device.device_name not in taken]
@@ -184,17 +184,17 @@ def _from_image(entry: _ImageDevice) -> BlockDevice:
     """Parse an image's v2 mapping entry, which has `volume_id`, `snapshot_id` or `image_id` instead of `uuid`."""
     given = {key: value for key, value in msgspec.structs.asdict(entry).items() if value is not None}
     source = given.get(f"{entry.source_type}_id")
-    return from_modern(given | {"uuid": source} if source else given, has_image=False)
+    return from_v2(given | {"uuid": source} if source else given, has_image=False)
 
 
-def _property(image: ImageSpec, name: str) -> Any:
+def _get_property(image: ImageSpec, name: str) -> Any:
     """Return the image property `img_<name>`, falling back to the legacy `<name>`."""
     return image.properties.get(f"img_{name}", image.properties.get(name))
 
 
-def _entries(image: ImageSpec, name: str, kind: Any) -> Any:
+def _parse_list_property(image: ImageSpec, name: str, kind: Any) -> Any:
     """Parse a list-valued image property, which Glance stores as JSON."""
-    value = _property(image, name)
+    value = _get_property(image, name)
     if not value:
         return []
     try:

@@ -15,24 +15,24 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.core.context import Context
 from kilonova.core.server import BlockDevice, Server
 
-OUR_KEY: Final = "kilonova_device"
+DEVICE_METADATA_KEY: Final = "kilonova_device"
 """Metadata key that marks a volume as created for a block device. Its value is the device's uuid."""
-BEING_CREATED: Final = ("creating", "downloading")
+CREATING_STATUSES: Final = ("creating", "downloading")
 
 
-def volumes_of(devices: Iterable[BlockDevice]) -> list[BlockDevice]:
+def select_volume_devices(devices: Iterable[BlockDevice]) -> list[BlockDevice]:
     """Return the devices that are volumes."""
     return [device for device in devices if device.destination_type == "volume" and not device.no_device]
 
 
-def to_create(devices: Iterable[BlockDevice]) -> list[BlockDevice]:
+def select_new_volume_devices(devices: Iterable[BlockDevice]) -> list[BlockDevice]:
     """Return the block devices for which a new volume must be created."""
-    return [device for device in volumes_of(devices) if device.source_type != "volume"]
+    return [device for device in select_volume_devices(devices) if device.source_type != "volume"]
 
 
 def create(api: ApiContext, user: Context, server: Server, device: BlockDevice) -> Doc:
     """Start creating the volume of a block device. user: a context with a token; its project owns the volume."""
-    fields: Doc = {"name": "", "metadata": {OUR_KEY: device.uuid}, "volume_type": device.volume_type}
+    fields: Doc = {"name": "", "metadata": {DEVICE_METADATA_KEY: device.uuid}, "volume_type": device.volume_type}
     if device.source_type == "image":
         fields["imageRef"] = device.image_id
     elif device.source_type == "snapshot":
@@ -42,18 +42,22 @@ def create(api: ApiContext, user: Context, server: Server, device: BlockDevice) 
     return api.volumes.create(user, size=device.volume_size or 1, **fields)
 
 
-def created_for(api: ApiContext, owner: Context, device: BlockDevice) -> Doc | None:
+def find_created_volume(api: ApiContext, owner: Context, device: BlockDevice) -> Doc | None:
     """Return the volume created for a block device, unless it is being deleted.
 
     owner: a context of the server's project.
     """
     # Sorted, so that all conductors pick the same duplicate. Cinder parses the filter as a Python literal.
-    candidates = api.volumes.list_volumes(owner, metadata=repr({OUR_KEY: device.uuid}), sort="created_at:asc")
-    matching = (volume for volume in candidates if (volume.get("metadata") or {}).get(OUR_KEY) == device.uuid)
+    candidates = api.volumes.list_volumes(
+        owner, metadata=repr({DEVICE_METADATA_KEY: device.uuid}), sort="created_at:asc"
+    )
+    matching = (
+        volume for volume in candidates if (volume.get("metadata") or {}).get(DEVICE_METADATA_KEY) == device.uuid
+    )
     return next((volume for volume in matching if volume["status"] != "deleting"), None)
 
 
-def attachments_of(api: ApiContext, volume: str, server: str) -> list[Doc]:
+def list_attachments(api: ApiContext, volume: str, server: str) -> list[Doc]:
     """Return the attachments of a volume to a server."""
     # without a user's context: that of an administrator may belong to another project than the volume
     return api.volumes.list_attachments(None, all_tenants=True, volume_id=volume, instance_id=server)
@@ -63,21 +67,21 @@ def detach(api: ApiContext, owner: Context, server: str, device: BlockDevice) ->
     """Delete the server's attachments to the volume of a device. Returns the volume's id, None when there is none."""
     volume = device.volume_id
     if volume is None:
-        created = created_for(api, owner, device)
+        created = find_created_volume(api, owner, device)
         volume = created["id"] if created else None
     if volume is not None:
-        for attachment in attachments_of(api, volume, server):
+        for attachment in list_attachments(api, volume, server):
             api.volumes.delete_attachment(owner, attachment["id"])
     return volume
 
 
-def give_back(api: ApiContext, owner: Context, server: str, devices: Iterable[BlockDevice]) -> bool:
+def release_volumes(api: ApiContext, owner: Context, server: str, devices: Iterable[BlockDevice]) -> bool:
     """Detach the volumes of a server that will not be built, and delete the volumes created for it.
 
     Returns False if a volume is still being created, as Cinder cannot delete it until that finishes.
     """
     finished = True
-    for device in volumes_of(devices):
+    for device in select_volume_devices(devices):
         volume = detach(api, owner, server, device)
         if volume is not None and device.source_type != "volume":
             finished &= delete_created(api, volume)
@@ -90,6 +94,6 @@ def delete_created(api: ApiContext, volume: str) -> bool:
         status = api.volumes.show(None, volume)["status"]
     except VolumeNotFound:
         return True
-    if status not in (*BEING_CREATED, "deleting"):
+    if status not in (*CREATING_STATUSES, "deleting"):
         api.volumes.delete(None, volume)
-    return status not in BEING_CREATED
+    return status not in CREATING_STATUSES

@@ -18,7 +18,7 @@ from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.core.server import Server
 from kilonova.db.queries import requests
 from kilonova.db.queries.requests import Mapping
-from kilonova.sql.connectivity import reason
+from kilonova.sql.connectivity import format_error
 
 LOG = logging.getLogger(__name__)
 
@@ -37,30 +37,31 @@ def find(api: ApiContext, ctx: Context, uuid: str) -> FoundServer:
     except Exception as error:
         if not is_down(error):
             raise
-        LOG.warning("The cell of server %s cannot be read: %s", uuid, reason(error))
-    mapping = requests.mapping(api.cells.api, uuid)
+        LOG.warning("The cell of server %s cannot be read: %s", uuid, format_error(error))
+    mapping = requests.get_mapping(api.cells.api, uuid)
     may_see = mapping is not None and (ctx.is_admin or mapping.project_id == ctx.project_id)
     if mapping is None or mapping.queued_for_delete or not may_see:
         raise ServerNotFound(server=uuid)
-    return _partial(api, [mapping])[0]
+    return _to_partial_servers(api, [mapping])[0]
 
 
-def of_cells(api: ApiContext, cells: Sequence[Cell], project: str | None, limit: int) -> list[FoundServer]:
+def list_partial_servers(api: ApiContext, cells: Sequence[Cell], project: str | None, limit: int) -> list[FoundServer]:
     """Return up to `limit` partial server records from these cells, newest first. project: None for all."""
     mappings = [
-        mapping for cell in cells for mapping in requests.mappings_of_cell(api.cells.api, cell.uuid, project, limit)
+        mapping for cell in cells for mapping in requests.list_cell_mappings(api.cells.api, cell.uuid, project, limit)
     ]
-    return _partial(api, sorted(mappings, key=lambda mapping: mapping.created_at, reverse=True)[:limit])
+    return _to_partial_servers(api, sorted(mappings, key=lambda mapping: mapping.created_at, reverse=True)[:limit])
 
 
-def _partial(api: ApiContext, mappings: Sequence[Mapping]) -> list[FoundServer]:
-    specs = requests.specs(api.cells.api, [mapping.uuid for mapping in mappings]) if mappings else {}
+def _to_partial_servers(api: ApiContext, mappings: Sequence[Mapping]) -> list[FoundServer]:
+    specs = requests.get_specs(api.cells.api, [mapping.uuid for mapping in mappings]) if mappings else {}
     return [
-        FoundServer(_server(mapping, specs.get(mapping.uuid)), mapping.cell_uuid, partial=True) for mapping in mappings
+        FoundServer(_build_partial_server(mapping, specs.get(mapping.uuid)), mapping.cell_uuid, partial=True)
+        for mapping in mappings
     ]
 
 
-def _server(mapping: Mapping, spec: RequestSpec | None) -> Server:
+def _build_partial_server(mapping: Mapping, spec: RequestSpec | None) -> Server:
     """Build a partial Server from its mapping and request spec, with a vm_state that shows as UNKNOWN."""
     flavor = {} if spec is None else msgspec.to_builtins(spec.flavor)
     return Server(

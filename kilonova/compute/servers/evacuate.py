@@ -9,8 +9,8 @@ from kilonova.clients.images import ImageNotFound
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions, moves
-from kilonova.compute.servers.begin import begin
-from kilonova.compute.servers.lookup import FoundServer, in_cell
+from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.servers.moves import Move
 from kilonova.compute.servers.shelve import SHELVED_IMAGE
 from kilonova.core import ids, states
@@ -35,7 +35,7 @@ def evacuate(
     `start_action`.
     """
     host, password, shared_storage = body.get("host"), body.get("adminPass"), body.get("onSharedStorage")
-    server, _ = in_cell(found)
+    server, _ = require_cell(found)
     if forced and not host:
         raise EvacuationInvalid(server=server.uuid, why="force needs a host")
     if shared_storage and password is not None:
@@ -44,7 +44,7 @@ def evacuate(
     actions.check(api, actions.ROWS["evacuate"], server, ctx)
     if server.task_state in ("deleting", "soft-deleting"):  # a deletion must not be cancelled
         raise actions.WrongState(action="evacuate", server=server.uuid, what="task_state", value=server.task_state)
-    agent = hosts.agent_now(api, server.host or "")
+    agent = hosts.get_agent_uncached(api, server.host or "")
     if agent is not None and agent.up:
         remedy = f"When it is switched off, say so: openstack compute service set --down {server.host} nova-compute"
         raise EvacuationInvalid(
@@ -58,13 +58,15 @@ def evacuate(
         forced,
         stopped=stopped or server.vm_state == states.STOPPED,
         sealed_password=None if password is None else api.passwords.seal(password),
-        root_image=_shelved_image(api, server),
+        root_image=_find_shelved_image(api, server),
     )
-    begin(api, ctx, found, "evacuate", lambda c: moves.add_record(c, ctx, server, move, "evacuation", "accepted"))
+    start_action(
+        api, ctx, found, "evacuate", lambda c: moves.add_record(c, ctx, server, move, "evacuation", "accepted")
+    )
     return password
 
 
-def _shelved_image(api: ApiContext, server: Server) -> str | None:
+def _find_shelved_image(api: ApiContext, server: Server) -> str | None:
     """Return the shelve snapshot of a server whose host went down during an unshelve, if it still exists."""
     image = server.system_metadata.get(SHELVED_IMAGE) if server.vm_state == states.ERROR else None
     try:

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.begin import begin
+from kilonova.compute.servers.begin import start_action
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core import states
 from kilonova.core.context import Context
@@ -30,7 +30,7 @@ _POWER_UPDATES: Final[Mapping[str, tuple[str, int, str]]] = {
     "POWER_ON": (states.STOPPED, states.SHUTDOWN, "power-update-on"),
 }
 """For each power-update tag: the required vm_state and power_state, and the action to start."""
-_TRIES: Final = 3  # the server's row may be changed concurrently
+_MAX_ATTEMPTS: Final = 3  # the server's row may be changed concurrently
 
 
 class ExtendVolume(msgspec.Struct, frozen=True):
@@ -41,7 +41,7 @@ class ExtendVolume(msgspec.Struct, frozen=True):
 
 def start(api: ApiContext, ctx: Context, cell: str, uuid: str, name: str, tag: str) -> None:
     """Start the action that an external event triggers, if any. Does nothing if the server's state forbids it."""
-    for _ in range(_TRIES):
+    for _ in range(_MAX_ATTEMPTS):
         server = servers.get(api.cells.database(cell), uuid)
         if server is None:
             return
@@ -55,11 +55,11 @@ def start(api: ApiContext, ctx: Context, cell: str, uuid: str, name: str, tag: s
 
 def _start(api: ApiContext, ctx: Context, found: FoundServer, name: str, tag: str) -> None:
     if name == "volume-extended":
-        begin(api, ctx, found, "extend-volume", ExtendVolume(tag))
-    elif name == "power-update" and (action := _power_action(found.server, tag)):
-        begin(api, ctx, found, action)
+        start_action(api, ctx, found, "extend-volume", ExtendVolume(tag))
+    elif name == "power-update" and (action := _get_power_action(found.server, tag)):
+        start_action(api, ctx, found, action)
 
 
-def _power_action(server: Server, tag: str) -> str | None:
+def _get_power_action(server: Server, tag: str) -> str | None:
     vm_state, power_state, action = _POWER_UPDATES.get(tag, (None, None, None))
     return action if (server.vm_state, server.power_state) == (vm_state, power_state) else None

@@ -22,7 +22,7 @@ TAG_REQUIRED = frozenset(("volume-extended", "power-update", "accelerator-reques
 
 
 @dataclass(frozen=True, slots=True)
-class Told:
+class EventResult:
     """An external event and its result code: 200, 400, 404 or 422."""
 
     name: str
@@ -37,13 +37,13 @@ class Told:
         return self.code == 200
 
 
-def tell(api: ApiContext, ctx: Context, events: Sequence[tuple[str, str, str, str | None]]) -> list[Told]:
+def deliver(api: ApiContext, ctx: Context, events: Sequence[tuple[str, str, str, str | None]]) -> list[EventResult]:
     """Deliver external events, each (name, server, status, tag), and return the result of each."""
     uuids = sorted({server for _, server, _, _ in events})
     with api.cells.api.read() as connection:
-        mappings = requests.mappings(connection, uuids)
-    hosts = _hosts(api, {uuid: mapping.cell_uuid for uuid, mapping in mappings.items() if mapping.cell_uuid})
-    results: list[Told] = []
+        mappings = requests.get_mappings(connection, uuids)
+    hosts = _get_server_hosts(api, {uuid: mapping.cell_uuid for uuid, mapping in mappings.items() if mapping.cell_uuid})
+    results: list[EventResult] = []
     accepted: list[Event] = []
     for name, server, status, tag in events:
         code = 200
@@ -55,7 +55,7 @@ def tell(api: ApiContext, ctx: Context, events: Sequence[tuple[str, str, str, st
             code = 400
         else:
             accepted.append(Event(mappings[server].cell_uuid or "", server, name, tag or "", status))
-        results.append(Told(name, server, status if code == 200 else "failed", tag, code))
+        results.append(EventResult(name, server, status if code == 200 else "failed", tag, code))
     awaited = tuple(event for event in accepted if event.name not in event_work.EVENTS)
     if awaited:
         api.bus.cast(deliver_events, Events(awaited), ctx=ctx)
@@ -72,9 +72,9 @@ def _is_unshelving(api: ApiContext, cell: str, uuid: str) -> bool:
     )
 
 
-def _hosts(api: ApiContext, cells: dict[str, str]) -> dict[str, str | None]:
+def _get_server_hosts(api: ApiContext, cells: dict[str, str]) -> dict[str, str | None]:
     hosts: dict[str, str | None] = {}
     for cell in sorted(set(cells.values())):
         uuids = [uuid for uuid, server_cell in cells.items() if server_cell == cell]
-        hosts |= query_cell(api.cells.cell(cell), partial(servers.hosts_of, uuids=uuids)) or {}
+        hosts |= query_cell(api.cells.cell(cell), partial(servers.get_hosts, uuids=uuids)) or {}
     return hosts

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-_REMOVALS: Final = tuple(
+_REDACTIONS: Final = tuple(
     (re.compile(pattern, re.DOTALL), replacement)
     for pattern, replacement in (
         (r"^\w+ on \S+: (no report in)", r"The host has sent \1"),
@@ -23,8 +23,8 @@ _REMOVALS: Final = tuple(
 )
 
 
-def for_owner(message: str) -> str:
+def redact(message: str) -> str:
     """Return a fault message with host names, URLs and exception details removed."""
-    for pattern, replacement in _REMOVALS:
+    for pattern, replacement in _REDACTIONS:
         message = pattern.sub(replacement, message)
     return message

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from kilonova.compute import hosts
-from kilonova.compute.accelerators import profile_of
+from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
 from kilonova.core.server import Server
@@ -42,7 +42,7 @@ class Feature:
     error: type[KilonovaError] = FeatureUnsupported
 
 
-def setting_of(server: Server, key: str) -> Any:
+def get_hw_setting(server: Server, key: str) -> Any:
     """Return a server's flavor extra spec `hw:x`, falling back to its image property `hw_x`."""
     value = (server.flavor.get("extra_specs") or {}).get(key)
     return server.image_properties.get(key.replace(":", "_", 1)) if value is None else value
@@ -53,17 +53,19 @@ def _has_accelerator_ports(_api: ApiContext, server: Server) -> bool:
 
 
 def _has_accelerators(api: ApiContext, server: Server) -> bool:
-    return _has_accelerator_ports(api, server) or profile_of(server.flavor.get("extra_specs") or {}) is not None
+    return _has_accelerator_ports(api, server) or get_profile_name(server.flavor.get("extra_specs") or {}) is not None
 
 
 def _has_shares(api: ApiContext, server: Server) -> bool:
-    return server.host is not None and bool(shares.of(hosts.cell_of(api, server.host).database, server.uuid))
+    return server.host is not None and bool(
+        shares.list_for_server(hosts.get_cell(api, server.host).database, server.uuid)
+    )
 
 
-VTPM: Final = Feature("an emulated TPM", lambda _api, server: setting_of(server, "hw:tpm_version") is not None)
+VTPM: Final = Feature("an emulated TPM", lambda _api, server: get_hw_setting(server, "hw:tpm_version") is not None)
 ACCELERATOR_PORTS: Final = Feature("ports with accelerators", _has_accelerator_ports)
 ACCELERATORS: Final = Feature("accelerators", _has_accelerators)
 ENCRYPTED_MEMORY: Final = Feature(
-    "encrypted memory", lambda _api, server: str(setting_of(server, "hw:mem_encryption")).strip().lower() in _TRUE
+    "encrypted memory", lambda _api, server: str(get_hw_setting(server, "hw:mem_encryption")).strip().lower() in _TRUE
 )
 SHARES: Final = Feature("shares", _has_shares, SharesAttached)

@@ -28,20 +28,20 @@ class GroupOverQuota(OverQuota):
     message = "Quota exceeded, too many servers in group: the limit of server_group_members is {limit}."
 
 
-def group_of_hint(api: ApiContext, ctx: Context, hint: list[str] | None) -> GroupSpec | None:
+def resolve_group_hint(api: ApiContext, ctx: Context, hint: list[str] | None) -> GroupSpec | None:
     """Return the server group named by the scheduler hint `group`, with its members. Raises GroupUnusable."""
     if not hint:
         return None
     row = server_groups.get(api.cells.api, hint[0])
     if row is None or not (ctx.is_admin or row.project_id == ctx.project_id):
         raise GroupUnusable(group=hint[0])
-    members = server_groups.members(api.cells.api, row.id)
+    members = server_groups.list_members(api.cells.api, row.id)
     return GroupSpec(uuid=row.uuid, policy=row.policy, rules=msgspec.json.decode(row.rules), members=tuple(members))
 
 
 def join(connection: Connection, read_limits: Callable[[Connection], Limits], group: str, servers: list[str]) -> None:
     """Add servers to a group, in the transaction that creates them. Raises GroupOverQuota."""
     limit = read_limits(connection)["server_group_members"]
-    if limit >= 0 and server_groups.count(connection, group) + len(servers) > limit:
+    if limit >= 0 and server_groups.count_members(connection, group) + len(servers) > limit:
         raise GroupOverQuota(limit=limit)
     server_groups.add(connection, group, servers)

@@ -11,16 +11,16 @@ from kilonova.core.pci.requests import Alias, PciRequest, of_flavor
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec
 
 _TRUE: Final = frozenset({"1", "t", "true", "on", "y", "yes"})
-_FLAGS: Final = (
+_BOOLEAN_KEYS: Final = (
     "hw:pmu", "hw:vif_multiqueue_enabled", "hw:virtio_packed_ring", "hw:ephemeral_encryption", "hw:mem_encryption",
 )  # fmt: skip
-_WORDS: Final = (
+_STRING_KEYS: Final = (
     "hw:ephemeral_encryption_format", "hw:mem_encryption_model", "hw:tpm_version", "hw:tpm_model",
     "hw:maxphysaddr_mode", "hw:sound_model", "hw:usb_model", "hw:redirected_usb_ports", "os:secure_boot",
 )  # fmt: skip
 
 
-class GuestImpossible(Invalid):
+class FlavorImageConflict(Invalid):
     """Flavor and image contradict each other, or combine features that exclude each other."""
 
     code, message = "guest_impossible", "{why}"
@@ -33,69 +33,73 @@ def check(flavor: FlavorSpec, image: ImageSpec, aliases: Mapping[str, Alias]) ->
     """
     specs, properties = flavor.extra_specs, image.properties
     guest_topology(flavor.vcpus, flavor.memory_mb, specs, properties)
-    for key in _FLAGS:
-        if _both(specs, properties, key) and _flag(specs[key]) != _flag(properties[_property(key)]):
-            _differ(key)
-    for key in _WORDS:
-        if _both(specs, properties, key) and _text(specs[key]) != _text(properties[_property(key)]):
-            _differ(key)
+    for key in _BOOLEAN_KEYS:
+        if _is_set_in_both(specs, properties, key) and _is_true(specs[key]) != _is_true(
+            properties[_to_property_name(key)]
+        ):
+            _raise_mismatch(key)
+    for key in _STRING_KEYS:
+        if _is_set_in_both(specs, properties, key) and _normalize(specs[key]) != _normalize(
+            properties[_to_property_name(key)]
+        ):
+            _raise_mismatch(key)
     _check_serial_ports(specs, properties)
     _check_tpm(specs, properties)
     _check_encrypted_memory(specs, properties)
     return of_flavor(specs, properties, aliases)
 
 
-def _property(key: str) -> str:
+def _to_property_name(key: str) -> str:
     return key.replace(":", "_", 1)
 
 
-def _both(specs: Mapping[str, str], properties: Mapping[str, Any], key: str) -> bool:
-    return key in specs and properties.get(_property(key)) is not None
+def _is_set_in_both(specs: Mapping[str, str], properties: Mapping[str, Any], key: str) -> bool:
+    return key in specs and properties.get(_to_property_name(key)) is not None
 
 
-def _either(specs: Mapping[str, str], properties: Mapping[str, Any], key: str) -> str:
-    return _text(specs.get(key) or properties.get(_property(key)) or "")
+def _get_setting(specs: Mapping[str, str], properties: Mapping[str, Any], key: str) -> str:
+    return _normalize(specs.get(key) or properties.get(_to_property_name(key)) or "")
 
 
-def _text(value: Any) -> str:
+def _normalize(value: Any) -> str:
     return str(value).strip().lower()
 
 
-def _flag(value: Any) -> bool:
-    return _text(value) in _TRUE
+def _is_true(value: Any) -> bool:
+    return _normalize(value) in _TRUE
 
 
-def _differ(key: str) -> None:
-    raise GuestImpossible(why=f"The flavor's {key} and the image's {_property(key)} must be equal.")
+def _raise_mismatch(key: str) -> None:
+    raise FlavorImageConflict(why=f"The flavor's {key} and the image's {_to_property_name(key)} must be equal.")
 
 
 def _check_serial_ports(specs: Mapping[str, str], properties: Mapping[str, Any]) -> None:
     limit, requested = specs.get("hw:serial_port_count"), properties.get("hw_serial_port_count")
     if limit is not None and requested is not None and int(requested) > int(limit):
-        raise GuestImpossible(
+        raise FlavorImageConflict(
             why=f"The image's hw_serial_port_count {requested} is above the flavor's limit of {limit}."
         )
 
 
 def _check_tpm(specs: Mapping[str, str], properties: Mapping[str, Any]) -> None:
-    model, version = (_either(specs, properties, key) for key in ("hw:tpm_model", "hw:tpm_version"))
+    model, version = (_get_setting(specs, properties, key) for key in ("hw:tpm_model", "hw:tpm_version"))
     if model == "tpm-crb" and version != "2.0":
-        raise GuestImpossible(why="The TPM model tpm-crb needs hw:tpm_version 2.0.")
+        raise FlavorImageConflict(why="The TPM model tpm-crb needs hw:tpm_version 2.0.")
 
 
 def _check_encrypted_memory(specs: Mapping[str, str], properties: Mapping[str, Any]) -> None:
-    if not _flag(_either(specs, properties, "hw:mem_encryption")):
+    if not _is_true(_get_setting(specs, properties, "hw:mem_encryption")):
         return
-    model = _either(specs, properties, "hw:mem_encryption_model")
-    machine = _text(properties.get("hw_machine_type") or "q35")
+    model = _get_setting(specs, properties, "hw:mem_encryption_model")
+    machine = _normalize(properties.get("hw_machine_type") or "q35")
     for lacking, need in (
-        (_text(properties.get("hw_firmware_type") or "") != "uefi", "hw_firmware_type=uefi"),
+        (_normalize(properties.get("hw_firmware_type") or "") != "uefi", "hw_firmware_type=uefi"),
         ("q35" not in machine, "a q35 machine in hw_machine_type"),
         (
-            model in ("amd-sev-snp", "intel-tdx") and not _flag(properties.get("hw_firmware_stateless")),
+            model in ("amd-sev-snp", "intel-tdx") and not _is_true(properties.get("hw_firmware_stateless")),
             "hw_firmware_stateless=true",
         ),
-        (model == "intel-tdx" and _text(properties.get("hw_video_model")) != "none", "hw_video_model=none"),
+        (model == "intel-tdx" and _normalize(properties.get("hw_video_model")) != "none", "hw_video_model=none"),
     ):
         if lacking:
-            raise GuestImpossible(why=f"Encrypted memory ({model or 'amd-sev'}) needs an image with {need}.")
+            raise FlavorImageConflict(why=f"Encrypted memory ({model or 'amd-sev'}) needs an image with {need}.")

@@ -18,7 +18,7 @@ class ActionNotFound(NotFound):
     code, message = "action_not_found", "Action {request} on instance {server} not found"
 
 
-def every(
+def list_actions(
     api: ApiContext,
     found: FoundServer,
     *,
@@ -30,19 +30,19 @@ def every(
     """List a server's instance actions updated within a time range, newest first, starting after `marker`."""
     if found.cell is None:
         return []
-    rows = actions.every(api.cells.database(found.cell), found.server.uuid)
+    rows = actions.list_for_server(api.cells.database(found.cell), found.server.uuid)
     if marker is not None:
         position = next((index for index, row in enumerate(rows) if row.request_id == marker), None)
         if position is None:
             raise MarkerNotFound(marker=marker)
         rows = rows[position + 1 :]
-    return actions.between(rows, since, before)[:limit]
+    return actions.filter_by_period(rows, since, before)[:limit]
 
 
-def one(api: ApiContext, found: FoundServer, request_id: str) -> tuple[Any, list[Any]]:
+def get_action(api: ApiContext, found: FoundServer, request_id: str) -> tuple[Any, list[Any]]:
     """Return an instance action by request id, with its events, newest first. Raises ActionNotFound."""
     if found.cell is not None:
-        row = actions.one(api.cells.database(found.cell), found.server.uuid, request_id)
+        row = actions.get_with_events(api.cells.database(found.cell), found.server.uuid, request_id)
         if row is not None:
             return row
     raise ActionNotFound(request=request_id, server=found.server.uuid)

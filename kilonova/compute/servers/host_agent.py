@@ -17,17 +17,17 @@ Req = TypeVar("Req", bound=msgspec.Struct)
 Rep = TypeVar("Rep", bound="msgspec.Struct | None")
 
 
-class HostSilent(Conflict):
+class HostUnreachable(Conflict):
     """The agent of the server's host is unreachable. The message does not reveal the host's name."""
 
     code, message = "host_silent", "The host of instance {server} does not answer."
 
 
-def ask(api: ApiContext, ctx: Context, server: Server, call: Call[Req, Rep], request: Req) -> Rep:
+def call_agent(api: ApiContext, ctx: Context, server: Server, call: Call[Req, Rep], request: Req) -> Rep:
     """Call the agent of a server's host and return its response. Raises HostUnreachable and driver errors."""
     agent = api.agent_of(server.host or "")
     if agent is not None and not agent.up:  # the cache may not know yet that the host is back
-        agent = hosts.agent_now(api, server.host or "")
+        agent = hosts.get_agent_uncached(api, server.host or "")
     if agent is None or not agent.up:
-        raise HostSilent(server=server.uuid)
+        raise HostUnreachable(server=server.uuid)
     return api.bus.call(call, request, to=agent.agent, ctx=ctx)

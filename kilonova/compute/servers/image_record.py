@@ -16,7 +16,7 @@ _NEVER_INHERITED: Final = frozenset((
     "img_signature_key_type", "img_signature_certificate_uuid", "backup_type",
 ))  # fmt: skip
 """Properties that are specific to one image's data, so snapshots never inherit them."""
-_RESERVED: Final = "os_glance"
+_RESERVED_PREFIX: Final = "os_glance"
 """Glance rejects properties with this prefix."""
 
 
@@ -26,7 +26,7 @@ class MinimumInvalid(Invalid):
     code, message = "minimum_invalid", "Invalid {key} {value!r}: it must be a whole number from 0 to 999999999."
 
 
-def minimums(metadata: Mapping[str, str]) -> dict[str, int]:
+def parse_minimums(metadata: Mapping[str, str]) -> dict[str, int]:
     """Parse min_ram and min_disk from the metadata of a new image. Raises MinimumInvalid."""
     given = {key: metadata[key] for key in ("min_ram", "min_disk") if key in metadata}
     for key, value in given.items():
@@ -35,7 +35,7 @@ def minimums(metadata: Mapping[str, str]) -> dict[str, int]:
     return {key: int(value) for key, value in given.items()}
 
 
-def record_of(
+def build_image_record(
     api: ApiContext, server: Server, image: str, name: str, properties: Mapping[str, str] | None = None
 ) -> dict[str, Any]:
     """Build the Glance request body for a private snapshot of a server, owned by the server's project.
@@ -43,13 +43,17 @@ def record_of(
     properties: override the inherited properties. Keys that are built-in Glance attributes are dropped, except min_ram,
     and min_disk if it exceeds the inherited value. Raises MinimumInvalid.
     """
-    server_properties, requested = server.image_properties, minimums(properties or {})
+    server_properties, requested = server.image_properties, parse_minimums(properties or {})
     dropped = _NEVER_INHERITED.union(api.settings.non_inheritable_image_properties)
     inherited = {key: str(value) for key, value in server_properties.items() if key not in dropped}
     origin = {"instance_uuid": server.uuid, "user_id": server.user_id, "image_type": "snapshot"}
     merged = {**inherited, **origin, **(properties or {})}
     return {
-        **{key: value for key, value in merged.items() if not (images.is_attribute(key) or key.startswith(_RESERVED))},
+        **{
+            key: value
+            for key, value in merged.items()
+            if not (images.is_attribute(key) or key.startswith(_RESERVED_PREFIX))
+        },
         "id": image,
         "name": name,
         "owner": server.project_id,

@@ -11,7 +11,7 @@ from ipaddress import ip_address
 from typing import Any, Final
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.availability import zone_of_host
+from kilonova.compute.availability import get_host_zone
 from kilonova.compute.servers import lookup, shares, show
 from kilonova.compute.servers import ports as server_ports
 from kilonova.compute.servers.lookup import FoundServer, ServerNotFound
@@ -25,7 +25,7 @@ from kilonova.sql.connection import Connection
 _SEED_BYTES: Final = 512
 _CHUNK: Final = 255
 _PASSWORD_KEYS: Final = ("password_0", "password_1", "password_2", "password_3")  # system metadata keys
-PASSWORD_MOST: Final = _CHUNK * len(_PASSWORD_KEYS)
+MAX_PASSWORD_BYTES: Final = _CHUNK * len(_PASSWORD_KEYS)
 """Maximum length in bytes of a password that a guest may set."""
 
 
@@ -35,7 +35,7 @@ class AddressNotFound(NotFound):
     code, message = "address_not_found", "There is no single server with the address {address}."
 
 
-class GuestPasswordSet(Conflict):
+class GuestPasswordExists(Conflict):
     """The password is already set. It can be set only once, as any process in the guest could post one."""
 
     code, message = "guest_password_set", "The password has been set already."
@@ -76,32 +76,32 @@ class GuestData:
     @property
     def password(self) -> str:
         """The password that the guest has set, or an empty string."""
-        return password_of(self.server)
+        return get_password(self.server)
 
 
-def password_of(server: Server) -> str:
+def get_password(server: Server) -> str:
     """Return the password that the server's guest has set, or an empty string."""
     return "".join(server.system_metadata.get(name) or "" for name in _PASSWORD_KEYS)
 
 
-def by_id(api: ApiContext, uuid: str) -> GuestData:
+def load(api: ApiContext, uuid: str) -> GuestData:
     """Load the guest metadata of a server. Raises ServerNotFound, also if the server has no cell yet."""
     found = lookup.find(api, service_context(overwrite=False), uuid)
     if found.cell is None:
         raise ServerNotFound(server=uuid)
-    zone = zone_of_host(api, found.server.host) or found.server.availability_zone
+    zone = get_host_zone(api, found.server.host) or found.server.availability_zone
     return GuestData(
         found.server,
         found.cell,
-        lookup.extra_of(api, found),
-        tuple(lookup.devices_of(api, found)),
+        lookup.get_extra(api, found),
+        tuple(lookup.list_block_devices(api, found)),
         zone,
         ids.secret_bytes(_SEED_BYTES),
-        tuple(share for share in shares.of(api, found) if share.status in (shares.INACTIVE, shares.ACTIVE)),
+        tuple(share for share in shares.list_shares(api, found) if share.status in (shares.INACTIVE, shares.ACTIVE)),
     )
 
 
-def server_at(api: ApiContext, address: str) -> str:
+def find_server_by_address(api: ApiContext, address: str) -> str:
     """Return the UUID of the server that has a fixed IPv4 or IPv6 address.
 
     Raises AddressNotFound if there is none, if servers on several networks have the address, or if the port cannot be
@@ -115,7 +115,7 @@ def server_at(api: ApiContext, address: str) -> str:
     device_ids = {port["device_id"] for port in ports if ids.is_uuid_like(port["device_id"])}
     matches = [
         server.uuid
-        for server in lookup.in_cells(api, device_ids)
+        for server in lookup.load_from_cells(api, device_ids)
         if any(server_ports.may_identify(port, server) for port in ports)
     ]
     if len(matches) != 1:
@@ -123,16 +123,16 @@ def server_at(api: ApiContext, address: str) -> str:
     return matches[0]
 
 
-def subnets_of(api: ApiContext, data: GuestData) -> dict[str, dict[str, Any]]:
+def get_subnets(api: ApiContext, data: GuestData) -> dict[str, dict[str, Any]]:
     """Return the subnets of the server's fixed addresses by id, as the network service shows them."""
     subnet_ids = sorted({fixed["subnet_id"] for vif in data.server.network_info for fixed in vif["fixed_ips"]})
     return {subnet["id"]: subnet for subnet in api.network.list_subnets(id=subnet_ids)} if subnet_ids else {}
 
 
-def security_groups_of(api: ApiContext, data: GuestData) -> list[str]:
+def list_security_groups(api: ApiContext, data: GuestData) -> list[str]:
     """Return the names of the security groups of the server's ports."""
     found = FoundServer(data.server, data.cell)
-    detail = show.one(api, service_context(overwrite=False), found, show.Wants())
+    detail = show.load_detail(api, service_context(overwrite=False), found, show.ExpectedAttrs())
     return list(dict.fromkeys(detail.security_groups or ()))
 
 
@@ -141,17 +141,17 @@ def set_password(api: ApiContext, uuid: str, password: bytes) -> None:
 
     Raises GuestPasswordUnusable, GuestPasswordExists, ServerNotFound.
     """
-    if len(password) > PASSWORD_MOST:
-        raise GuestPasswordUnusable(why=f"it has more than {PASSWORD_MOST} bytes")
+    if len(password) > MAX_PASSWORD_BYTES:
+        raise GuestPasswordUnusable(why=f"it has more than {MAX_PASSWORD_BYTES} bytes")
     try:
         text = password.decode()
     except UnicodeDecodeError:
         raise GuestPasswordUnusable(why="it is not UTF-8") from None
-    cell = by_id(api, uuid).cell
+    cell = load(api, uuid).cell
     with api.cells.database(cell).write() as connection:
-        server = _locked(connection, uuid)
-        if password_of(server):
-            raise GuestPasswordSet
+        server = _lock_server(connection, uuid)
+        if get_password(server):
+            raise GuestPasswordExists
         _store_password(connection, server, text)
 
 
@@ -159,10 +159,10 @@ def clear_password(api: ApiContext, found: FoundServer) -> None:
     """Delete the password that a guest has set, so that it can set another."""
     if found.cell is not None:
         with api.cells.database(found.cell).write() as connection:
-            _store_password(connection, _locked(connection, found.uuid), "")
+            _store_password(connection, _lock_server(connection, found.uuid), "")
 
 
-def _locked(connection: Connection, uuid: str) -> Server:
+def _lock_server(connection: Connection, uuid: str) -> Server:
     """Lock a server's row until the transaction ends, and return the server. Raises ServerNotFound."""
     servers.lock(connection, uuid)
     server = servers.read(connection, uuid)
@@ -174,4 +174,4 @@ def _locked(connection: Connection, uuid: str) -> Server:
 def _store_password(connection: Connection, server: Server, text: str) -> None:
     metadata = {key: value for key, value in server.system_metadata.items() if key not in _PASSWORD_KEYS}
     metadata |= {key: text[index * _CHUNK : (index + 1) * _CHUNK] for index, key in enumerate(_PASSWORD_KEYS) if text}
-    servers.change(connection, server.uuid, {"system_metadata": metadata})
+    servers.update(connection, server.uuid, {"system_metadata": metadata})

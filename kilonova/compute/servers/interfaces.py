@@ -15,21 +15,21 @@ from kilonova.clients.placement import AllocationRefused
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.journaled_call import begin_call
 from kilonova.compute.servers import actions, boot_networks, port_claims, port_names
-from kilonova.compute.servers.begin import begin
+from kilonova.compute.servers.begin import start_action
 from kilonova.compute.servers.boot_networks import PortTaken
-from kilonova.compute.servers.lookup import FoundServer, in_cell
+from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.servers.port_binding import (
     Vif,
     bind,
+    build_port_body,
     change_vifs,
     create_ports,
+    exclude_vif,
     is_detaching,
-    new_port,
+    to_vif,
     unbind,
-    vif_of,
-    without,
 )
-from kilonova.compute.servers.ports import Port, attached
+from kilonova.compute.servers.ports import Port, is_attached
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound
@@ -38,7 +38,7 @@ from kilonova.db.queries import journal, servers
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
-MADE_BY: Final = "kilonova_attachment"
+ATTACHMENT_PROFILE_KEY: Final = "kilonova_attachment"
 """Key in the binding profile of a port that `attach` has created: the `key` of its workflow's parameters."""
 
 
@@ -82,7 +82,7 @@ class Interface:
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class InterfaceRequest:
     """A request to attach an interface. Without a network or port, the project's only network is used."""
 
     network: str | None = None
@@ -109,56 +109,56 @@ class DetachInterface(msgspec.Struct, frozen=True, omit_defaults=True):
     after: tuple[str, ...] = ()
 
 
-def of(api: ApiContext, found: FoundServer) -> list[Interface]:
+def list_interfaces(api: ApiContext, found: FoundServer) -> list[Interface]:
     """List a server's interfaces, including those still being detached, whose ports cannot be reused yet."""
     vifs = {vif["id"]: vif for vif in found.server.network_info}
     ports = api.network.list_ports(id=list(vifs)) if vifs else []
-    visible = {port["id"]: port for port in ports if attached(port, found.server) or is_detaching(vifs[port["id"]])}
+    visible = {port["id"]: port for port in ports if is_attached(port, found.server) or is_detaching(vifs[port["id"]])}
     return [Interface(visible[port], vif["tag"]) for port, vif in vifs.items() if port in visible]
 
 
-def one(api: ApiContext, found: FoundServer, port: str) -> Interface:
+def get_interface(api: ApiContext, found: FoundServer, port: str) -> Interface:
     """Return the interface of a port. Raises InterfaceNotFound."""
-    for interface in of(api, found):
+    for interface in list_interfaces(api, found):
         if interface.port["id"] == port:
             return interface
     raise InterfaceNotFound(server=found.uuid, port=port)
 
 
 def attach(
-    api: ApiContext, ctx: Context, found: FoundServer, request: Wanted, *, may_attach_external: bool
+    api: ApiContext, ctx: Context, found: FoundServer, request: InterfaceRequest, *, may_attach_external: bool
 ) -> Interface:
     """Bind an existing or new port to the server, and start attaching it to the guest.
 
     Raises InterfaceInvalid, NoNetwork, PortUnsupported, HostLacksResources, NetworkWithGuarantees, the errors of
     `actions.check` and `boot_networks.resolve_interfaces`, and Neutron's errors for a rejected port.
     """
-    server, cell = in_cell(found)
-    _check(request)
+    server, cell = require_cell(found)
+    _check_request(request)
     actions.check(api, actions.ROWS["attach-interface"], server, ctx)
-    entry = _interface(api, ctx, request, may_attach_external=may_attach_external)
+    entry = _resolve_interface(api, ctx, request, may_attach_external=may_attach_external)
     if "resource_request" in entry:
-        entry = port_claims.with_provider(api, server, entry)
+        entry = port_claims.select_providers(api, server, entry)
     user_port_id, key = entry["port"], ids.new_uuid()
-    vif = vif_of(api.network.show_port(user_port_id), entry) if user_port_id else {}
+    vif = to_vif(api.network.show_port(user_port_id), entry) if user_port_id else {}
 
     def params(connection: Connection) -> AttachInterface:
         if user_port_id:
-            change_vifs(connection, server.uuid, lambda vifs: _with_new(vifs, vif, server))
+            change_vifs(connection, server.uuid, lambda vifs: _append_vif(vifs, vif, server))
         return AttachInterface(key, vif)
 
     call = begin_call(api, ctx, found, "attach-interface", params)
-    with call.made(
-        refused=lambda connection: change_vifs(connection, server.uuid, lambda vifs: without(vifs, user_port_id))
+    with call.guard(
+        refused=lambda connection: change_vifs(connection, server.uuid, lambda vifs: exclude_vif(vifs, user_port_id))
     ):
         if user_port_id:
             port = _bind(api, api.cells.database(cell), server, entry, vif)
         else:
-            (port,) = create_ports(api, server, [_port(server, entry, key)])
-    vif = vif_of(port, entry)
-    call.go_on(
+            (port,) = create_ports(api, server, [_build_port_body(server, entry, key)])
+    vif = to_vif(port, entry)
+    call.proceed(
         AttachInterface(key, vif),
-        lambda connection: change_vifs(connection, server.uuid, lambda vifs: _with_bound(vifs, vif)),
+        lambda connection: change_vifs(connection, server.uuid, lambda vifs: _merge_bound_vif(vifs, vif)),
         remove=lambda: _unbind_unused(api, found, port) if user_port_id else api.network.delete_port(port["id"]),
     )
     port_names.publish(api, ctx, server, port, entry)
@@ -167,23 +167,25 @@ def attach(
 
 def _unbind_unused(api: ApiContext, found: FoundServer, port: Port) -> None:
     """Unbind a user's port, unless a later request has attached it to the server."""
-    server = servers.get(api.cells.database(in_cell(found)[1]), found.uuid)
+    server = servers.get(api.cells.database(require_cell(found)[1]), found.uuid)
     if server is None or server.deleted or all(vif["id"] != port["id"] for vif in server.network_info):
         for bound in api.network.list_ports(id=port["id"], device_id=found.uuid):
             unbind(api, bound)
 
 
-def _check(request: Wanted) -> None:
+def _check_request(request: InterfaceRequest) -> None:
     if request.network and request.port:
         raise InterfaceInvalid(why="Must not input both network_id and port_id")
     if request.fixed_ip and not request.network:
         raise InterfaceInvalid(why="Must input network_id when request IP address")
 
 
-def _interface(api: ApiContext, ctx: Context, request: Wanted, *, may_attach_external: bool) -> boot_networks.Interface:
+def _resolve_interface(
+    api: ApiContext, ctx: Context, request: InterfaceRequest, *, may_attach_external: bool
+) -> boot_networks.Interface:
     requested_entry = {"uuid": request.network, "port": request.port, "fixed_ip": request.fixed_ip, "tag": request.tag}
     requested = [requested_entry] if request.network or request.port else None
-    resolved = boot_networks.interfaces(api, ctx, requested, may_attach_external=may_attach_external)
+    resolved = boot_networks.resolve_interfaces(api, ctx, requested, may_attach_external=may_attach_external)
     if not resolved:
         raise NoNetwork(project=ctx.project_id)
     entry = resolved[0] | {"tag": request.tag}
@@ -199,19 +201,19 @@ def _bind(api: ApiContext, database: Database, server: Server, entry: boot_netwo
     """
     try:
         if vif["resources"]:
-            port_claims.settle(api, database, server.uuid, vif["resources"])
+            port_claims.sync_allocations(api, database, server.uuid, vif["resources"])
         return bind(api, server, vif["id"], entry)
     except KilonovaError as error:
         if error.status < 500:
             port_claims.release(api, database, server.uuid, vif)
         if isinstance(error, AllocationRefused):
-            raise port_claims.lacking(server, entry) from error
+            raise port_claims.build_shortage_error(server, entry) from error
         raise
 
 
-def _port(server: Server, entry: boot_networks.Interface, key: str) -> Port:
-    body = new_port(server, entry, ())
-    body["binding:profile"][MADE_BY] = key
+def _build_port_body(server: Server, entry: boot_networks.Interface, key: str) -> Port:
+    body = build_port_body(server, entry, ())
+    body["binding:profile"][ATTACHMENT_PROFILE_KEY] = key
     return body
 
 
@@ -220,35 +222,35 @@ def detach(api: ApiContext, ctx: Context, found: FoundServer, port: str) -> None
 
     Raises InterfaceNotFound, InterfaceDetaching and the errors of `actions.check`.
     """
-    _, cell = in_cell(found)
+    _, cell = require_cell(found)
 
     def params(connection: Connection) -> DetachInterface:
-        change_vifs(connection, found.uuid, lambda vifs: _with_mark(vifs, port, found.uuid))
+        change_vifs(connection, found.uuid, lambda vifs: _mark_detaching(vifs, port, found.uuid))
         server = servers.read(connection, found.uuid)
         vif = next(vif for vif in (server.network_info if server else ()) if vif["id"] == port)
-        live = journal.live_of(connection, api.database(cell)[1], found.uuid)
+        live = journal.list_live(connection, api.database(cell)[1], found.uuid)
         return DetachInterface(vif, tuple(other.id for other in live if other.name == "attach_interface"))
 
-    begin(api, ctx, found, "detach-interface", params)
+    start_action(api, ctx, found, "detach-interface", params)
 
 
 # -- the list in the server's row --------------------------------------------------------------------------------------
 
 
-def _with_new(vifs: list[Vif], new: Vif, server: Server) -> list[Vif]:
+def _append_vif(vifs: list[Vif], new: Vif, server: Server) -> list[Vif]:
     if any(vif["id"] == new["id"] for vif in vifs):
         raise PortTaken(id=new["id"], device=server.uuid)
     return [*vifs, new]
 
 
-def _with_bound(vifs: list[Vif], bound: Vif) -> list[Vif]:
+def _merge_bound_vif(vifs: list[Vif], bound: Vif) -> list[Vif]:
     """Return the interface list updated with a newly bound port, preserving any `detaching` flag."""
     if any(vif["id"] == bound["id"] for vif in vifs):
         return [vif | bound if vif["id"] == bound["id"] else vif for vif in vifs]
     return [*vifs, bound]
 
 
-def _with_mark(vifs: list[Vif], port: str, server: str) -> list[Vif]:
+def _mark_detaching(vifs: list[Vif], port: str, server: str) -> list[Vif]:
     vif = next((vif for vif in vifs if vif["id"] == port), None)
     if vif is None:
         raise InterfaceNotFound(server=server, port=port)

@@ -6,13 +6,13 @@ from kilonova.compute import quotas
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions
 from kilonova.compute.servers.create import MetadataOverQuota
-from kilonova.compute.servers.lookup import FoundServer, in_cell
+from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, NotFound
 from kilonova.db.queries import servers
 
-MOST_TAGS = 50
-_TRIES = 5
+MAX_TAGS = 50
+_MAX_ATTEMPTS = 5
 
 
 class MetadataItemNotFound(NotFound):
@@ -52,8 +52,8 @@ def change_metadata(
 
     Raises MetadataOverQuota, MetadataItemNotFound.
     """
-    for _ in range(_TRIES):
-        server, cell = in_cell(found)
+    for _ in range(_MAX_ATTEMPTS):
+        server, cell = require_cell(found)
         actions.check(api, actions.ROWS["metadata"], server, ctx)
         if remove is not None and remove not in server.metadata:
             raise MetadataItemNotFound
@@ -61,7 +61,7 @@ def change_metadata(
         changed |= add or {}
         check_quota(api, server.project_id, changed)
         with api.cells.database(cell).write() as connection:
-            if servers.change(connection, server.uuid, {"metadata": changed}, version=server.version):
+            if servers.update(connection, server.uuid, {"metadata": changed}, version=server.version):
                 return changed
         reloaded = servers.get(api.cells.database(cell), server.uuid)
         if reloaded is None:
@@ -74,41 +74,41 @@ def change_metadata(
 
 def check_quota(api: ApiContext, project_id: str, metadata: dict[str, str]) -> None:
     """Raise MetadataOverQuota if one server or image of the project may not have so many metadata items."""
-    read_limits = quotas.limits_reader(api, project_id)
+    read_limits = quotas.build_limits_reader(api, project_id)
     with api.cells.api.read() as connection:
         limit = read_limits(connection)["metadata_items"]
     if 0 <= limit < len(metadata):
         raise MetadataOverQuota(limit=limit)
 
 
-def tags_of(api: ApiContext, found: FoundServer) -> list[str]:
+def list_tags(api: ApiContext, found: FoundServer) -> list[str]:
     """Return a server's tags, sorted."""
     if found.request is not None:
         return sorted(found.request.tags)
     assert found.cell is not None
-    return servers.tags_of(api.cells.database(found.cell), [found.server.uuid]).get(found.server.uuid, [])
+    return servers.get_tags(api.cells.database(found.cell), [found.server.uuid]).get(found.server.uuid, [])
 
 
 def set_tags(api: ApiContext, ctx: Context, found: FoundServer, tags: list[str]) -> list[str]:
     """Replace the tags. Returns them sorted."""
-    server, cell = in_cell(found)
+    server, cell = require_cell(found)
     actions.check(api, actions.ROWS["tags"], server, ctx)
     with api.cells.database(cell).write() as connection:
-        servers.locked_tags(connection, server.uuid)
+        servers.read_tags_for_update(connection, server.uuid)
         servers.replace_tags(connection, server.uuid, tags)
     return sorted(set(tags))
 
 
 def add_tag(api: ApiContext, ctx: Context, found: FoundServer, tag: str) -> bool:
     """Add a tag and return whether it is new. Validates the server's state, then the tag, then the tag count."""
-    server, cell = in_cell(found)
+    server, cell = require_cell(found)
     actions.check(api, actions.ROWS["tags"], server, ctx)
     if not 1 <= len(tag) <= 60 or "," in tag or "/" in tag:
         raise TagInvalid(tag=tag)
     with api.cells.database(cell).write() as connection:
-        current_tags = servers.locked_tags(connection, server.uuid)
-        if len(current_tags) >= MOST_TAGS:
-            raise TooManyTags(limit=MOST_TAGS)
+        current_tags = servers.read_tags_for_update(connection, server.uuid)
+        if len(current_tags) >= MAX_TAGS:
+            raise TooManyTags(limit=MAX_TAGS)
         if tag not in current_tags:
             servers.replace_tags(connection, server.uuid, [*current_tags, tag])
     return tag not in current_tags
@@ -116,10 +116,10 @@ def add_tag(api: ApiContext, ctx: Context, found: FoundServer, tag: str) -> bool
 
 def remove_tag(api: ApiContext, ctx: Context, found: FoundServer, tag: str) -> None:
     """Remove a tag. Raises TagNotFound."""
-    server, cell = in_cell(found)
+    server, cell = require_cell(found)
     actions.check(api, actions.ROWS["tags"], server, ctx)
     with api.cells.database(cell).write() as connection:
-        current_tags = servers.locked_tags(connection, server.uuid)
+        current_tags = servers.read_tags_for_update(connection, server.uuid)
         if tag not in current_tags:
             raise TagNotFound(server=server.uuid, tag=tag)
         servers.replace_tags(connection, server.uuid, [other for other in current_tags if other != tag])

@@ -13,7 +13,7 @@ from kilonova.compute.cell_fanout import query_cell
 from kilonova.compute.markers import MarkerNotFound
 from kilonova.compute.servers import down_cells
 from kilonova.compute.servers.down_cells import CellsDown
-from kilonova.compute.servers.labels import MOST_TAGS
+from kilonova.compute.servers.labels import MAX_TAGS
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core import clock, states
 from kilonova.core.context import Context
@@ -85,7 +85,7 @@ TRUE_WORDS = frozenset(("1", "t", "true", "on", "y", "yes", ""))
 FALSE_WORDS = frozenset(("0", "f", "false", "off", "n", "no"))
 
 
-def boolean(name: str, text: str) -> bool:
+def parse_boolean(name: str, text: str) -> bool:
     """Parse a boolean query parameter; an empty value is true. Raises FilterInvalid."""
     word = text.strip().lower()
     if word not in TRUE_WORDS | FALSE_WORDS:
@@ -93,7 +93,7 @@ def boolean(name: str, text: str) -> bool:
     return word in TRUE_WORDS
 
 
-def moment(name: str, text: str) -> datetime:
+def parse_time(name: str, text: str) -> datetime:
     """Parse an ISO 8601 query parameter to a naive UTC datetime. Raises FilterInvalid."""
     try:
         return clock.from_iso(text)
@@ -101,24 +101,26 @@ def moment(name: str, text: str) -> datetime:
         raise FilterInvalid(name=name, why=f"{text!r} is no time in ISO 8601 form.") from None
 
 
-def page(api: ApiContext, ctx: Context, query: ListRequest) -> list[FoundServer]:
+def list_page(api: ApiContext, ctx: Context, query: ListRequest) -> list[FoundServer]:
     """Return one page of servers: partial records, then servers without a cell, then all cells' servers in order.
 
     Raises CellsDown if a cell is unreachable and `[api] list_records_by_skipping_down_cells` is false.
     """
-    server_filter = _filter(api, ctx, query)
+    server_filter = _parse_filters(api, ctx, query)
     if server_filter is None or query.limit == 0:
         return []
-    order = _order(ctx, query)
+    order = _parse_order(ctx, query)
     results: list[FoundServer] = []
-    marker, in_requests = _marker(api, query.marker)
+    marker, in_requests = _find_marker(api, query.marker)
     if marker is None or in_requests:
-        results = _pending(api, ctx, query, server_filter, query.marker if in_requests else None)[: query.limit]
+        results = _list_build_requests(api, ctx, query, server_filter, query.marker if in_requests else None)[
+            : query.limit
+        ]
     remaining = query.limit - len(results)
     if remaining <= 0:
         return results
     after = None if in_requests else marker
-    merged, down = _from_cells(api, server_filter, order, remaining, after)
+    merged, down = _query_cells(api, server_filter, order, remaining, after)
     seen = {item.server.uuid for item in results}
     results += [item for item in merged if item.server.uuid not in seen][:remaining]
     if not down:
@@ -128,17 +130,19 @@ def page(api: ApiContext, ctx: Context, query: ListRequest) -> list[FoundServer]
             return results
         raise CellsDown
     project = None if query.all_tenants else ctx.project_id
-    return (down_cells.of_cells(api, down, project, query.limit) + results)[: query.limit]
+    return (down_cells.list_partial_servers(api, down, project, query.limit) + results)[: query.limit]
 
 
-def _from_cells(
+def _query_cells(
     api: ApiContext, server_filter: ServerFilter, order: Order, remaining: int, after: Server | None
 ) -> tuple[list[FoundServer], list[Cell]]:
     """Return the merged servers of the reachable cells, and the list of unreachable cells."""
     cells: dict[str, list[Server]] = {}
     down: list[Cell] = []
-    for cell in api.cells.every():
-        found = query_cell(cell, lambda database: server_lists.page(database, server_filter, order, remaining, after))
+    for cell in api.cells.list_all():
+        found = query_cell(
+            cell, lambda database: server_lists.list_page(database, server_filter, order, remaining, after)
+        )
         if found is None:
             down.append(cell)
         elif found:
@@ -156,10 +160,10 @@ def _from_cells(
     return [by_uuid[server.uuid] for server in merged], down
 
 
-def _marker(api: ApiContext, marker: str | None) -> tuple[Server | None, bool]:
+def _find_marker(api: ApiContext, marker: str | None) -> tuple[Server | None, bool]:
     if marker is None:
         return None, False
-    mapping = requests.mapping(api.cells.api, marker)
+    mapping = requests.get_mapping(api.cells.api, marker)
     if mapping is not None and mapping.cell_uuid is not None:
         server = servers.get(api.cells.database(mapping.cell_uuid), marker, deleted=True)
         if server is not None:
@@ -170,7 +174,7 @@ def _marker(api: ApiContext, marker: str | None) -> tuple[Server | None, bool]:
     return request.server, True
 
 
-def _pending(
+def _list_build_requests(
     api: ApiContext, ctx: Context, query: ListRequest, server_filter: ServerFilter, marker: str | None
 ) -> list[FoundServer]:
     if server_filter.addresses:
@@ -178,7 +182,7 @@ def _pending(
     project = None if query.all_tenants else ctx.project_id
     results = [
         FoundServer(request.server, None, request)
-        for request in requests.pending(api.cells.api, project)
+        for request in requests.list_pending(api.cells.api, project)
         if _matches(request.server, request.tags, server_filter)
     ]
     if marker is not None:
@@ -207,7 +211,7 @@ def _matches(server: Server, tags: Sequence[str], server_filter: ServerFilter) -
     )
 
 
-def _order(ctx: Context, query: ListRequest) -> Order:
+def _parse_order(ctx: Context, query: ListRequest) -> Order:
     if not query.sort_keys:
         descending = (query.sort_dirs[0] if query.sort_dirs else "desc") == "desc"
         return Order((("created_at", descending),))
@@ -223,7 +227,7 @@ def _order(ctx: Context, query: ListRequest) -> Order:
     return Order(tuple(keys.items()))
 
 
-def _pattern(name: str, text: str) -> str:
+def _validate_regex(name: str, text: str) -> str:
     if not text:
         raise FilterInvalid(name=name, why="it is empty.")
     if not is_regex(text):
@@ -231,11 +235,11 @@ def _pattern(name: str, text: str) -> str:
     return text
 
 
-def _filter(api: ApiContext, ctx: Context, query: ListRequest) -> ServerFilter | None:
+def _parse_filters(api: ApiContext, ctx: Context, query: ListRequest) -> ServerFilter | None:
     """Return the conditions for the cells' databases; None if no server can match."""
     filters = query.filters
-    tags = _tags(filters, "tags")
-    if len(tags) > MOST_TAGS:
+    tags = _parse_tags(filters, "tags")
+    if len(tags) > MAX_TAGS:
         return None
     exact: dict[str, Sequence[Any]] = {}
     regex: dict[str, str] = {}
@@ -243,21 +247,21 @@ def _filter(api: ApiContext, ctx: Context, query: ListRequest) -> ServerFilter |
         if name in _EXACT:
             exact[_EXACT[name]] = [values[-1]]
         elif name in _REGEX:
-            regex[_REGEX[name]] = _pattern(name, values[-1])
+            regex[_REGEX[name]] = _validate_regex(name, values[-1])
     if not query.all_tenants:
         exact["project_id"] = [ctx.project_id]
-    since = moment("changes-since", filters["changes-since"][-1]) if "changes-since" in filters else None
-    before = moment("changes-before", filters["changes-before"][-1]) if "changes-before" in filters else None
+    since = parse_time("changes-since", filters["changes-since"][-1]) if "changes-since" in filters else None
+    before = parse_time("changes-before", filters["changes-before"][-1]) if "changes-before" in filters else None
     if since and before and since > before:
         raise FilterInvalid(name="changes-since", why="it is later than changes-before.")
-    deleted = _deleted(filters, since, before)
+    deleted = _parse_deleted(filters, since, before)
     if "flavor" in filters:
         flavor = flavors.get(api.cells.api, filters["flavor"][-1])
         if flavor is None:
             return None
         exact["instance_type_id"] = [flavor.id]
     if "status" in filters:
-        mapped = _statuses(ctx, query, filters["status"])
+        mapped = _parse_statuses(ctx, query, filters["status"])
         if mapped is None:
             return None
         exact |= mapped[0]
@@ -266,36 +270,36 @@ def _filter(api: ApiContext, ctx: Context, query: ListRequest) -> ServerFilter |
         exact=exact,
         regex=regex,
         addresses={
-            version: _pattern(name, filters[name][-1]) for name, version in _ADDRESSES.items() if name in filters
+            version: _validate_regex(name, filters[name][-1]) for name, version in _ADDRESSES.items() if name in filters
         },
         changed_since=since,
         changed_before=before and before.replace(microsecond=999_999),  # clients see times of servers in seconds
         deleted=deleted,
-        soft_deleted=_truthy(filters, "soft_deleted") if "soft_deleted" in filters else deleted is True,
-        locked=boolean("locked", filters["locked"][-1]) if "locked" in filters else None,
+        soft_deleted=_is_true(filters, "soft_deleted") if "soft_deleted" in filters else deleted is True,
+        locked=parse_boolean("locked", filters["locked"][-1]) if "locked" in filters else None,
         tags=tags,
-        tags_any=_tags(filters, "tags-any"),
-        not_tags=_tags(filters, "not-tags"),
-        not_tags_any=_tags(filters, "not-tags-any"),
+        tags_any=_parse_tags(filters, "tags-any"),
+        not_tags=_parse_tags(filters, "not-tags"),
+        not_tags_any=_parse_tags(filters, "not-tags-any"),
     )
 
 
-def _truthy(filters: Mapping[str, list[str]], name: str) -> bool:
+def _is_true(filters: Mapping[str, list[str]], name: str) -> bool:
     return name in filters and filters[name][-1].strip().lower() in TRUE_WORDS - {""}
 
 
-def _deleted(filters: Mapping[str, list[str]], since: datetime | None, before: datetime | None) -> bool | None:
+def _parse_deleted(filters: Mapping[str, list[str]], since: datetime | None, before: datetime | None) -> bool | None:
     if "deleted" in filters:
-        return _truthy(filters, "deleted")
+        return _is_true(filters, "deleted")
     return None if since or before else False
 
 
-def _tags(filters: Mapping[str, list[str]], name: str) -> list[str]:
+def _parse_tags(filters: Mapping[str, list[str]], name: str) -> list[str]:
     """Return the distinct tags in a filter."""
     return list(dict.fromkeys(tag for text in filters.get(name, ()) for tag in text.split(",") if tag))
 
 
-def _statuses(ctx: Context, query: ListRequest, names: list[str]) -> tuple[dict[str, Sequence[Any]], bool] | None:
+def _parse_statuses(ctx: Context, query: ListRequest, names: list[str]) -> tuple[dict[str, Sequence[Any]], bool] | None:
     """Convert statuses to state conditions and a flag for deleted servers; None if no status is known."""
     vm_states: set[str] = set()
     tasks: set[str] | None = set()

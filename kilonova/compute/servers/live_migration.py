@@ -10,8 +10,8 @@ from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.migrations import MigrationNotFound
 from kilonova.compute.servers import actions, moves
-from kilonova.compute.servers.begin import begin
-from kilonova.compute.servers.lookup import FoundServer, in_cell
+from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.servers.moves import Move
 from kilonova.compute.waking import wake
 from kilonova.core import clock, ids
@@ -22,7 +22,7 @@ from kilonova.db.queries import actions as records
 from kilonova.db.queries import journal, migrations, servers
 from kilonova.db.queries.migrations import Migration
 
-_CHECKS_S: Final = 60.0
+_CHECKS_TIMEOUT_S: Final = 60.0
 """Seconds that a request waits for the pre-migration checks. After that the migration continues asynchronously."""
 
 
@@ -52,17 +52,17 @@ def start(
 
     forced: skip the scheduler's filters for `host`. block: whether local disks are copied; None: if necessary.
     """
-    server, _ = in_cell(found)
+    server, _ = require_cell(found)
     if forced and host is None:
         raise LiveMigrationRefused(server=server.uuid, why="force needs a host.")
     actions.check(api, actions.ROWS["os-migrateLive"], server, ctx)
     if host is not None:
         try:
-            hosts.cell_of(api, host)
+            hosts.get_cell(api, host)
         except hosts.HostNotFound as error:
             raise LiveMigrationRefused(server=server.uuid, why=error.text) from None
     move = Move(ids.new_uuid(), host, forced, block=block)
-    begin(
+    start_action(
         api,
         ctx,
         found,
@@ -74,14 +74,14 @@ def start(
 
 def wait_for_checks(api: ApiContext, found: FoundServer, migration: str) -> None:
     """Wait for the pre-migration checks on both hosts. Raises LiveMigrationRefused if they fail."""
-    database, deadline, pause = api.cells.database(in_cell(found)[1]), clock.monotonic() + _CHECKS_S, 0.02
+    database, deadline, pause = api.cells.database(require_cell(found)[1]), clock.monotonic() + _CHECKS_TIMEOUT_S, 0.02
     while clock.monotonic() < deadline:
         with run_token.interrupted():
             clock.sleep(pause := min(1.0, pause * 1.5))
         with database.read() as connection:
-            record = migrations.by_uuid(connection, migration)
+            record = migrations.get(connection, migration)
         if record is not None and record.status == "error":
-            fault = servers.faults_of(database, [found.uuid]).get(found.uuid)
+            fault = servers.get_faults(database, [found.uuid]).get(found.uuid)
             raise LiveMigrationRefused(server=found.uuid, why=fault.message if fault else "a check has failed.")
         if record is None or record.status != "accepted":
             return
@@ -93,10 +93,12 @@ def abort(api: ApiContext, ctx: Context, found: FoundServer, number: str, *, als
     also_waiting: also allow aborting a preparing or queued migration. Raises MigrationNotFound, MigrationStateInvalid
     and WrongState.
     """
-    migration = _steered(api, ctx, found, "abort", number)
+    migration = _check_and_find_migration(api, ctx, found, "abort", number)
     if migration is None:
         raise MigrationNotFound(server=found.uuid, migration=number)
-    _steer(api, ctx, found, "abort", migration, ("preparing", "queued", "running") if also_waiting else ("running",))
+    _send_control_event(
+        api, ctx, found, "abort", migration, ("preparing", "queued", "running") if also_waiting else ("running",)
+    )
 
 
 def force_complete(api: ApiContext, ctx: Context, found: FoundServer, number: str) -> None:
@@ -104,36 +106,38 @@ def force_complete(api: ApiContext, ctx: Context, found: FoundServer, number: st
 
     Raises MigrationStateInvalid and WrongState.
     """
-    migration = _steered(api, ctx, found, "force_complete", number)
+    migration = _check_and_find_migration(api, ctx, found, "force_complete", number)
     if migration is None:
         raise MigrationStateInvalid(migration=number, server=found.uuid, status="unknown", how="force_complete")
-    _steer(api, ctx, found, "force_complete", migration, ("running",))
+    _send_control_event(api, ctx, found, "force_complete", migration, ("running",))
 
 
-def _steered(api: ApiContext, ctx: Context, found: FoundServer, how: Steering, number: str) -> Migration | None:
+def _check_and_find_migration(
+    api: ApiContext, ctx: Context, found: FoundServer, how: Steering, number: str
+) -> Migration | None:
     """Check the server's state, and find its migration with this numeric id."""
-    (server, cell), row = in_cell(found), actions.ROWS[how]
+    (server, cell), row = require_cell(found), actions.ROWS[how]
     actions.check(api, row, server, ctx)
     if server.task_state is None:
         raise actions.WrongState(f"Instance {server.uuid} has no live migration in progress.")
     id_ = ids.row_number(number)
     with api.cells.database(cell).read() as connection:
-        rows = migrations.page(connection, {"id": id_, "instance_uuid": server.uuid}, None, 1) if id_ else []
+        rows = migrations.list_page(connection, {"id": id_, "instance_uuid": server.uuid}, None, 1) if id_ else []
     return rows[0] if rows else None
 
 
-def _steer(
+def _send_control_event(
     api: ApiContext, ctx: Context, found: FoundServer, how: Steering, migration: Migration, statuses: Collection[str]
 ) -> None:
     """Store an abort or force-complete event for the migration's workflow, which relays it to the source host."""
     if migration.status not in statuses:
         raise MigrationStateInvalid(migration=migration.id, server=found.uuid, status=migration.status, how=how)
-    _, cell = in_cell(found)
+    _, cell = require_cell(found)
     database, tables = api.database(cell)
     with database.write() as connection:
         servers.lock(connection, found.uuid)
         journal.add_event(connection, tables, found.uuid, how, migration.uuid, {})
-        records.finished(connection, found.uuid, actions.ROWS[how].action, ctx)
-        workflows = journal.live_of(connection, tables, found.uuid)
+        records.record_finished(connection, found.uuid, actions.ROWS[how].action, ctx)
+        workflows = journal.list_live(connection, tables, found.uuid)
     for workflow in workflows:
         wake(api, cell, workflow.id, ctx)

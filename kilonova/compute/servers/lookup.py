@@ -70,7 +70,7 @@ def find(api: ApiContext, ctx: Context, uuid: str, *, deleted: bool = False) -> 
 
 def _find(api: ApiContext, uuid: str, *, deleted: bool) -> FoundServer | None:
     for _ in range(2):  # the server may get its cell, or another one, between the two reads
-        mapping = requests.mapping(api.cells.api, uuid)
+        mapping = requests.get_mapping(api.cells.api, uuid)
         if mapping is None:
             return None
         if mapping.cell_uuid is not None:
@@ -84,10 +84,10 @@ def _find(api: ApiContext, uuid: str, *, deleted: bool) -> FoundServer | None:
     return None
 
 
-def in_cells(api: ApiContext, uuids: Collection[str]) -> list[Server]:
+def load_from_cells(api: ApiContext, uuids: Collection[str]) -> list[Server]:
     """Load the servers with these UUIDs, omitting those that are deleted or have no cell yet."""
     with api.cells.api.read() as connection:
-        mapped = requests.mappings(connection, sorted(uuids))
+        mapped = requests.get_mappings(connection, sorted(uuids))
     by_cell: dict[str, list[str]] = {}
     for uuid, mapping in mapped.items():
         if mapping.cell_uuid is not None:
@@ -95,32 +95,32 @@ def in_cells(api: ApiContext, uuids: Collection[str]) -> list[Server]:
     loaded = [
         server
         for cell, cell_uuids in by_cell.items()
-        for server in servers.several(api.cells.database(cell), cell_uuids)
+        for server in servers.get_many(api.cells.database(cell), cell_uuids)
     ]
     return [server for server in loaded if not server.deleted]
 
 
-def in_cell(found: FoundServer) -> tuple[Server, str]:
+def require_cell(found: FoundServer) -> tuple[Server, str]:
     """Return the server and its cell's UUID. Raises ServerHasNoCell if it is not scheduled yet."""
     if found.cell is None:
         raise ServerHasNoCell(server=found.server.uuid)
     return found.server, found.cell
 
 
-def extra_of(api: ApiContext, found: FoundServer) -> ServerExtra:
+def get_extra(api: ApiContext, found: FoundServer) -> ServerExtra:
     """Load the server's rarely needed fields, such as user data and injected files."""
     if found.request is not None:
         return found.request.extra
     assert found.cell is not None
-    rows = servers.extras(api.cells.database(found.cell), [found.server.uuid])
+    rows = servers.get_extras(api.cells.database(found.cell), [found.server.uuid])
     return rows.get(found.server.uuid, ServerExtra())
 
 
-def devices_of(api: ApiContext, found: FoundServer) -> list[BlockDevice]:
+def list_block_devices(api: ApiContext, found: FoundServer) -> list[BlockDevice]:
     """Return the server's block devices."""
     if found.request is not None:
         return found.request.devices
     assert found.cell is not None
     from kilonova.db.queries import block_devices
 
-    return block_devices.of(api.cells.database(found.cell), found.server.uuid)
+    return block_devices.list_for_server(api.cells.database(found.cell), found.server.uuid)

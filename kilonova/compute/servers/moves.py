@@ -19,7 +19,7 @@ from kilonova.db.queries import migrations, requests
 from kilonova.sql.connection import Connection
 
 
-class SameHost(Invalid):
+class SameHostInvalid(Invalid):
     """The requested destination is the server's current host."""
 
     code, message = "same_host", "The target host can't be the same one: instance {server} is on {host}."
@@ -74,14 +74,14 @@ class ChangeCell(msgspec.Struct, frozen=True):
 def check_destination(api: ApiContext, server: Server, host: str | None) -> None:
     """Validate a requested destination host, if any. Raises HostNotFound and SameHostInvalid."""
     if host is not None:
-        hosts.cell_of(api, host)
+        hosts.get_cell(api, host)
         if host == server.host:
-            raise SameHost(server=server.uuid, host=host)
+            raise SameHostInvalid(server=server.uuid, host=host)
 
 
 def check_confirmed(connection: Connection, server: Server) -> None:
     """Raise ResizeUnconfirmed if another host still has the server's original guest."""
-    if migrations.unconfirmed(connection, server.uuid) is not None:
+    if migrations.find_unconfirmed(connection, server.uuid) is not None:
         raise ResizeUnconfirmed(server=server.uuid)
 
 
@@ -109,22 +109,22 @@ def add_record(connection: Connection, ctx: Context, server: Server, move: Move,
     return move
 
 
-def stored_spec(api: ApiContext, server: Server) -> RequestSpec:
+def load_request_spec(api: ApiContext, server: Server) -> RequestSpec:
     """Return a server's stored request spec, updated with its current flavor. Raises ServerNotFound."""
-    spec = requests.specs(api.cells.api, [server.uuid]).get(server.uuid)
+    spec = requests.get_specs(api.cells.api, [server.uuid]).get(server.uuid)
     if spec is None:
         raise ServerNotFound(server=server.uuid)
     return msgspec.structs.replace(spec, flavor=msgspec.convert(server.flavor, FlavorSpec))
 
 
-def request_spec(api: ApiContext, server: Server, cell: str, move: Move) -> RequestSpec:
+def build_request_spec(api: ApiContext, server: Server, cell: str, move: Move) -> RequestSpec:
     """Build the request spec for scheduling a server's move.
 
     The zone, group and hints are those from the server's creation. A host requested at creation is ignored.
     """
-    spec = stored_spec(api, server)
+    spec = load_request_spec(api, server)
     with api.cells.database(cell).read() as connection:
-        ignored = migrations.hosts_with_remains(connection, server.uuid)
+        ignored = migrations.list_hosts_to_clean(connection, server.uuid)
     if server.host and not move.same_host:
         ignored.append(server.host)
     zone = spec.availability_zone if move.zone is None else move.zone or None
@@ -138,11 +138,11 @@ def request_spec(api: ApiContext, server: Server, cell: str, move: Move) -> Requ
         force_nodes=(),
         ignore_hosts=tuple(ignored),
         requested_destination=Destination(host=move.to_host, cell=cell, allow_cross_cell_move=move.cross_cell),
-        requested_networks=_interfaces(api, server),
+        requested_networks=_list_interfaces(api, server),
     )
 
 
-def _interfaces(api: ApiContext, server: Server) -> tuple[dict[str, Any], ...]:
+def _list_interfaces(api: ApiContext, server: Server) -> tuple[dict[str, Any], ...]:
     """Return the server's current ports in the interface format of `boot_networks`."""
     ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid)} if server.network_info else {}
     return tuple(

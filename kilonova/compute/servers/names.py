@@ -7,15 +7,15 @@ import unicodedata
 
 _SEPARATOR = re.compile(r"[ _.]")
 _NOT_ALLOWED = re.compile(r"[^a-z0-9-]")
-_LONGEST_LABEL = 63
+_MAX_LABEL_LENGTH = 63
 
 
-def numbered(name: str, index: int) -> str:
+def format_numbered_name(name: str, index: int) -> str:
     """Return the display name of a server in a multi-create request, such as `web-2`."""
     return f"{name}-{index + 1}"
 
 
-def hostname_of(name: str, uuid: str) -> str:
+def derive_hostname(name: str, uuid: str) -> str:
     """Derive a host name from a display name by Nova's rule: `Web_1.example.com` gives `web-1-example-com`.
 
     The result is a single label without dots. Accents are stripped and other characters dropped. If nothing remains,
@@ -23,4 +23,4 @@ def hostname_of(name: str, uuid: str) -> str:
     """
     plain = unicodedata.normalize("NFKD", name).encode("ascii", "ignore").decode().lower()
     label = _NOT_ALLOWED.sub("", _SEPARATOR.sub("-", plain))
-    return label[:_LONGEST_LABEL].strip("-") or f"Server-{uuid}"
+    return label[:_MAX_LABEL_LENGTH].strip("-") or f"Server-{uuid}"

@@ -12,7 +12,7 @@ from typing import Any, Final
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import port_claims
 from kilonova.compute.servers.actions import ROWS
-from kilonova.compute.servers.begin import accept
+from kilonova.compute.servers.begin import accept_action
 from kilonova.compute.servers.interfaces import DetachInterface
 from kilonova.compute.servers.port_binding import Vif, is_detaching, is_ready
 from kilonova.compute.waking import wake
@@ -26,7 +26,7 @@ _DETACH: Final = ROWS["detach-interface"]
 
 def refresh_server(api: ApiContext, uuid: str) -> None:
     """Refresh the network information of a server in any cell. An unknown id is ignored."""
-    mapping = requests.mapping(api.cells.api, uuid)
+    mapping = requests.get_mapping(api.cells.api, uuid)
     if mapping is not None and mapping.cell_uuid is not None:
         refresh(api, mapping.cell_uuid, uuid)
 
@@ -38,11 +38,11 @@ def refresh(api: ApiContext, cell: str, uuid: str) -> bool:
         server = servers.get(database, uuid)
         if server is None or not server.network_info:
             return False
-        vifs = _current(api, server)
+        vifs = _fetch_current_vifs(api, server)
         if vifs == server.network_info:
             return False
         with database.write() as connection:
-            if servers.change(connection, uuid, {"network_info": vifs}, version=server.version):
+            if servers.update(connection, uuid, {"network_info": vifs}, version=server.version):
                 return True
     return False
 
@@ -55,10 +55,10 @@ def remove_interfaces(api: ApiContext, cell: str, uuid: str, ports: Collection[s
         server = servers.read(connection, uuid)
         if server is None or not (removed := [vif for vif in server.network_info if vif["id"] in ports]):
             return False
-        servers.change(connection, uuid, {"network_info": [vif for vif in server.network_info if vif not in removed]})
+        servers.update(connection, uuid, {"network_info": [vif for vif in server.network_info if vif not in removed]})
         to_detach = [vif for vif in removed if not is_detaching(vif)]
         detaching = [
-            accept(connection, api, ctx, cell, server, _DETACH, DetachInterface(vif))
+            accept_action(connection, api, ctx, cell, server, _DETACH, DetachInterface(vif))
             for vif in to_detach
             if _can_detach(server)
         ]
@@ -75,18 +75,18 @@ def _can_detach(server: Server) -> bool:
     return bool(server.host) and server.vm_state in _DETACH.vm_states and server.task_state is None
 
 
-def _current(api: ApiContext, server: Server) -> list[Vif]:
+def _fetch_current_vifs(api: ApiContext, server: Server) -> list[Vif]:
     ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid)}
     floating: dict[str, list[dict[str, Any]]] = {}
     for row in api.network.list_floatingips(port_ids=ports):
         address = row["floating_ip_address"]
-        entry = {"address": address, "version": _version(address), "fixed_address": row["fixed_ip_address"]}
+        entry = {"address": address, "version": _get_ip_version(address), "fixed_address": row["fixed_ip_address"]}
         floating.setdefault(row["port_id"], []).append(entry)
     return [
         vif
         | {
             "mac": port["mac_address"],
-            "fixed_ips": _fixed(port),
+            "fixed_ips": _get_fixed_ips(port),
             "active": is_ready(port),
             "floating_ips": sorted(floating.get(port["id"], ()), key=lambda entry: str(entry["address"])),
         }
@@ -96,12 +96,16 @@ def _current(api: ApiContext, server: Server) -> list[Vif]:
     ]
 
 
-def _fixed(port: dict[str, Any]) -> list[dict[str, Any]]:
+def _get_fixed_ips(port: dict[str, Any]) -> list[dict[str, Any]]:
     return [
-        {"address": fixed["ip_address"], "subnet_id": fixed["subnet_id"], "version": _version(fixed["ip_address"])}
+        {
+            "address": fixed["ip_address"],
+            "subnet_id": fixed["subnet_id"],
+            "version": _get_ip_version(fixed["ip_address"]),
+        }
         for fixed in port.get("fixed_ips") or ()
     ]
 
 
-def _version(address: str) -> int:
+def _get_ip_version(address: str) -> int:
     return 6 if ":" in address else 4

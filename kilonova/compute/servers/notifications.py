@@ -17,7 +17,7 @@ import msgspec
 from kilonova.bus.notification_parts import flavor_payload
 from kilonova.bus.notification_sender import Notification
 from kilonova.bus.notifications import Notifications, versioned
-from kilonova.compute.keypairs import fingerprint_of
+from kilonova.compute.keypairs import compute_fingerprint
 from kilonova.core import clock, states
 from kilonova.core.context import Context
 from kilonova.core.scheduling.request_spec import FlavorSpec
@@ -40,7 +40,7 @@ class Failure(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Occasion:
+class NotificationContext:
     """The data from which a server notification is built.
 
     phase: start, end or error; empty for notifications without phases. params: the workflow's parameters. extra, tags:
@@ -60,7 +60,7 @@ class Occasion:
     host: str | None = None
 
 
-def _fault(source: Occasion) -> dict[str, Any]:
+def _build_fault_fields(source: NotificationContext) -> dict[str, Any]:
     failure = source.failure
     if failure is None:
         return {"fault": None}
@@ -74,13 +74,13 @@ def _fault(source: Occasion) -> dict[str, Any]:
     return {"fault": versioned("ExceptionPayload", "1.1", fields)}
 
 
-def _created(source: Occasion) -> dict[str, Any]:
+def _build_create_fields(source: NotificationContext) -> dict[str, Any]:
     extra = source.extra()
     keys = [
-        key | {"user_id": source.server.user_id, "fingerprint": fingerprint_of(key["type"], key["public_key"])}
+        key | {"user_id": source.server.user_id, "fingerprint": compute_fingerprint(key["type"], key["public_key"])}
         for key in extra.keypairs
     ]
-    return _fault(source) | {
+    return _build_fault_fields(source) | {
         "keypairs": [versioned("KeypairPayload", "1.0", key) for key in keys],
         "tags": list(source.tags()),
         "trusted_image_certificates": extra.trusted_certs,
@@ -88,36 +88,38 @@ def _created(source: Occasion) -> dict[str, Any]:
     }
 
 
-def _of_snapshot(source: Occasion) -> dict[str, Any]:
-    return _fault(source) | {"snapshot_image_id": source.params.image}
+def _build_snapshot_fields(source: NotificationContext) -> dict[str, Any]:
+    return _build_fault_fields(source) | {"snapshot_image_id": source.params.image}
 
 
-def _rescued(source: Occasion) -> dict[str, Any]:
-    return _fault(source) | {"rescue_image_ref": source.params.image}
+def _build_rescue_fields(source: NotificationContext) -> dict[str, Any]:
+    return _build_fault_fields(source) | {"rescue_image_ref": source.params.image}
 
 
-def _new_flavor(source: Occasion) -> dict[str, Any]:
-    return _fault(source) | {"new_flavor": flavor_payload(source.params.flavor or _flavor(source.server))}
+def _build_resize_fields(source: NotificationContext) -> dict[str, Any]:
+    return _build_fault_fields(source) | {
+        "new_flavor": flavor_payload(source.params.flavor or _get_flavor(source.server))
+    }
 
 
-def _rebuilt(source: Occasion) -> dict[str, Any]:
-    return _fault(source) | {"trusted_image_certificates": source.extra().trusted_certs}
+def _build_rebuild_fields(source: NotificationContext) -> dict[str, Any]:
+    return _build_fault_fields(source) | {"trusted_image_certificates": source.extra().trusted_certs}
 
 
-def _of_volume(source: Occasion) -> dict[str, Any]:
-    return _fault(source) | {"volume_id": source.params.device.volume_id}
+def _build_volume_fields(source: NotificationContext) -> dict[str, Any]:
+    return _build_fault_fields(source) | {"volume_id": source.params.device.volume_id}
 
 
-def _swapped(source: Occasion) -> dict[str, Any]:
+def _build_swap_fields(source: NotificationContext) -> dict[str, Any]:
     volumes = {"old_volume_id": source.params.device.volume_id, "new_volume_id": source.params.new}
-    return _fault(source) | volumes
+    return _build_fault_fields(source) | volumes
 
 
-def _of_share(source: Occasion) -> dict[str, Any]:
-    return _fault(source) | {"share_id": source.params.share.share_id}
+def _build_share_fields(source: NotificationContext) -> dict[str, Any]:
+    return _build_fault_fields(source) | {"share_id": source.params.share.share_id}
 
 
-def _audit_period(source: Occasion) -> dict[str, Any]:
+def _build_audit_period_fields(source: NotificationContext) -> dict[str, Any]:
     assert source.period is not None
     start, end = (clock.iso_z(moment) for moment in source.period)
     fields = {"audit_period_beginning": start, "audit_period_ending": end}
@@ -142,7 +144,7 @@ class ServerNotification:
     name: str
     payload: str = "InstanceActionPayload"
     version: str = "1.9"
-    details: Callable[[Occasion], dict[str, Any]] = _fault
+    details: Callable[[NotificationContext], dict[str, Any]] = _build_fault_fields
     errors: bool = False
     unversioned: Literal["always", "end", "never"] = "always"
     within: str = ""
@@ -151,19 +153,19 @@ class ServerNotification:
     source: Literal["api", "compute", "conductor"] = "compute"
     reports_usage: bool = False
 
-    def sent(self, phase: str, *, in_versions: bool) -> bool:
+    def is_sent(self, phase: str, *, in_versions: bool) -> bool:
         """Return whether the notification is sent in this phase. in_versions: in the versioned format."""
         return in_versions or self.unversioned == "always" or self.unversioned == phase
 
 
-_VOLUME: Final = ("InstanceActionVolumePayload", "1.7", _of_volume)
-_REBUILD: Final = ("InstanceActionRebuildPayload", "1.10", _rebuilt)
-_RESIZE: Final = ("InstanceActionResizePrepPayload", "1.4", _new_flavor)
-_SHARE: Final = ("InstanceActionSharePayload", "1.0", _of_share)
+_VOLUME: Final = ("InstanceActionVolumePayload", "1.7", _build_volume_fields)
+_REBUILD: Final = ("InstanceActionRebuildPayload", "1.10", _build_rebuild_fields)
+_RESIZE: Final = ("InstanceActionResizePrepPayload", "1.4", _build_resize_fields)
+_SHARE: Final = ("InstanceActionSharePayload", "1.0", _build_share_fields)
 NOTIFICATIONS: Final = {
     row.name: row
     for row in (
-        ServerNotification("create", "InstanceCreatePayload", "1.13", _created, errors=True),
+        ServerNotification("create", "InstanceCreatePayload", "1.13", _build_create_fields, errors=True),
         ServerNotification("delete", within="shutdown"),
         ServerNotification("shutdown"),
         ServerNotification("soft_delete"),
@@ -175,8 +177,8 @@ NOTIFICATIONS: Final = {
         ServerNotification("unpause"),
         ServerNotification("suspend"),
         ServerNotification("resume"),
-        ServerNotification("snapshot", "InstanceActionSnapshotPayload", "1.10", _of_snapshot),
-        ServerNotification("rescue", "InstanceActionRescuePayload", "1.4", _rescued),
+        ServerNotification("snapshot", "InstanceActionSnapshotPayload", "1.10", _build_snapshot_fields),
+        ServerNotification("rescue", "InstanceActionRescuePayload", "1.4", _build_rescue_fields),
         ServerNotification("unrescue"),
         ServerNotification("lock", unversioned="never", source="api"),
         ServerNotification("unlock", unversioned="never", source="api"),
@@ -202,40 +204,45 @@ NOTIFICATIONS: Final = {
         ServerNotification("volume_attach", *_VOLUME, errors=True, unversioned="end"),
         ServerNotification("volume_detach", *_VOLUME, unversioned="end"),
         ServerNotification(
-            "volume_swap", "InstanceActionVolumeSwapPayload", "1.9", _swapped, errors=True, unversioned="never"
+            "volume_swap",
+            "InstanceActionVolumeSwapPayload",
+            "1.9",
+            _build_swap_fields,
+            errors=True,
+            unversioned="never",
         ),
         ServerNotification("interface_attach", errors=True, unversioned="never"),
         ServerNotification("interface_detach", unversioned="never"),
         ServerNotification("share_attach", *_SHARE, errors=True, unversioned="never"),
         ServerNotification("share_detach", *_SHARE, errors=True, unversioned="never"),
-        ServerNotification("exists", "InstanceExistsPayload", "2.1", _audit_period),
+        ServerNotification("exists", "InstanceExistsPayload", "2.1", _build_audit_period_fields),
     )
 }
 
 
-def made(row: ServerNotification, source: Occasion, *, in_versions: bool) -> Notification:
+def build_notification(row: ServerNotification, source: NotificationContext, *, in_versions: bool) -> Notification:
     """Build a server notification in the versioned format if `in_versions` is set, else in the legacy format."""
     host = source.host or source.server.host or ""
     event = ".".join(filter(None, ("instance", row.name, source.phase)))
     context = source.ctx.to_message()
     error = source.phase == "error"
     if in_versions:
-        payload = versioned(row.payload, row.version, server_fields(source) | row.details(source))
+        payload = versioned(row.payload, row.version, build_server_fields(source) | row.details(source))
         return Notification(event, f"nova-{row.source}:{host}", payload, True, context, error)
     event = event.replace(row.name, row.old_name or row.name)
     if row.unversioned == "end":
         event = f"instance.{row.name.replace('_', '.')}"
-    return Notification(f"compute.{event}", f"compute.{host}", unversioned_payload(source), False, context, error)
+    return Notification(f"compute.{event}", f"compute.{host}", build_unversioned_payload(source), False, context, error)
 
 
-def send(notifications: Notifications, row: ServerNotification, source: Occasion) -> None:
+def send(notifications: Notifications, row: ServerNotification, source: NotificationContext) -> None:
     """Queue a server notification in each configured format. Does not block or raise."""
     for in_versions in (False, True):
-        if notifications.wants(versioned=in_versions) and row.sent(source.phase, in_versions=in_versions):
-            notifications.add(partial(made, row, source, in_versions=in_versions))
+        if notifications.wants(versioned=in_versions) and row.is_sent(source.phase, in_versions=in_versions):
+            notifications.add(partial(build_notification, row, source, in_versions=in_versions))
 
 
-def server_fields(source: Occasion) -> dict[str, Any]:
+def build_server_fields(source: NotificationContext) -> dict[str, Any]:
     """Return the server fields common to all versioned payloads.
 
     Block devices and shares are omitted, as by default in Nova.
@@ -252,10 +259,10 @@ def server_fields(source: Occasion) -> dict[str, Any]:
             "tenant_id": server.project_id,
             "host_name": server.hostname,
             "image_uuid": server.image_ref,
-            "flavor": flavor_payload(_flavor(server)),
+            "flavor": flavor_payload(_get_flavor(server)),
             "state": server.vm_state,
             "power_state": states.POWER_NAMES[server.power_state],
-            "ip_addresses": [versioned("IpPayload", "1.0", address) for address in _addresses(server)],
+            "ip_addresses": [versioned("IpPayload", "1.0", address) for address in _list_addresses(server)],
             "block_devices": None,
             "shares": None,
             "locked": server.locked_by is not None,
@@ -267,11 +274,11 @@ def server_fields(source: Occasion) -> dict[str, Any]:
     )
 
 
-def _flavor(server: Server) -> FlavorSpec:
+def _get_flavor(server: Server) -> FlavorSpec:
     return msgspec.convert(server.flavor, FlavorSpec)
 
 
-def _addresses(server: Server) -> list[dict[str, Any]]:
+def _list_addresses(server: Server) -> list[dict[str, Any]]:
     return [
         {
             "label": vif["network"]["label"],
@@ -287,9 +294,9 @@ def _addresses(server: Server) -> list[dict[str, Any]]:
     ]
 
 
-def unversioned_payload(source: Occasion) -> dict[str, Any]:
+def build_unversioned_payload(source: NotificationContext) -> dict[str, Any]:
     """Build the legacy notification payload, in which unset times are empty strings."""
-    server, flavor = source.server, _flavor(source.server)
+    server, flavor = source.server, _get_flavor(source.server)
     copied = ("user_id", "display_name", "reservation_id", "hostname", "instance_type_id", "architecture", "memory_mb",
             "vcpus", "root_gb", "ephemeral_gb", "host", "node", "availability_zone", "os_type", "kernel_id",
             "ramdisk_id", "metadata")  # fmt: skip
@@ -313,11 +320,11 @@ def unversioned_payload(source: Occasion) -> dict[str, Any]:
             "access_ip_v6": server.access_ip_v6,
             "image_meta": server.image_properties,
         }
-        | _unversioned_details(source)
+        | _build_unversioned_details(source)
     )
 
 
-def _unversioned_details(source: Occasion) -> dict[str, Any]:
+def _build_unversioned_details(source: NotificationContext) -> dict[str, Any]:
     if source.period is not None:
         start, end = source.period
         return {"audit_period_beginning": str(start), "audit_period_ending": str(end)}

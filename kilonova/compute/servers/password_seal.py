@@ -40,7 +40,7 @@ class PasswordUnreadable(KilonovaError):
     )
 
 
-class PasswordSeal:
+class PasswordCipher:
     """A cipher for passwords and tokens, which encrypts with the first key and decrypts with any key.
 
     Without keys, new servers get no password. keys: 32 random bytes each, in standard or URL-safe base64. Raises

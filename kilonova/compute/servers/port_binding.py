@@ -14,7 +14,7 @@ from typing import Any, Final
 from kilonova.clients.network import PortNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import port_names
-from kilonova.compute.servers.ports import MADE_FOR
+from kilonova.compute.servers.ports import SERVER_PROFILE_KEY
 from kilonova.core.errors import Invalid
 from kilonova.core.scheduling.port_resources import held_by
 from kilonova.core.server import Server
@@ -42,14 +42,14 @@ class NetworkWithGuarantees(Invalid):
     )
 
 
-def new_port(server: Server, entry: dict[str, Any], groups: Sequence[str]) -> dict[str, Any]:
+def build_port_body(server: Server, entry: dict[str, Any], groups: Sequence[str]) -> dict[str, Any]:
     """Return the body of a request that creates a port for the server, bound to its host."""
     body: dict[str, Any] = {
         "network_id": entry["network"]["id"],
         "device_id": server.uuid,
-        "device_owner": _owner(server),
+        "device_owner": _get_device_owner(server),
         "binding:host_id": server.host,
-        "binding:profile": {MADE_FOR: server.uuid},
+        "binding:profile": {SERVER_PROFILE_KEY: server.uuid},
         "tenant_id": server.project_id,
         "admin_state_up": True,
     }
@@ -57,7 +57,7 @@ def new_port(server: Server, entry: dict[str, Any], groups: Sequence[str]) -> di
         body["fixed_ips"] = [{"ip_address": entry["fixed_ip"]}]
     if groups:
         body["security_groups"] = groups
-    return body | port_names.at_binding(server, entry)
+    return body | port_names.get_bind_attributes(server, entry)
 
 
 def create_ports(api: ApiContext, server: Server, bodies: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
@@ -80,13 +80,15 @@ def bind(api: ApiContext, server: Server, port: str, entry: dict[str, Any]) -> d
     """Bind a user's port to the server and its host. Returns the port."""
     body: dict[str, Any] = {
         "device_id": server.uuid,
-        "device_owner": _owner(server),
+        "device_owner": _get_device_owner(server),
         "binding:host_id": server.host,
     }
-    added = port_names.mark(server, entry) | ({"allocation": entry["allocation"]} if entry.get("allocation") else {})
+    added = port_names.get_profile_entry(server, entry) | (
+        {"allocation": entry["allocation"]} if entry.get("allocation") else {}
+    )
     if added:
         body["binding:profile"] = (api.network.show_port(port).get("binding:profile") or {}) | added
-    return api.network.update_port(port, body | port_names.at_binding(server, entry))
+    return api.network.update_port(port, body | port_names.get_bind_attributes(server, entry))
 
 
 def move(api: ApiContext, server: Server, port: dict[str, Any], allocation: Any) -> dict[str, Any]:
@@ -95,13 +97,13 @@ def move(api: ApiContext, server: Server, port: dict[str, Any], allocation: Any)
     Does nothing if the binding is already correct. allocation: the providers of the port's resources on that host; None
     if it needs none. The update also retries a failed binding and clears `migrating_to`. Raises PortNotFound.
     """
-    profile = _without(port.get("binding:profile"), "allocation", MIGRATING_TO)
+    profile = _omit_keys(port.get("binding:profile"), "allocation", MIGRATING_TO)
     body = {
         "binding:host_id": server.host,
         "binding:profile": profile | ({"allocation": allocation} if allocation else {}),
     }
     if server.host:
-        body["device_owner"] = _owner(server)
+        body["device_owner"] = _get_device_owner(server)
     failed = server.host and port.get("binding:vif_type") in (BINDING_FAILED, "unbound")
     if not failed and all((port.get(key) or None) == (value or None) for key, value in body.items()):
         return port
@@ -125,7 +127,7 @@ def announce_migration(api: ApiContext, port: dict[str, Any], destination: str) 
         api.network.update_port(port["id"], {"binding:profile": profile | {MIGRATING_TO: destination}})
 
 
-def align_bindings(api: ApiContext, server: Server, port: str) -> None:
+def sync_bindings(api: ApiContext, server: Server, port: str) -> None:
     """Activate the port's binding on the server's host, if it has one there, and delete the inactive ones.
 
     Raises PortNotFound.
@@ -139,15 +141,15 @@ def align_bindings(api: ApiContext, server: Server, port: str) -> None:
             api.network.delete_binding(port, host)
 
 
-def _without(profile: dict[str, Any] | None, *keys: str) -> dict[str, Any]:
+def _omit_keys(profile: dict[str, Any] | None, *keys: str) -> dict[str, Any]:
     return {key: value for key, value in (profile or {}).items() if key not in keys}
 
 
 def unbind(api: ApiContext, port: dict[str, Any]) -> None:
     """Clear the device, host and DNS name of a user-provided port. A deleted port is ignored."""
-    body = {"device_id": "", "device_owner": "", "binding:host_id": None} | port_names.at_unbinding(port)
+    body = {"device_id": "", "device_owner": "", "binding:host_id": None} | port_names.get_unbind_attributes(port)
     profile = port.get("binding:profile") or {}
-    if (cleaned := _without(profile, "allocation", MIGRATING_TO, port_names.NAMED)) != profile:
+    if (cleaned := _omit_keys(profile, "allocation", MIGRATING_TO, port_names.DNS_NAME_PROFILE_KEY)) != profile:
         body["binding:profile"] = cleaned
     try:
         _delete_inactive_bindings(api, port)
@@ -156,11 +158,11 @@ def unbind(api: ApiContext, port: dict[str, Any]) -> None:
         return
 
 
-def _owner(server: Server) -> str:
+def _get_device_owner(server: Server) -> str:
     return f"compute:{server.availability_zone or 'None'}"
 
 
-def vif_of(port: dict[str, Any], entry: dict[str, Any]) -> Vif:
+def to_vif(port: dict[str, Any], entry: dict[str, Any]) -> Vif:
     """Build the vif for a Neutron port. entry: the requested interface."""
     project = {"project": entry["project"]} if "project" in entry else {}
     return project | {
@@ -176,7 +178,7 @@ def vif_of(port: dict[str, Any], entry: dict[str, Any]) -> Vif:
             for fixed in port.get("fixed_ips") or []
         ],
         "floating_ips": [],
-        **binding_of(port),
+        **to_vif_binding(port),
         "tag": entry.get("tag"),
         "ours": not entry["port"],
         "active": is_ready(port),
@@ -184,28 +186,28 @@ def vif_of(port: dict[str, Any], entry: dict[str, Any]) -> Vif:
     }
 
 
-def network_of(network: dict[str, Any]) -> dict[str, Any]:
+def to_vif_network(network: dict[str, Any]) -> dict[str, Any]:
     """Convert a Neutron network to the `network` entry of a vif."""
     return {"id": network["id"], "label": network.get("name") or "", "mtu": network.get("mtu")}
 
 
-def with_current_networks(api: ApiContext, vifs: Sequence[Vif]) -> list[Vif]:
+def refresh_vif_networks(api: ApiContext, vifs: Sequence[Vif]) -> list[Vif]:
     """Return the vifs with their networks' current names and MTUs.
 
     A guest can only take a new MTU when it starts.
     """
     current = api.network.list_networks(ids=[vif["network"]["id"] for vif in vifs], fields=["id", "name", "mtu"])
-    networks = {network["id"]: network_of(network) for network in current}
+    networks = {network["id"]: to_vif_network(network) for network in current}
     return [vif | {"network": networks.get(vif["network"]["id"], vif["network"])} for vif in vifs]
 
 
-def binding_of(port: dict[str, Any]) -> dict[str, Any]:
+def to_vif_binding(port: dict[str, Any]) -> dict[str, Any]:
     """Return a Neutron port's binding attributes as vif entries."""
     return {
         "vnic_type": port.get("binding:vnic_type", "normal"),
         "vif_type": port.get("binding:vif_type"),
         "details": port.get("binding:vif_details") or {},
-        "profile": _without(port.get("binding:profile"), MIGRATING_TO),
+        "profile": _omit_keys(port.get("binding:profile"), MIGRATING_TO),
     }
 
 
@@ -214,7 +216,7 @@ def is_ready(port: dict[str, Any]) -> bool:
     return port.get("status") == "ACTIVE" or port.get("admin_state_up") is False
 
 
-def updated(vif: Vif, port: dict[str, Any] | None) -> Vif:
+def refresh_vif(vif: Vif, port: dict[str, Any] | None) -> Vif:
     """Return the vif updated with its port's binding and status.
 
     port: None if Neutron does not return it. The guest then keeps the interface, which is marked active so that nothing
@@ -222,7 +224,7 @@ def updated(vif: Vif, port: dict[str, Any] | None) -> Vif:
     """
     if port is None:
         return vif | {"active": True}
-    return vif | binding_of(port) | {"active": is_ready(port)}
+    return vif | to_vif_binding(port) | {"active": is_ready(port)}
 
 
 def is_detaching(vif: Vif) -> bool:
@@ -235,9 +237,9 @@ def change_vifs(connection: Connection, server: str, change: Callable[[list[Vif]
     servers.lock(connection, server)
     row = servers.read(connection, server)
     if row is not None:
-        servers.change(connection, server, {"network_info": change(row.network_info)})
+        servers.update(connection, server, {"network_info": change(row.network_info)})
 
 
-def without(vifs: list[Vif], port: str | None) -> list[Vif]:
+def exclude_vif(vifs: list[Vif], port: str | None) -> list[Vif]:
     """Return the vifs without the vif of the given port."""
     return [vif for vif in vifs if vif["id"] != port]

@@ -21,7 +21,7 @@ from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.sql.engine import Database
 
-_TRIES: Final = 4  # on concurrent changes of the server's allocations
+_MAX_ATTEMPTS: Final = 4  # on concurrent changes of the server's allocations
 
 
 class HostLacksResources(Invalid):
@@ -31,24 +31,24 @@ class HostLacksResources(Invalid):
     message = "The host of instance {server} cannot give port {port} what its QoS policy guarantees: {wanted}."
 
 
-def with_provider(api: ApiContext, server: Server, entry: dict[str, Any]) -> dict[str, Any]:
+def select_providers(api: ApiContext, server: Server, entry: dict[str, Any]) -> dict[str, Any]:
     """Return the interface with an `allocation` naming providers with capacity on the server's host.
 
     Raises HostLacksResources.
     """
-    candidates = api.placement.allocation_candidates(_query(server, entry))
+    candidates = api.placement.get_allocation_candidates(_build_candidates_query(server, entry))
     if candidates is None or not candidates.allocation_requests:
-        raise lacking(server, entry)
+        raise build_shortage_error(server, entry)
     return with_allocation(entry, msgspec.json.decode(candidates.allocation_requests[0])["mappings"])
 
 
-def lacking(server: Server, entry: dict[str, Any]) -> HostLacksResources:
+def build_shortage_error(server: Server, entry: dict[str, Any]) -> HostLacksResources:
     """Build the error for an interface whose resources the server's host does not have."""
     amounts = [f"{amount} {name}" for group in groups_of(entry) for name, amount in group.resources.items()]
     return HostLacksResources(server=server.uuid, port=entry["port"], wanted=", ".join(amounts))
 
 
-def _query(server: Server, entry: dict[str, Any]) -> str:
+def _build_candidates_query(server: Server, entry: dict[str, Any]) -> str:
     """Return the query for allocation candidates of the interface on the server's host."""
     pairs = [("group_policy", "none"), ("limit", "1")]
     for group in groups_of(entry):
@@ -63,7 +63,7 @@ def _query(server: Server, entry: dict[str, Any]) -> str:
 
 def release(api: ApiContext, database: Database, server: str, vif: Vif) -> None:
     """Release the Placement resources of a vif's port. Raises the errors of `sync_allocations`."""
-    held = _held_by(api, vif)
+    held = _get_vif_resources(api, vif)
     if not held:
         return
     with database.write() as connection:
@@ -72,19 +72,19 @@ def release(api: ApiContext, database: Database, server: str, vif: Vif) -> None:
             server,
             lambda vifs: [other | {"resources": {}} if other["id"] == vif["id"] else other for other in vifs],
         )
-    settle(api, database, server, held)
+    sync_allocations(api, database, server, held)
 
 
-def settle(api: ApiContext, database: Database, server: str, changed: Resources) -> None:
+def sync_allocations(api: ApiContext, database: Database, server: str, changed: Resources) -> None:
     """Make the server's allocations match its vifs, for the providers and resource classes in `changed`.
 
     Raises AllocationRefused if a provider lacks capacity, and ConsumerConflict after repeated concurrent changes. Does
     nothing for a server without allocations, which is being deleted.
     """
-    for retries_left in reversed(range(_TRIES)):
-        consumer = api.placement.allocations(server)
+    for retries_left in reversed(range(_MAX_ATTEMPTS)):
+        consumer = api.placement.get_allocations(server)
         before = {provider: dict(row["resources"]) for provider, row in consumer["allocations"].items()}
-        after = _changed(before, changed, _held_by_ports(api, database, server))
+        after = _apply_port_resources(before, changed, _sum_port_resources(api, database, server))
         if not before or after == before:
             return
         body = {provider: {"resources": amounts} for provider, amounts in after.items()}
@@ -98,7 +98,7 @@ def settle(api: ApiContext, database: Database, server: str, changed: Resources)
                 raise
 
 
-def _changed(before: Resources, changed: Resources, held: Resources) -> Resources:
+def _apply_port_resources(before: Resources, changed: Resources, held: Resources) -> Resources:
     after = {provider: dict(amounts) for provider, amounts in before.items()}
     for provider, classes in changed.items():
         amounts = after.setdefault(provider, {})
@@ -108,16 +108,16 @@ def _changed(before: Resources, changed: Resources, held: Resources) -> Resource
     return {provider: amounts for provider, amounts in after.items() if amounts}
 
 
-def _held_by_ports(api: ApiContext, database: Database, server: str) -> Resources:
+def _sum_port_resources(api: ApiContext, database: Database, server: str) -> Resources:
     """Return the total resources held by all ports of a server."""
     row, total = servers.get(database, server), Resources()
     for vif in row.network_info if row is not None else ():
-        for provider, amounts in _held_by(api, vif).items():
+        for provider, amounts in _get_vif_resources(api, vif).items():
             total[provider] = add(total.get(provider, {}), amounts)
     return total
 
 
-def _held_by(api: ApiContext, vif: Vif) -> Resources:
+def _get_vif_resources(api: ApiContext, vif: Vif) -> Resources:
     """Return the resources held by a vif's port. For vifs of release 0.1.0 they are read from Neutron."""
     allocation = vif["profile"].get("allocation")
     if "resources" in vif or not allocation:

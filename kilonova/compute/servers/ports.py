@@ -13,17 +13,17 @@ from kilonova.core.server import Server
 
 Port = dict[str, Any]
 
-MADE_FOR: Final = "kilonova_server"
+SERVER_PROFILE_KEY: Final = "kilonova_server"
 """Key in the binding profile of a port that was made for a server: the server's uuid. Only services and administrators
 may write binding profiles."""
 
 
-def made_for(port: Port, server: str) -> bool:
+def is_created_for(port: Port, server: str) -> bool:
     """Return whether Kilonova created the port for this server. Such a port is deleted with the server."""
-    return bool((port.get("binding:profile") or {}).get(MADE_FOR) == server)
+    return bool((port.get("binding:profile") or {}).get(SERVER_PROFILE_KEY) == server)
 
 
-def attached(port: Port, server: Server) -> bool:
+def is_attached(port: Port, server: Server) -> bool:
     """Return whether the port and the server's row refer to each other."""
     return port["device_id"] == server.uuid and any(vif["id"] == port["id"] for vif in server.network_info)
 
@@ -35,10 +35,10 @@ def may_identify(port: Port, server: Server) -> bool:
     administrator or a service (see `get_owner_fields`).
     """
     vif = next((vif for vif in server.network_info if vif["id"] == port["id"]), None)
-    return vif is not None and attached(port, server) and port["project_id"] == vif.get("project", server.project_id)
+    return vif is not None and is_attached(port, server) and port["project_id"] == vif.get("project", server.project_id)
 
 
-def voucher(port: Port, ctx: Context) -> dict[str, str]:
+def get_owner_fields(port: Port, ctx: Context) -> dict[str, str]:
     """Return `{"project": id}` if an administrator or service attaches another project's port, else {}."""
     trusted = ctx.is_admin or "service" in (ctx.roles or ())
     return {"project": port["project_id"]} if trusted and port["project_id"] != ctx.project_id else {}

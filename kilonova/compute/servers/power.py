@@ -6,7 +6,7 @@ import msgspec
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions, notifications
-from kilonova.compute.servers.begin import override
+from kilonova.compute.servers.begin import cancel_workflows
 from kilonova.compute.servers.lookup import FoundServer, ServerNotFound
 from kilonova.compute.waking import wake
 from kilonova.core import states
@@ -24,7 +24,7 @@ class UnlockForbidden(Forbidden):
     message = "Policy doesn't allow os_compute_api:os-lock-server:unlock:unlock_override to be performed."
 
 
-def _scheduled(found: FoundServer) -> tuple[Server, str]:
+def _require_cell(found: FoundServer) -> tuple[Server, str]:
     """Return the server and its cell. Raises ServerNotFound without a cell, as these actions declare no 409."""
     if found.cell is None:
         raise ServerNotFound(server=found.server.uuid)
@@ -33,20 +33,22 @@ def _scheduled(found: FoundServer) -> tuple[Server, str]:
 
 def lock(api: ApiContext, ctx: Context, found: FoundServer, reason: str | None) -> None:
     """Lock a server. If its owner locks it a second time, nothing changes."""
-    server, cell = _scheduled(found)
+    server, cell = _require_cell(found)
     is_owner = server.project_id == ctx.project_id
     if is_owner and server.locked_by is not None:
         return
-    _set(api, ctx, cell, server, "lock", {"locked_by": "owner" if is_owner else "admin", "locked_reason": reason})
+    _update_lock(
+        api, ctx, cell, server, "lock", {"locked_by": "owner" if is_owner else "admin", "locked_reason": reason}
+    )
 
 
 def unlock(api: ApiContext, ctx: Context, found: FoundServer, *, may_override: bool) -> None:
     """Unlock a server. may_override: also if an administrator or another project has locked it."""
-    server, cell = _scheduled(found)
+    server, cell = _require_cell(found)
     by_owner = server.locked_by in (None, "owner") and server.project_id == ctx.project_id
     if not by_owner and not may_override:
         raise UnlockForbidden
-    _set(api, ctx, cell, server, "unlock", {"locked_by": None, "locked_reason": None})
+    _update_lock(api, ctx, cell, server, "unlock", {"locked_by": None, "locked_reason": None})
 
 
 def reset(api: ApiContext, ctx: Context, found: FoundServer, state: str) -> None:
@@ -55,16 +57,16 @@ def reset(api: ApiContext, ctx: Context, found: FoundServer, state: str) -> None
     A soft-deleted server counts against quotas again. An offloaded server keeps its vm_state, because in any other
     state it could only be deleted.
     """
-    server, cell = _scheduled(found)
+    server, cell = _require_cell(found)
     vm_state = states.ACTIVE if state == "active" else states.ERROR
     database, tables = api.database(cell)
     with database.write() as connection:
         servers.lock(connection, server.uuid)
         if (servers.read(connection, server.uuid) or server).vm_state == states.SHELVED_OFFLOADED:
             vm_state = states.SHELVED_OFFLOADED
-        servers.change(connection, server.uuid, {"vm_state": vm_state, "task_state": None, "deleted_at": None})
-        ended = override(connection, tables, server.uuid, actions.WITH_TASK)
-        records.finished(connection, server.uuid, "resetState", ctx)
+        servers.update(connection, server.uuid, {"vm_state": vm_state, "task_state": None, "deleted_at": None})
+        ended = cancel_workflows(connection, tables, server.uuid, actions.TASK_STATE_WORKFLOWS)
+        records.record_finished(connection, server.uuid, "resetState", ctx)
     if server.vm_state == states.SOFT_DELETED or server.task_state == actions.ROWS["soft-delete"].task_state:
         with api.cells.api.write() as connection:
             requests.queue_delete(connection, server.uuid, queued=False)
@@ -72,12 +74,14 @@ def reset(api: ApiContext, ctx: Context, found: FoundServer, state: str) -> None
         wake(api, cell, workflow, ctx)
 
 
-def _set(api: ApiContext, ctx: Context, cell: str, server: Server, action: str, values: dict[str, object]) -> None:
+def _update_lock(
+    api: ApiContext, ctx: Context, cell: str, server: Server, action: str, values: dict[str, object]
+) -> None:
     row, host = actions.ROWS[action], api.settings.host
     with api.cells.database(cell).write() as connection:
-        servers.change(connection, server.uuid, values)
-        records.finished(connection, server.uuid, action, ctx)
+        servers.update(connection, server.uuid, values)
+        records.record_finished(connection, server.uuid, action, ctx)
         records.open_event(connection, server.uuid, action, ctx.request_id, row.event, host)
         records.close_events(connection, server.uuid, action, ctx.request_id, traceback=None, details=None)
-    notification_context = notifications.Occasion(msgspec.structs.replace(server, **values), ctx, host=host)
+    notification_context = notifications.NotificationContext(msgspec.structs.replace(server, **values), ctx, host=host)
     notifications.send(api.notifications, notifications.NOTIFICATIONS[row.notification], notification_context)

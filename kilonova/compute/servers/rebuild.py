@@ -14,11 +14,11 @@ import msgspec
 
 from kilonova.compute import images
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.keypairs import for_boot as key_for_boot
+from kilonova.compute.keypairs import get_for_boot as key_for_boot
 from kilonova.compute.servers import actions, guest_rules, lookup, unique_names, update, volume_status
-from kilonova.compute.servers.begin import begin
-from kilonova.compute.servers.create import CertificatesNeedImage, check_limits
-from kilonova.compute.servers.lookup import FoundServer, in_cell
+from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers.create import CertificatesUnsupported, check_limits
+from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import clock, ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid
@@ -29,7 +29,7 @@ from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
 
 
-class VolumeKeepsImage(Invalid):
+class ReimageUnsupported(Invalid):
     """Rebuilding a volume-backed server with a different image requires microversion 2.93."""
 
     code = "volume_keeps_image"
@@ -46,14 +46,14 @@ class RootVolumeShared(Invalid):
     message = "Instance {server} cannot be rebuilt while its root volume {volume} is attached to another server."
 
 
-class NumaChanged(Invalid):
+class NumaChangeUnsupported(Invalid):
     """The new image requires a different NUMA topology, which would need a new claim on the host."""
 
     code = "numa_changed"
     message = "Image {image} asks for another NUMA topology than instance {server} has. A rebuild cannot change it."
 
 
-class Rebuild(msgspec.Struct, frozen=True, omit_defaults=True):
+class RebuildParams(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflows `rebuild` and `rebuild_volume`.
 
     other_image: the image differs from the root disk's current image, so the host must be checked against it. stopped:
@@ -80,21 +80,21 @@ def rebuild(
     body: the request's fields. reimage_allowed: reimage a root volume, even if the image is unchanged. Raises image,
     flavor, key pair, quota and name errors, and the errors of `start_action`.
     """
-    server, _ = in_cell(found)
+    server, _ = require_cell(found)
     actions.check(api, actions.ROWS["rebuild"], server, ctx)
-    attributes, extra = _attributes(api, ctx, server, body)
+    attributes, extra = _get_updated_columns(api, ctx, server, body)
     check_limits(api, ctx, body.get("metadata") or {}, body.get("personality") or [])
-    image = images.for_boot(api, ctx, body["imageRef"])
-    devices = lookup.devices_of(api, found)
-    other = _other_image(api, ctx, server, image, devices, reimage_allowed=reimage_allowed)
+    image = images.get_for_boot(api, ctx, body["imageRef"])
+    devices = lookup.list_block_devices(api, found)
+    other = _is_different_image(api, ctx, server, image, devices, reimage_allowed=reimage_allowed)
     _check_image(api, server, image, devices, body, other=other)
     volume_status.check_in_use(api, ctx, server, devices, "rebuilt")
     if body.get("OS-DCF:diskConfig") is None:
-        attributes["auto_disk_config"] = images.auto_disk_config(image.properties) is not False
+        attributes["auto_disk_config"] = images.get_auto_disk_config(image.properties) is not False
     password = body.get("adminPass")
     if password is None and api.passwords:
         password = ids.new_server_password(api.settings.password_length)
-    params = Rebuild(
+    params = RebuildParams(
         image,
         other,
         stopped=server.vm_state == states.STOPPED,
@@ -102,21 +102,21 @@ def rebuild(
         sealed_password=None if password is None else api.passwords.seal(password),
     )
 
-    def change(connection: Connection) -> Rebuild:
-        servers.change(connection, server.uuid, attributes)
-        servers.change_extra(connection, server.uuid, extra)
+    def change(connection: Connection) -> RebuildParams:
+        servers.update(connection, server.uuid, attributes)
+        servers.update_extra(connection, server.uuid, extra)
         return params
 
     action = "rebuild-volume" if reimage_allowed and boots_from_volume(devices) else "rebuild"
     with ExitStack() as name_lock:
         name = attributes.get("display_name")
-        name_lock.enter_context(unique_names.renaming(api, server.project_id, server.uuid, name))
-        begin(api, ctx, found, action, change, before_wake=name_lock.close)
-    changed = attributes | image_values(server, image) | {"task_state": "rebuilding", "updated_at": clock.utcnow()}
+        name_lock.enter_context(unique_names.reserve_name(api, server.project_id, server.uuid, name))
+        start_action(api, ctx, found, action, change, before_wake=name_lock.close)
+    changed = attributes | get_image_columns(server, image) | {"task_state": "rebuilding", "updated_at": clock.utcnow()}
     return FoundServer(msgspec.structs.replace(server, **changed), found.cell), password
 
 
-def image_values(server: Server, image: ImageSpec) -> dict[str, Any]:
+def get_image_columns(server: Server, image: ImageSpec) -> dict[str, Any]:
     """Return the server columns that derive from its image. A volume-backed server has no image_ref."""
     properties = image.properties
     non_image_metadata = {key: value for key, value in server.system_metadata.items() if not key.startswith("image_")}
@@ -127,15 +127,15 @@ def image_values(server: Server, image: ImageSpec) -> dict[str, Any]:
         "os_type": properties.get("os_type"),
         "architecture": properties.get("hw_architecture"),
         "config_drive": server.config_drive or properties.get("img_config_drive") == "mandatory",
-        "system_metadata": non_image_metadata | images.system_metadata(image),
+        "system_metadata": non_image_metadata | images.build_system_metadata(image),
     }
 
 
-def _attributes(
+def _get_updated_columns(
     api: ApiContext, ctx: Context, server: Server, body: Mapping[str, Any]
 ) -> tuple[dict[str, Any], dict[str, Any]]:
     """Return the server and extra columns that the request updates whether or not the rebuild succeeds."""
-    values = update.values_of(body) | {"progress": 0}
+    values = update.to_columns(body) | {"progress": 0}
     if "metadata" in body:
         values["metadata"] = body["metadata"]
     extra: dict[str, Any] = {"personality": body.get("personality") or []}
@@ -150,7 +150,7 @@ def _attributes(
     return values, extra
 
 
-def _other_image(
+def _is_different_image(
     api: ApiContext,
     ctx: Context,
     server: Server,
@@ -162,17 +162,17 @@ def _other_image(
     """Return whether the image differs from the root disk's. Raises ReimageUnsupported and RootVolumeShared."""
     if not boots_from_volume(devices):
         return image.id != server.image_ref
-    root = _root(devices)
+    root = _get_root_device(devices)
     volume = api.volumes.show(ctx, root.volume_id or "")
     other = (volume.get("volume_image_metadata") or {}).get("image_id") != image.id
     if other and not reimage_allowed:
-        raise VolumeKeepsImage(image=image.id, server=server.uuid)
+        raise ReimageUnsupported(image=image.id, server=server.uuid)
     if reimage_allowed and any(attachment["server_id"] != server.uuid for attachment in volume["attachments"]):
         raise RootVolumeShared(volume=volume["id"], server=server.uuid)
     return other
 
 
-def _root(devices: list[BlockDevice]) -> BlockDevice:
+def _get_root_device(devices: list[BlockDevice]) -> BlockDevice:
     return next(device for device in devices if device.boot_index == 0)
 
 
@@ -187,12 +187,12 @@ def _check_image(
 ) -> None:
     is_bfv = boots_from_volume(devices)
     if is_bfv and body.get("trusted_image_certificates"):
-        raise CertificatesNeedImage
+        raise CertificatesUnsupported
     flavor = msgspec.convert(server.flavor, FlavorSpec)
     images.check_use(image, is_bfv=is_bfv, resized=body.get("OS-DCF:diskConfig") == "AUTO")
-    images.check_fits(image, flavor, root_gb=_root(devices).volume_size if is_bfv else flavor.root_gb)
+    images.check_fits(image, flavor, root_gb=_get_root_device(devices).volume_size if is_bfv else flavor.root_gb)
     guest_rules.check(flavor, image, api.settings.pci_aliases)
     if other:
         size = (flavor.vcpus, flavor.memory_mb, flavor.extra_specs)
         if guest_topology(*size, image.properties) != guest_topology(*size, server.image_properties):
-            raise NumaChanged(image=image.id, server=server.uuid)
+            raise NumaChangeUnsupported(image=image.id, server=server.uuid)

@@ -17,7 +17,7 @@ from kilonova.cells.cells import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_each
 from kilonova.compute.servers import actions, host_agent
-from kilonova.compute.servers.lookup import FoundServer, in_cell
+from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import clock, ids, states
 from kilonova.core.context import Context, service_context
 from kilonova.core.errors import Invalid, NotFound
@@ -31,7 +31,7 @@ class ConsoleTypeInvalid(Invalid):
     code, message = "console_type_invalid", "Invalid console type {type}"
 
 
-class TokenUnknown(NotFound):
+class ConsoleTokenNotFound(NotFound):
     """The console token does not exist or has expired, or its server is deleted."""
 
     code, message = "console_token_unknown", "Token not found"
@@ -53,12 +53,12 @@ def open_console(api: ApiContext, ctx: Context, found: FoundServer, protocol: st
     """
     if CONSOLE_TYPES.get(console_type) != protocol:
         raise ConsoleTypeInvalid(type=console_type)
-    server, cell = in_cell(found)
+    server, cell = require_cell(found)
     row = actions.ROWS["console"]
     actions.check(api, row, server, ctx)
     request = ConsoleOf(server.host or "", server.uuid, console_type)
     try:
-        console = host_agent.ask(api, ctx, server, console_address, request)
+        console = host_agent.call_agent(api, ctx, server, console_address, request)
     except NotFound:
         if server.vm_state != states.BUILDING:
             raise
@@ -79,10 +79,10 @@ def open_console(api: ApiContext, ctx: Context, found: FoundServer, protocol: st
     )
     with api.cells.database(cell).write() as connection:
         console_tokens.insert(connection, record)
-    return address_with(console.proxy_url, console_type, token)
+    return build_console_url(console.proxy_url, console_type, token)
 
 
-def address_with(proxy_url: str, console_type: str, token: str) -> str:
+def build_console_url(proxy_url: str, console_type: str, token: str) -> str:
     """Build the console URL from the proxy's URL and a token.
 
     noVNC gets the token in the argument `path`, which is relative to the root of the proxy's host. Other types get
@@ -111,17 +111,19 @@ def find_console(api: ApiContext, token: str) -> FoundConsole:
     cell, record = _find(api, token)
     server = servers.get(cell.database, record.instance_uuid)
     if server is None:
-        raise TokenUnknown
+        raise ConsoleTokenNotFound
     request = ConsoleOf(server.host or "", server.uuid, record.console_type)
     ctx = service_context(overwrite=False)
-    return FoundConsole(record, server.project_id, host_agent.ask(api, ctx, server, console_address, request).address)
+    return FoundConsole(
+        record, server.project_id, host_agent.call_agent(api, ctx, server, console_address, request).address
+    )
 
 
-def any_expired(api: ApiContext) -> bool:
+def has_expired_tokens(api: ApiContext) -> bool:
     """Return whether any cell has an expired console token."""
     for cell in api.cells:
         with cell.database.read() as connection:
-            if console_tokens.any_expired(connection, _now()):
+            if console_tokens.has_expired(connection, _now()):
                 return True
     return False
 
@@ -139,7 +141,7 @@ def _find(api: ApiContext, token: str) -> tuple[Cell, ConsoleToken]:
     for cell, record in read_each(api, lambda connection: console_tokens.find(connection, _hash(token), _now())):
         if record is not None:
             return cell, record
-    raise TokenUnknown
+    raise ConsoleTokenNotFound
 
 
 def _hash(token: str) -> str:

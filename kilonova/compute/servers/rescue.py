@@ -11,14 +11,14 @@ from kilonova.clients.placement import ProviderNotFound
 from kilonova.compute import images
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions, lookup, volume_status
-from kilonova.compute.servers.begin import begin
+from kilonova.compute.servers.begin import start_action
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid
 from kilonova.core.server import Server, boots_from_volume
 
-VOLUME_BACKED: Final = "COMPUTE_RESCUE_BFV"
+RESCUE_BFV_TRAIT: Final = "COMPUTE_RESCUE_BFV"
 """The trait of hosts that can rescue a server whose root disk is a volume."""
 
 
@@ -28,7 +28,7 @@ class RescueInvalid(Invalid):
     code, message = "rescue_invalid", "Instance {server} cannot be rescued: {why}"
 
 
-class Rescue(msgspec.Struct, frozen=True, omit_defaults=True):
+class RescueParams(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflow `rescue`.
 
     image: the id of the rescue image. device, bus: the image's hw_rescue_device and hw_rescue_bus, if set.
@@ -58,26 +58,26 @@ def rescue(
     """
     server = found.server
     actions.check(api, actions.ROWS["rescue"], server, ctx)
-    record = _image(api, ctx, server, image)
+    record = _fetch_rescue_image(api, ctx, server, image)
     device, bus = record.get("hw_rescue_device"), record.get("hw_rescue_bus")
-    devices = lookup.devices_of(api, found)
+    devices = lookup.list_block_devices(api, found)
     if boots_from_volume(devices):
         _check_volume_backed(api, server, allowed=volume_backed_allowed and bool(device and bus))
     volume_status.check_in_use(api, ctx, server, devices, "rescued")
     if password is None and api.passwords:
         password = ids.new_server_password(api.settings.password_length)
     sealed = None if password is None else api.passwords.seal(password)
-    properties = images.properties(record) | {"disk_format": record.get("disk_format")}
-    begin(api, ctx, found, "rescue", Rescue(record["id"], properties, device, bus, sealed))
+    properties = images.get_properties(record) | {"disk_format": record.get("disk_format")}
+    start_action(api, ctx, found, "rescue", RescueParams(record["id"], properties, device, bus, sealed))
     return password
 
 
-def _image(api: ApiContext, ctx: Context, server: Server, image: str | None) -> dict[str, Any]:
+def _fetch_rescue_image(api: ApiContext, ctx: Context, server: Server, image: str | None) -> dict[str, Any]:
     image_id = image or server.system_metadata.get("image_base_image_ref") or server.image_ref
     if not image_id:
         raise RescueInvalid(server=server.uuid, why="it was not created from an image, so name one")
     try:
-        record = images.record(api, ctx, image_id)
+        record = images.fetch_image(api, ctx, image_id)
     except (ImageNotFound, Forbidden):
         raise RescueInvalid(server=server.uuid, why=f"image {image_id} could not be found") from None
     if record.get("status") != "active":
@@ -97,8 +97,8 @@ def _check_volume_backed(api: ApiContext, server: Server, *, allowed: bool) -> N
         why = "its root disk is a volume, which needs 2.87 and an image with hw_rescue_device and hw_rescue_bus"
         raise RescueInvalid(server=server.uuid, why=why)
     try:
-        traits, _ = api.placement.traits(server.compute_id or "")
+        traits, _ = api.placement.get_traits(server.compute_id or "")
     except ProviderNotFound:
         traits = []
-    if VOLUME_BACKED not in traits:
+    if RESCUE_BFV_TRAIT not in traits:
         raise RescueInvalid(server=server.uuid, why="its root disk is a volume, which its host does not support")

@@ -8,13 +8,13 @@ from __future__ import annotations
 import msgspec
 
 from kilonova.compute import flavors, hosts, images, quotas
-from kilonova.compute.accelerators import profile_of
+from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.journaled_call import begin_call
 from kilonova.compute.servers import actions, guest_rules, moves
-from kilonova.compute.servers.begin import begin
+from kilonova.compute.servers.begin import start_action
 from kilonova.compute.servers.features import SHARES
-from kilonova.compute.servers.lookup import FoundServer, in_cell
+from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.servers.moves import Move
 from kilonova.core import ids, states
 from kilonova.core.context import Context
@@ -39,7 +39,7 @@ class NotResized(Invalid):
     code, message = "not_resized", "Instance {server} has not been resized."
 
 
-class SourceDown(Conflict):
+class SourceHostDown(Conflict):
     """The source host of the resize is down."""
 
     code, message = "source_down", "The compute service on the host that instance {server} comes from is down"
@@ -59,9 +59,9 @@ def resize(
     cross_cell: allow a move to another cell, unless the server has shares, since each cell tracks share usage
     separately.
     """
-    server, _ = in_cell(found)
+    server, _ = require_cell(found)
     actions.check(api, actions.ROWS["resize"], server, ctx)
-    flavor, spec = flavors.for_boot(api, ctx, flavor_ref), moves.stored_spec(api, server)
+    flavor, spec = flavors.get_for_boot(api, ctx, flavor_ref), moves.load_request_spec(api, server)
     _check_flavor(server, spec, flavor)
     images.check_use(spec.image, is_bfv=spec.is_bfv, resized=disk_config == "AUTO")
     images.check_fits(spec.image, flavor, root_gb=None)
@@ -77,29 +77,29 @@ def resize(
     call = begin_call(
         api, ctx, found, "resize", lambda c: moves.add_record(c, ctx, server, move, "resize", "pre-migrating")
     )
-    with call.made(refused=lambda connection: migrations.delete(connection, move.migration)):
-        _count_growth(api, server, flavor)
-    call.go_on(move)
+    with call.guard(refused=lambda connection: migrations.delete(connection, move.migration)):
+        _charge_quota(api, server, flavor)
+    call.proceed(move)
 
 
 def _check_flavor(server: Server, spec: RequestSpec, flavor: FlavorSpec) -> None:
     for refused, why in (
         ((flavor.id, flavor.flavorid) == (spec.flavor.id, spec.flavor.flavorid), "it has this flavor already"),
         (not flavor.root_gb and server.root_gb and not spec.is_bfv, "only volume-backed servers can have zero disk"),
-        (profile_of(flavor.extra_specs) is not None, "a server gets accelerators only when it is created"),
+        (get_profile_name(flavor.extra_specs) is not None, "a server gets accelerators only when it is created"),
     ):
         if refused:
             raise ResizeInvalid(server=server.uuid, flavor=flavor.name, why=why)
 
 
-def _count_growth(api: ApiContext, server: Server, flavor: FlavorSpec) -> None:
+def _charge_quota(api: ApiContext, server: Server, flavor: FlavorSpec) -> None:
     """Charge quota for the larger of the server's size and the flavor's.
 
     Raises ServersOverQuota and LimitExceeded.
     """
-    old = moves.stored_spec(api, server)
+    old = moves.load_request_spec(api, server)
     owner = Context(user_id=server.user_id, project_id=server.project_id, overwrite=False)
-    fit = quotas.server_fitter(api, owner, msgspec.structs.replace(old, flavor=flavor), replaced=old)
+    fit = quotas.build_quota_check(api, owner, msgspec.structs.replace(old, flavor=flavor), replaced=old)
     with api.cells.api.write() as connection:
         requests.lock_mapping(connection, server.uuid)  # before the project's usage: same order as delete
         fit(connection, 1, 1)
@@ -112,11 +112,13 @@ def migrate(api: ApiContext, ctx: Context, found: FoundServer, host: str | None)
 
     Raises HostNotFound, SameHostInvalid, and the errors of `start_action`.
     """
-    server, _ = in_cell(found)
+    server, _ = require_cell(found)
     actions.check(api, actions.ROWS["migrate"], server, ctx)
     moves.check_destination(api, server, host)
     move = Move(ids.new_uuid(), to_host=host, stopped=server.vm_state == states.STOPPED)
-    begin(api, ctx, found, "migrate", lambda c: moves.add_record(c, ctx, server, move, "migration", "pre-migrating"))
+    start_action(
+        api, ctx, found, "migrate", lambda c: moves.add_record(c, ctx, server, move, "migration", "pre-migrating")
+    )
     return move.migration
 
 
@@ -125,13 +127,13 @@ def confirm(api: ApiContext, ctx: Context, found: FoundServer, action: str = "co
 
     Raises NotResized, SourceHostDown, and the errors of `start_action`.
     """
-    migration = _waiting(api, ctx, found, action)
+    migration = _get_unconfirmed_migration(api, ctx, found, action)
 
     def decide(connection: Connection) -> NoParams:
-        _decide(connection, migration, action, "confirming")
+        _claim_migration(connection, migration, action, "confirming")
         return NO_PARAMS
 
-    begin(api, ctx, found, action, decide)
+    start_action(api, ctx, found, action, decide)
 
 
 def confirm_if_healthy(api: ApiContext, ctx: Context, found: FoundServer, action: str = "confirmResize") -> None:
@@ -140,7 +142,7 @@ def confirm_if_healthy(api: ApiContext, ctx: Context, found: FoundServer, action
     Raises HostDown if its host is down, and WrongState if the guest is paused.
     """
     server = found.server
-    agent = hosts.agent_now(api, server.host or "")
+    agent = hosts.get_agent_uncached(api, server.host or "")
     if agent is None or not agent.up:
         raise actions.HostDown(server=server.uuid)
     if server.vm_state == states.RESIZED and server.power_state == states.POWER_PAUSED:
@@ -150,48 +152,48 @@ def confirm_if_healthy(api: ApiContext, ctx: Context, found: FoundServer, action
 
 def revert(api: ApiContext, ctx: Context, found: FoundServer) -> None:
     """Start reverting a resize. Raises NotResized, SourceHostDown, quota errors and those of `start_action`."""
-    migration = _waiting(api, ctx, found, "revertResize")
+    migration = _get_unconfirmed_migration(api, ctx, found, "revertResize")
     move = msgspec.convert(migration.revert, Move)
     assert move.destination is not None
     move = msgspec.structs.replace(move, flavor=(flavor := move.destination.flavor))
 
     def decide(connection: Connection) -> Move:
-        _decide(connection, migration, "revertResize", "reverting")
+        _claim_migration(connection, migration, "revertResize", "reverting")
         return move
 
     def roll_back(connection: Connection) -> None:
-        migrations.change(connection, migration.uuid, {"status": "finished"})
+        migrations.update(connection, migration.uuid, {"status": "finished"})
 
     call = begin_call(api, ctx, found, "revertResize", decide)
-    with call.made(refused=roll_back):
-        _count_growth(api, found.server, flavor)
-    call.go_on(move)
+    with call.guard(refused=roll_back):
+        _charge_quota(api, found.server, flavor)
+    call.proceed(move)
 
 
-def _waiting(api: ApiContext, ctx: Context, found: FoundServer, action: str) -> Migration:
+def _get_unconfirmed_migration(api: ApiContext, ctx: Context, found: FoundServer, action: str) -> Migration:
     """Return the migration that awaits confirmation or revert, after checking that the action is allowed."""
-    server, cell = in_cell(found)
+    server, cell = require_cell(found)
     actions.check(api, actions.ROWS[action], server, ctx)
     with api.cells.database(cell).read() as connection:
-        migration = migrations.unconfirmed(connection, server.uuid)
+        migration = migrations.find_unconfirmed(connection, server.uuid)
         current = servers.read(connection, server.uuid) if migration is None else None
     if migration is None:
         actions.check(api, actions.ROWS[action], current or server, ctx)  # a concurrent request may have won
         raise NotResized(server=server.uuid)
-    agent = hosts.agent_now(api, migration.source_compute or "")
+    agent = hosts.get_agent_uncached(api, migration.source_compute or "")
     if action != "confirm-after-reset" and (agent is None or not agent.up):
-        raise SourceDown(server=server.uuid)
+        raise SourceHostDown(server=server.uuid)
     return migration
 
 
-def _decide(connection: Connection, migration: Migration, action: str, status: str) -> None:
+def _claim_migration(connection: Connection, migration: Migration, action: str, status: str) -> None:
     """Set the migration's status to confirming or reverting; raise WrongState if a concurrent request won.
 
     A confirmation sets no task_state, so the migration's status is what serializes the two requests.
     """
     servers.lock(connection, migration.instance_uuid)
-    if not migrations.change(connection, migration.uuid, {"status": status}, statuses=("finished",)):
-        current = migrations.by_uuid(connection, migration.uuid) or migration
+    if not migrations.update(connection, migration.uuid, {"status": status}, statuses=("finished",)):
+        current = migrations.get(connection, migration.uuid) or migration
         action_name = actions.ROWS[action].action
         raise actions.WrongState(
             action=action_name, server=current.instance_uuid, what="migration status", value=current.status

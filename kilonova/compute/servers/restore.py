@@ -19,16 +19,16 @@ def restore(api: ApiContext, ctx: Context, found: FoundServer) -> None:
     the workflow releases the quota again. Raises ServersOverQuota, LimitExceeded, and the errors of `start_action`.
     """
     call = begin_call(api, ctx, found, "restore", lambda _connection: NO_PARAMS)
-    with call.made():
-        _count(api, found.server)
-    call.go_on(NO_PARAMS)
+    with call.guard():
+        _charge_quota(api, found.server)
+    call.proceed(NO_PARAMS)
 
 
-def _count(api: ApiContext, server: Server) -> None:
+def _charge_quota(api: ApiContext, server: Server) -> None:
     """Charge the server to its project's and user's quotas again, if it fits."""
     owner = Context(user_id=server.user_id, project_id=server.project_id, overwrite=False)
-    spec = requests.specs(api.cells.api, [server.uuid])[server.uuid]
-    fit = quotas.server_fitter(api, owner, spec)
+    spec = requests.get_specs(api.cells.api, [server.uuid])[server.uuid]
+    fit = quotas.build_quota_check(api, owner, spec)
     with api.cells.api.write() as connection:
         fit(connection, 1, 1)
         requests.queue_delete(connection, server.uuid, queued=False)

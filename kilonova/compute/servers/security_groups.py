@@ -6,10 +6,10 @@ from collections.abc import Callable
 
 from kilonova.clients.rest import RemoteInvalid
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.security_groups import SecurityGroups, with_sources
-from kilonova.compute.servers.boot_networks import shared_groups
+from kilonova.compute.security_groups import SecurityGroups, load_remote_groups
+from kilonova.compute.servers.boot_networks import list_shared_groups
 from kilonova.compute.servers.lookup import FoundServer
-from kilonova.compute.servers.ports import Port, attached
+from kilonova.compute.servers.ports import Port, is_attached
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, NotFound
@@ -46,13 +46,13 @@ class GroupUnusable(Invalid):
     code, message = "security_group_unusable", "Security group {name} cannot be applied to port {port}: {reason}"
 
 
-def of(api: ApiContext, ctx: Context, found: FoundServer) -> SecurityGroups:
+def list_for_server(api: ApiContext, ctx: Context, found: FoundServer) -> SecurityGroups:
     """Return the security groups of the server's ports that the caller can see."""
-    used = sorted({group for port in _ports(api, found.server) for group in port.get("security_groups") or ()})
+    used = sorted({group for port in _list_ports(api, found.server) for group in port.get("security_groups") or ()})
     if not used:
         return SecurityGroups([], {})
     network = api.network.as_user(ctx)
-    return with_sources(network, network.list_security_groups(id=used))
+    return load_remote_groups(network, network.list_security_groups(id=used))
 
 
 def add(api: ApiContext, ctx: Context, found: FoundServer, name: str) -> None:
@@ -60,35 +60,35 @@ def add(api: ApiContext, ctx: Context, found: FoundServer, name: str) -> None:
 
     Ports without addresses, or without port security, cannot have security groups and are left out.
     """
-    group = _find(api, ctx, name)
-    ports = _ports(api, found.server)
+    group = _resolve_group_id(api, ctx, name)
+    ports = _list_ports(api, found.server)
     if not ports:
         raise ServerHasNoPorts(server=found.uuid)
     eligible = [port for port in ports if port.get("port_security_enabled", True) and port.get("fixed_ips")]
-    _change(api, ctx, name, eligible, lambda groups: groups if group in groups else [*groups, group])
+    _update_ports(api, ctx, name, eligible, lambda groups: groups if group in groups else [*groups, group])
 
 
 def remove(api: ApiContext, ctx: Context, found: FoundServer, name: str) -> None:
     """Remove a security group, given by name or id, from each port of a server."""
-    group = _find(api, ctx, name)
-    ports = [port for port in _ports(api, found.server) if group in (port.get("security_groups") or ())]
+    group = _resolve_group_id(api, ctx, name)
+    ports = [port for port in _list_ports(api, found.server) if group in (port.get("security_groups") or ())]
     if not ports:
         raise GroupNotOnServer(name=name, server=found.uuid)
-    _change(api, ctx, name, ports, lambda groups: [other for other in groups if other != group])
+    _update_ports(api, ctx, name, ports, lambda groups: [other for other in groups if other != group])
 
 
-def _ports(api: ApiContext, server: Server) -> list[Port]:
+def _list_ports(api: ApiContext, server: Server) -> list[Port]:
     if not server.network_info:
         return []
-    return [port for port in api.network.list_ports(device_id=server.uuid) if attached(port, server)]
+    return [port for port in api.network.list_ports(device_id=server.uuid) if is_attached(port, server)]
 
 
-def _find(api: ApiContext, ctx: Context, name: str) -> str:
+def _resolve_group_id(api: ApiContext, ctx: Context, name: str) -> str:
     """Return the id of a security group."""
     network = api.network.as_user(ctx)
     matches = network.list_security_groups(id=name) if ids.is_uuid_like(name) else []
     matches = matches or network.list_security_groups(ctx.project_id, name=name)
-    matches = matches or [group for group in shared_groups(api, ctx) if group["name"] == name]
+    matches = matches or [group for group in list_shared_groups(api, ctx) if group["name"] == name]
     if not matches:
         raise GroupNotFound(name=name, project=ctx.project_id)
     if len(matches) > 1:
@@ -96,7 +96,7 @@ def _find(api: ApiContext, ctx: Context, name: str) -> str:
     return str(matches[0]["id"])
 
 
-def _change(
+def _update_ports(
     api: ApiContext, ctx: Context, name: str, ports: list[Port], changed: Callable[[list[str]], list[str]]
 ) -> None:
     """Set each port's security groups to `changed(groups)`, using the caller's token for authorization."""

@@ -13,9 +13,9 @@ from kilonova.clients.placement import ProviderNotFound
 from kilonova.clients.rest import EndpointNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions
-from kilonova.compute.servers.begin import begin
-from kilonova.compute.servers.features import setting_of
-from kilonova.compute.servers.lookup import FoundServer, in_cell
+from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers.features import get_hw_setting
+from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, NotFound
@@ -35,7 +35,7 @@ ACCESS_TYPES: Final = {"NFS": "ip", "CEPHFS": "cephx"}
 """The protocols of shares that hosts can mount, and the type of the access rule that this needs."""
 
 
-class NoShareService(NotFound):
+class ShareServiceNotFound(NotFound):
     """The catalog has no shared file system service."""
 
     code, message = "no_share_service", "This cloud has no shared file system service."
@@ -53,7 +53,7 @@ class ShareUnusable(Conflict):
     code, message = "share_unusable", "Share {share} cannot be attached to instance {server}: {why}"
 
 
-class OfShare(msgspec.Struct, frozen=True, omit_defaults=True):
+class ShareParams(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflows `attach_share` and `detach_share`.
 
     after: ids of workflows of the server that may still use the share.
@@ -63,14 +63,14 @@ class OfShare(msgspec.Struct, frozen=True, omit_defaults=True):
     after: tuple[str, ...] = ()
 
 
-def of(api: ApiContext, found: FoundServer) -> list[ServerShare]:
+def list_shares(api: ApiContext, found: FoundServer) -> list[ServerShare]:
     """Return the shares of a server."""
-    return [] if found.cell is None else rows.of(api.cells.database(found.cell), found.uuid)
+    return [] if found.cell is None else rows.list_for_server(api.cells.database(found.cell), found.uuid)
 
 
-def one(api: ApiContext, found: FoundServer, share: str) -> ServerShare:
+def get_share(api: ApiContext, found: FoundServer, share: str) -> ServerShare:
     """Return a share of a server. Raises ShareNotAttached."""
-    for attached in of(api, found):
+    for attached in list_shares(api, found):
         if attached.share_id == share:
             return attached
     raise ShareNotAttached(share=share, server=found.uuid)
@@ -81,12 +81,12 @@ def attach(api: ApiContext, ctx: Context, found: FoundServer, share: str, tag: s
 
     Raises ShareUnusable, ShareNotFound, ShareServiceNotFound, and the errors of `start_action`.
     """
-    server, _ = in_cell(found)
+    server, _ = require_cell(found)
     actions.check(api, actions.ROWS["attach-share"], server, ctx)
     _check_host(api, server, share)
-    protocol, export = _export_of(api, ctx, server, share)
+    protocol, export = _fetch_export(api, ctx, server, share)
     attachment = ServerShare(ids.new_uuid(), server.uuid, share, ATTACHING, tag or share, export, protocol)
-    begin(api, ctx, found, "attach-share", lambda connection: OfShare(_add(connection, attachment)))
+    start_action(api, ctx, found, "attach-share", lambda connection: ShareParams(_insert_share(connection, attachment)))
     return attachment
 
 
@@ -95,36 +95,36 @@ def detach(api: ApiContext, ctx: Context, found: FoundServer, share: str) -> Non
 
     Raises ShareNotAttached and the errors of `start_action`.
     """
-    _, cell = in_cell(found)
-    attached = one(api, found, share)
+    _, cell = require_cell(found)
+    attached = get_share(api, found, share)
 
-    def params(connection: Connection) -> OfShare:
+    def params(connection: Connection) -> ShareParams:
         rows.set_status(connection, found.uuid, [share], DETACHING, before=STATUSES)
-        live = journal.live_of(connection, api.database(cell)[1], found.uuid)
-        return OfShare(attached, tuple(other.id for other in live))
+        live = journal.list_live(connection, api.database(cell)[1], found.uuid)
+        return ShareParams(attached, tuple(other.id for other in live))
 
-    begin(api, ctx, found, "detach-share", params)
+    start_action(api, ctx, found, "detach-share", params)
 
 
 def _check_host(api: ApiContext, server: Server, share: str) -> None:
     try:
-        traits, _ = api.placement.traits(server.compute_id or "")
+        traits, _ = api.placement.get_traits(server.compute_id or "")
     except ProviderNotFound:
         traits = []
     if VIRTIO_FS not in traits:
         raise ShareUnusable(share=share, server=server.uuid, why=f"its host does not have the trait {VIRTIO_FS}")
-    if FILE_BACKED not in traits and setting_of(server, "hw:mem_page_size") is None:
+    if FILE_BACKED not in traits and get_hw_setting(server, "hw:mem_page_size") is None:
         why = f"its host does not have the trait {FILE_BACKED}, and its flavor does not set hw:mem_page_size"
         raise ShareUnusable(share=share, server=server.uuid, why=why)
 
 
-def _export_of(api: ApiContext, ctx: Context, server: Server, share: str) -> tuple[str, str]:
+def _fetch_export(api: ApiContext, ctx: Context, server: Server, share: str) -> tuple[str, str]:
     """Return a share's protocol and preferred export path, fetched with the user's token."""
     try:
         client = api.shares.as_user(ctx)
-        record, exports = client.show(share), client.exports(share)
+        record, exports = client.show(share), client.list_export_locations(share)
     except EndpointNotFound:
-        raise NoShareService from None
+        raise ShareServiceNotFound from None
     if record["status"] != "available":
         raise ShareUnusable(share=share, server=server.uuid, why=f"it is {record['status']}, not available")
     if record["share_proto"] not in ACCESS_TYPES:
@@ -136,7 +136,7 @@ def _export_of(api: ApiContext, ctx: Context, server: Server, share: str) -> tup
     return record["share_proto"], best["path"]
 
 
-def _add(connection: Connection, attachment: ServerShare) -> ServerShare:
+def _insert_share(connection: Connection, attachment: ServerShare) -> ServerShare:
     for other in rows.read(connection, attachment.instance_uuid):
         if other.share_id == attachment.share_id:
             why = "it is attached already"

@@ -9,10 +9,10 @@ import msgspec
 
 from kilonova.compute import hosts, quotas
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.availability import zone_of_host
+from kilonova.compute.availability import get_host_zone
 from kilonova.compute.servers import actions, attachments, destination, lookup, moves, volume_zones
-from kilonova.compute.servers.begin import begin
-from kilonova.compute.servers.lookup import FoundServer, in_cell
+from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.servers.moves import Move
 from kilonova.core import ids, states
 from kilonova.core.context import Context
@@ -33,7 +33,7 @@ class UnshelveConflict(Conflict):
     code, message = "unshelve_conflict", "Instance {server} cannot be unshelved there: {why}."
 
 
-class Shelve(msgspec.Struct, frozen=True, omit_defaults=True):
+class ShelveParams(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflow `shelve`. image: the id of the new image; None if the root disk is a volume."""
 
     image: str | None = None
@@ -41,23 +41,23 @@ class Shelve(msgspec.Struct, frozen=True, omit_defaults=True):
 
 def shelve(api: ApiContext, ctx: Context, found: FoundServer) -> None:
     """Start shelving a server. Raises ResizeUnconfirmed and the errors of `start_action`."""
-    image = None if boots_from_volume(lookup.devices_of(api, found)) else ids.new_uuid()
+    image = None if boots_from_volume(lookup.list_block_devices(api, found)) else ids.new_uuid()
 
-    def params(connection: Connection) -> Shelve:
+    def params(connection: Connection) -> ShelveParams:
         moves.check_confirmed(connection, found.server)
-        return Shelve(image)
+        return ShelveParams(image)
 
-    begin(api, ctx, found, "shelve", params)
+    start_action(api, ctx, found, "shelve", params)
 
 
-def offloading(server: Server) -> Move:
+def build_offload_params(server: Server) -> Move:
     """Return the parameters of the workflow `offload`: a Move without a destination host."""
     return Move(destination=Location(msgspec.convert(server.flavor, FlavorSpec)))
 
 
 def offload(api: ApiContext, ctx: Context, found: FoundServer) -> None:
     """Start offloading a shelved server from its host. Raises the errors of `start_action`."""
-    begin(api, ctx, found, "shelveOffload", offloading(found.server))
+    start_action(api, ctx, found, "shelveOffload", build_offload_params(found.server))
 
 
 def unshelve(api: ApiContext, ctx: Context, found: FoundServer, body: Mapping[str, str | None]) -> None:
@@ -66,27 +66,27 @@ def unshelve(api: ApiContext, ctx: Context, found: FoundServer, body: Mapping[st
     body: the request's fields. An `availability_zone` of None unpins the server. Raises UnshelveConflict, ZoneInvalid,
     VolumeInOtherZone, HostNotFound, LimitExceeded, and the errors of `start_action`.
     """
-    server, _ = in_cell(found)
+    server, _ = require_cell(found)
     action = "unshelve-on-host" if server.vm_state == states.SHELVED else "unshelve"
     actions.check(api, actions.ROWS[action], server, ctx)
     if server.vm_state == states.SHELVED:
         if body:
             raise UnshelveConflict(server=server.uuid, why="a zone or a host needs the status SHELVED_OFFLOADED")
-        return begin(api, ctx, found, action)
-    spec = moves.stored_spec(api, server)
+        return start_action(api, ctx, found, action)
+    spec = moves.load_request_spec(api, server)
     zone, host = body.get("availability_zone", spec.availability_zone), body.get("host")
     if zone is not None and "availability_zone" in body:
         _check_zone(api, ctx, found, zone)
     if host is not None:
-        hosts.cell_of(api, host)
-        if zone not in (None, zone_of_host(api, host)):
+        hosts.get_cell(api, host)
+        if zone not in (None, get_host_zone(api, host)):
             raise UnshelveConflict(server=server.uuid, why=f"host {host} is not in the availability zone {zone}")
     quotas.check_unshelve(api, spec)
     move = Move(to_host=host, root_image=server.system_metadata.get(SHELVED_IMAGE), zone=zone or "")
-    return begin(api, ctx, found, action, move)
+    return start_action(api, ctx, found, action, move)
 
 
 def _check_zone(api: ApiContext, ctx: Context, found: FoundServer, zone: str) -> None:
     destination.check_zone(api, ctx, zone)
-    for device in () if api.settings.cross_az_attach else attachments.of(api, found):
+    for device in () if api.settings.cross_az_attach else attachments.list_attachments(api, found):
         volume_zones.check(zone, api.volumes.show(None, device.volume_id or "")["availability_zone"])

@@ -9,7 +9,7 @@ from typing import Any
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_each
 from kilonova.compute.servers.lookup import FoundServer
-from kilonova.compute.servers.ports import attached
+from kilonova.compute.servers.ports import is_attached
 from kilonova.core import clock, liveness
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError
@@ -22,7 +22,7 @@ NO_EXTRA = ServerExtra()
 
 
 @dataclass(frozen=True, slots=True)
-class Shown:
+class ServerDetail:
     """A server with its related data. Parts that were not requested are None or empty.
 
     security_groups: names, one per port and group; None when the server's ports have none. partial: the server's cell
@@ -52,7 +52,7 @@ class Shown:
 
 
 @dataclass(frozen=True, slots=True)
-class Wants:
+class ExpectedAttrs:
     """The related data to load for servers, depending on the request's microversion."""
 
     tags: bool = False
@@ -63,14 +63,14 @@ class Wants:
     security_groups: bool = True
 
 
-def one(api: ApiContext, ctx: Context, found: FoundServer, expected: Wants) -> Shown:
+def load_detail(api: ApiContext, ctx: Context, found: FoundServer, expected: ExpectedAttrs) -> ServerDetail:
     """Load one server's related data, such as its fault, tags and server groups."""
     groups: list[str] = []
     if expected.groups:
-        group = server_groups.group_of(api.cells.api, found.server.uuid)
+        group = server_groups.find_for_server(api.cells.api, found.server.uuid)
         groups = [group] if group else []
-    detail = several(api, ctx, [found], expected)[0]
-    return Shown(
+    detail = load_details(api, ctx, [found], expected)[0]
+    return ServerDetail(
         detail.server,
         detail.scheduled,
         detail.fault,
@@ -84,7 +84,9 @@ def one(api: ApiContext, ctx: Context, found: FoundServer, expected: Wants) -> S
     )
 
 
-def several(api: ApiContext, ctx: Context, found: Sequence[FoundServer], expected: Wants) -> list[Shown]:
+def load_details(
+    api: ApiContext, ctx: Context, found: Sequence[FoundServer], expected: ExpectedAttrs
+) -> list[ServerDetail]:
     """Load the related data of several servers, with one query per kind of data and cell."""
     by_cell: dict[str, list[str]] = {}
     for item in found:
@@ -100,16 +102,16 @@ def several(api: ApiContext, ctx: Context, found: Sequence[FoundServer], expecte
         database = api.cells.database(cell)
         failing = [uuid for uuid in uuids if uuid in faulted]
         if failing:
-            faults |= servers.faults_of(database, failing)
+            faults |= servers.get_faults(database, failing)
         if expected.tags:
-            tags |= servers.tags_of(database, uuids)
+            tags |= servers.get_tags(database, uuids)
         if expected.extra:
-            extras |= servers.extras(database, uuids)
-    specs = requests.specs(api.cells.api, [item.server.uuid for item in found]) if expected.spec else {}
-    statuses = _host_statuses(api, found) if expected.host_status else {}
-    groups = _security_groups(api, ctx, [item.server for item in found]) if expected.security_groups else {}
+            extras |= servers.get_extras(database, uuids)
+    specs = requests.get_specs(api.cells.api, [item.server.uuid for item in found]) if expected.spec else {}
+    statuses = _load_host_statuses(api, found) if expected.host_status else {}
+    groups = _load_security_groups(api, ctx, [item.server for item in found]) if expected.security_groups else {}
     return [
-        Shown(
+        ServerDetail(
             item.server,
             item.cell is not None,
             faults.get(item.server.uuid),
@@ -118,26 +120,26 @@ def several(api: ApiContext, ctx: Context, found: Sequence[FoundServer], expecte
             statuses.get(item.server.host or "", ""),
             (),
             specs.get(item.server.uuid),
-            groups.get(item.server.uuid, _asked_groups(item.server)),
+            groups.get(item.server.uuid, _get_requested_groups(item.server)),
             item.partial,
         )
         for item in found
     ]
 
 
-def _asked_groups(server: Server) -> list[str] | None:
+def _get_requested_groups(server: Server) -> list[str] | None:
     """Return the requested security groups, for a server that has no ports yet."""
     if server.network_info or server.host:
         return None
     return server.security_groups or ["default"]
 
 
-def _security_groups(api: ApiContext, ctx: Context, server_list: Sequence[Server]) -> dict[str, list[str]]:
+def _load_security_groups(api: ApiContext, ctx: Context, server_list: Sequence[Server]) -> dict[str, list[str]]:
     with_ports = [server for server in server_list if server.network_info]
     if not with_ports:
         return {}
     try:
-        ports = _ports_of(api, with_ports)
+        ports = _list_ports(api, with_ports)
         ids = sorted({group for port in ports for group in port.get("security_groups") or ()})
         groups = api.network.list_security_groups(id=ids, fields=["id", "name"])
     except KilonovaError:  # a Neutron failure must not fail the server list
@@ -150,23 +152,23 @@ def _security_groups(api: ApiContext, ctx: Context, server_list: Sequence[Server
     return names_by_server
 
 
-def _ports_of(api: ApiContext, server_list: Sequence[Server]) -> list[dict[str, Any]]:
+def _list_ports(api: ApiContext, server_list: Sequence[Server]) -> list[dict[str, Any]]:
     by_uuid = {server.uuid: server for server in server_list}
     ports = api.network.list_ports(device_id=list(by_uuid), fields=["id", "device_id", "security_groups"])
-    return [port for port in ports if port["device_id"] in by_uuid and attached(port, by_uuid[port["device_id"]])]
+    return [port for port in ports if port["device_id"] in by_uuid and is_attached(port, by_uuid[port["device_id"]])]
 
 
-def _host_statuses(api: ApiContext, found: Sequence[FoundServer]) -> dict[str, str]:
+def _load_host_statuses(api: ApiContext, found: Sequence[FoundServer]) -> dict[str, str]:
     hosts = sorted({item.server.host for item in found if item.server.host})
     if not hosts:
         return {}
     services_by_host: dict[str, Service] = {}
-    for _, services_of_cell in read_each(api, lambda connection: services.services_of(connection, hosts)):
+    for _, services_of_cell in read_each(api, lambda connection: services.get_by_host(connection, hosts)):
         services_by_host |= services_of_cell or {}
     now, down_time = clock.utcnow(), api.settings.service_down_time
     return {
         host: liveness.host_status(
-            up=service.up(now, down_time), disabled=service.disabled, forced_down=service.forced_down
+            up=service.is_up(now, down_time), disabled=service.disabled, forced_down=service.forced_down
         )
         for host, service in services_by_host.items()
     }

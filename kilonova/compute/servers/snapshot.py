@@ -14,7 +14,7 @@ import msgspec
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.journaled_call import begin_call
 from kilonova.compute.servers import actions, lookup
-from kilonova.compute.servers.image_record import record_of
+from kilonova.compute.servers.image_record import build_image_record
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core import ids
 from kilonova.core.context import Context
@@ -24,13 +24,13 @@ from kilonova.core.server import boots_from_volume
 LOG = logging.getLogger(__name__)
 
 
-class BackupOfVolume(Invalid):
+class VolumeBackupUnsupported(Invalid):
     """Backups of volume-backed servers are not supported; Cinder backs up volumes."""
 
     code, message = "backup_of_volume", "Backup is not supported for volume-backed instances."
 
 
-class Snapshot(msgspec.Struct, frozen=True, omit_defaults=True):
+class SnapshotParams(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflow `snapshot`.
 
     owner: the image's project. rotation: how many backups of this type are kept; None for a snapshot.
@@ -44,12 +44,14 @@ class Snapshot(msgspec.Struct, frozen=True, omit_defaults=True):
 
 def is_volume_backed(api: ApiContext, found: FoundServer) -> bool:
     """Return whether the server's root disk is a volume."""
-    return boots_from_volume(lookup.devices_of(api, found))
+    return boots_from_volume(lookup.list_block_devices(api, found))
 
 
 def take(api: ApiContext, ctx: Context, found: FoundServer, name: str, metadata: Mapping[str, str]) -> str:
     """Start a snapshot and return the image's id. Raises the errors of `actions.check` and of Glance."""
-    return _begin(api, ctx, found, "createImage", Snapshot(ids.new_uuid(), str(ctx.project_id)), name, metadata)
+    return _start_snapshot(
+        api, ctx, found, "createImage", SnapshotParams(ids.new_uuid(), str(ctx.project_id)), name, metadata
+    )
 
 
 def back_up(
@@ -61,18 +63,18 @@ def back_up(
     """
     actions.check(api, actions.ROWS["createBackup"], found.server, ctx)
     if is_volume_backed(api, found):
-        raise BackupOfVolume
-    params = Snapshot(ids.new_uuid(), str(ctx.project_id), kind, rotation)
+        raise VolumeBackupUnsupported
+    params = SnapshotParams(ids.new_uuid(), str(ctx.project_id), kind, rotation)
     backup_properties = {"image_type": "backup", "backup_type": kind, "instance_uuid": found.server.uuid}
-    return _begin(api, ctx, found, "createBackup", params, name, {**metadata, **backup_properties})
+    return _start_snapshot(api, ctx, found, "createBackup", params, name, {**metadata, **backup_properties})
 
 
-def _begin(
+def _start_snapshot(
     api: ApiContext,
     ctx: Context,
     found: FoundServer,
     action: str,
-    params: Snapshot,
+    params: SnapshotParams,
     name: str,
     properties: Mapping[str, str],
 ) -> str:
@@ -81,13 +83,13 @@ def _begin(
     The image belongs to the caller's project, and is shared with the server's project if that differs.
     """
     foreign = params.owner != found.server.project_id
-    record = record_of(api, found.server, params.image, name, properties)
+    record = build_image_record(api, found.server, params.image, name, properties)
     call = begin_call(api, ctx, found, action, lambda _connection: params)
-    with call.made():
+    with call.guard():
         api.images.as_user(ctx).create(record | {"owner": params.owner, "visibility": "shared"} if foreign else record)
         if foreign:
             _share(api, ctx, params.image, found.server.project_id)
-    call.go_on(params, remove=lambda: api.images.delete(params.image))
+    call.proceed(params, remove=lambda: api.images.delete(params.image))
     return params.image
 
 

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.lookup import FoundServer, extra_of
+from kilonova.compute.servers.lookup import FoundServer, get_extra
 from kilonova.core.numa.guest_topology import TopologyInvalid, guest_topology
 from kilonova.core.numa.topology import GuestTopology
 from kilonova.core.numa.wire import read_guest
 
 
-def of_server(api: ApiContext, found: FoundServer) -> GuestTopology | None:
+def get_topology(api: ApiContext, found: FoundServer) -> GuestTopology | None:
     """Return a server's NUMA topology, or None if it has none."""
-    text = extra_of(api, found).numa_topology
+    text = get_extra(api, found).numa_topology
     if text is not None:
         return read_guest(text)
     server = found.server

@@ -27,18 +27,20 @@ class NameTaken(Conflict):
 def lock(api: ApiContext, connection: Connection, project_id: str) -> None:
     """Lock the server name scope until the transaction ends. This must be the transaction's first lock."""
     if api.settings.unique_server_name_scope:
-        server_names.lock(connection, _within(api, project_id))
+        server_names.lock(connection, _get_scope_project(api, project_id))
 
 
 def check(api: ApiContext, connection: Connection, project_id: str, names: Sequence[str], own: str = "") -> None:
     """Raise NameTaken if a server other than `own` has one of these names. Call `lock` first, in this transaction."""
     if not api.settings.unique_server_name_scope:
         return
-    within = _within(api, project_id)
-    conflicts = server_names.waiting(connection, names, within)  # first, because servers move from here to the cells
-    for cell in api.cells.every():
+    within = _get_scope_project(api, project_id)
+    conflicts = server_names.find_in_build_requests(
+        connection, names, within
+    )  # first, because servers move from here to the cells
+    for cell in api.cells.list_all():
         with cell.database.read() as cell_connection:
-            conflicts |= server_names.in_cell(cell_connection, names, within)
+            conflicts |= server_names.find_in_cell(cell_connection, names, within)
     conflicts.pop(own, None)
     if conflicts:
         where = "this cloud" if within is None else "this project"
@@ -46,7 +48,7 @@ def check(api: ApiContext, connection: Connection, project_id: str, names: Seque
 
 
 @contextmanager
-def renaming(api: ApiContext, project_id: str, server: str, name: str | None) -> Iterator[None]:
+def reserve_name(api: ApiContext, project_id: str, server: str, name: str | None) -> Iterator[None]:
     """Reserve a server's new name while the caller stores it in the cell. Raises NameTaken.
 
     name: None if the name does not change.
@@ -60,5 +62,5 @@ def renaming(api: ApiContext, project_id: str, server: str, name: str | None) ->
         yield
 
 
-def _within(api: ApiContext, project_id: str) -> str | None:
+def _get_scope_project(api: ApiContext, project_id: str) -> str | None:
     return None if api.settings.unique_server_name_scope == GLOBAL else project_id

@@ -23,7 +23,7 @@ _COLUMNS = {
 }
 
 
-class ZonePinned(Conflict):
+class ZonePinConflict(Conflict):
     """The server cannot be pinned to this zone: it is pinned to, or located in, another zone."""
 
     code, message = "zone_pinned", "Server {server} cannot be pinned to {zone}: {why}."
@@ -33,13 +33,13 @@ def update(api: ApiContext, ctx: Context, found: FoundServer, changes: dict[str,
     """Apply a server update request and return the updated server. Raises ZonePinConflict and NameTaken."""
     if "pinned_availability_zone" in changes:
         _pin(api, found, changes["pinned_availability_zone"])
-    values = values_of(changes)
+    values = to_columns(changes)
     if values and not _store(api, found, values):
         raise ServerNotFound(server=found.server.uuid)
     return find(api, ctx, found.server.uuid)
 
 
-def values_of(changes: Mapping[str, Any]) -> dict[str, Any]:
+def to_columns(changes: Mapping[str, Any]) -> dict[str, Any]:
     """Convert the plain attributes in an update or rebuild request to server columns."""
     values: dict[str, Any] = {column: changes[key] for key, column in _COLUMNS.items() if key in changes}
     if "display_name" in values:
@@ -59,23 +59,23 @@ def _store(api: ApiContext, found: FoundServer, values: dict[str, Any]) -> bool:
                 unique_names.check(api, connection, project, [name], uuid)
             if requests.replace(connection, changed):
                 return True
-    mapping = requests.mapping(api.cells.api, uuid)
+    mapping = requests.get_mapping(api.cells.api, uuid)
     if mapping is None or mapping.cell_uuid is None:
         return False
     database = api.cells.database(mapping.cell_uuid)
-    with unique_names.renaming(api, project, uuid, name), database.write() as connection:
-        return servers.change(connection, uuid, values)
+    with unique_names.reserve_name(api, project, uuid, name), database.write() as connection:
+        return servers.update(connection, uuid, values)
 
 
 def _pin(api: ApiContext, found: FoundServer, zone: str | None) -> None:
     uuid = found.server.uuid
-    spec = requests.specs(api.cells.api, [uuid]).get(uuid)
+    spec = requests.get_specs(api.cells.api, [uuid]).get(uuid)
     if spec is None:
         return
     if zone is not None and zone != spec.availability_zone:
         if spec.availability_zone is not None:
-            raise ZonePinned(server=uuid, zone=zone, why=f"it is pinned to {spec.availability_zone}")
+            raise ZonePinConflict(server=uuid, zone=zone, why=f"it is pinned to {spec.availability_zone}")
         if zone != found.server.availability_zone:
-            raise ZonePinned(server=uuid, zone=zone, why=f"it is in {found.server.availability_zone}")
+            raise ZonePinConflict(server=uuid, zone=zone, why=f"it is in {found.server.availability_zone}")
     with api.cells.api.write() as connection:
         requests.set_spec(connection, uuid, msgspec.structs.replace(spec, availability_zone=zone))

@@ -18,7 +18,7 @@ from kilonova.bus.calls import Quiesce, guest_quiesce
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.journaled_call import begin_call
 from kilonova.compute.servers import device_names, host_agent, lookup
-from kilonova.compute.servers.image_record import minimums, record_of
+from kilonova.compute.servers.image_record import build_image_record, parse_minimums
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core import clock, ids, json, states
 from kilonova.core.context import Context
@@ -27,20 +27,20 @@ from kilonova.core.server import BlockDevice, Server
 
 LOG = logging.getLogger(__name__)
 
-OUR_KEY: Final = "kilonova_image"
+IMAGE_METADATA_KEY: Final = "kilonova_image"
 """Metadata key that marks the snapshot of a volume as taken for an image. Its value is the image's id."""
-_LONGEST_FREEZE: Final = 20.0  # seconds
+_MAX_FREEZE_S: Final = 20.0  # seconds
 _NOT_IN_IMAGES: Final = ("uuid", "attachment_id", "connection_info")
 
 
-class NotQuiesced(Conflict):
+class QuiesceFailed(Conflict):
     """The guest could not be quiesced, although its image sets `os_require_quiesce`."""
 
     code = "not_quiesced"
     message = "The image of instance {server} requires that its file systems are frozen for a snapshot: {reason}"
 
 
-class VolumeImage(msgspec.Struct, frozen=True, omit_defaults=True):
+class VolumeImageParams(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflow `volume_image`.
 
     quiesce: the guest is asked to freeze its file systems. error: why the request has failed; empty after a success.
@@ -57,28 +57,33 @@ def take(api: ApiContext, ctx: Context, found: FoundServer, name: str, metadata:
 
     Raises QuiesceFailed, and the errors of `actions.check`, of the volume service and of the image service.
     """
-    minimums(metadata)  # refuses bad values before volumes get snapshots
-    server, devices = found.server, lookup.devices_of(api, found)
+    parse_minimums(metadata)  # refuses bad values before volumes get snapshots
+    server, devices = found.server, lookup.list_block_devices(api, found)
     volumes = tuple(device.volume_id for device in devices if device.volume_id)
-    params = VolumeImage(ids.new_uuid(), volumes, server.vm_state == states.ACTIVE)
+    params = VolumeImageParams(ids.new_uuid(), volumes, server.vm_state == states.ACTIVE)
     call = begin_call(api, ctx, found, "createImage-volumes", lambda _connection: params)
     failure: KilonovaError | None = None
-    with call.made():
+    with call.guard():
         try:
-            properties = {**metadata, **_mapping(devices, _snapshots(api, ctx, server, params, name))}
-            _store(api, ctx, record_of(api, server, params.image, name, properties))
+            properties = {
+                **metadata,
+                **_build_mapping_properties(devices, _snapshot_volumes(api, ctx, server, params, name)),
+            }
+            _create_image(api, ctx, build_image_record(api, server, params.image, name, properties))
         except KilonovaError as error:  # even a rejection may leave snapshots to remove
             failure = error
     result = msgspec.structs.replace(params, error=failure.text if failure else "")
-    call.go_on(result, remove=lambda: discard(api, params))
+    call.proceed(result, remove=lambda: discard(api, params))
     if failure is not None:
         raise failure
     return params.image
 
 
-def _snapshots(api: ApiContext, ctx: Context, server: Server, params: VolumeImage, name: str) -> dict[str, Any]:
+def _snapshot_volumes(
+    api: ApiContext, ctx: Context, server: Server, params: VolumeImageParams, name: str
+) -> dict[str, Any]:
     """Snapshot each volume, with the guest frozen if requested, and return the snapshots by volume id."""
-    fields: dict[str, Any] = {"name": f"snapshot for {name}"[:255], "metadata": {OUR_KEY: params.image}}
+    fields: dict[str, Any] = {"name": f"snapshot for {name}"[:255], "metadata": {IMAGE_METADATA_KEY: params.image}}
     frozen = params.quiesce and _freeze(api, ctx, server)
     try:
         taken = {volume: api.volumes.create_snapshot(ctx, volume, force=True, **fields) for volume in params.volumes}
@@ -92,7 +97,7 @@ def _snapshots(api: ApiContext, ctx: Context, server: Server, params: VolumeImag
 
 def _wait_until_taken(api: ApiContext, ctx: Context, snapshots: Sequence[str]) -> None:
     """Wait for Cinder to finish the snapshots, which it takes asynchronously, so the guest stays frozen."""
-    deadline = clock.monotonic() + _LONGEST_FREEZE
+    deadline = clock.monotonic() + _MAX_FREEZE_S
     for snapshot in snapshots:
         while api.volumes.show_snapshot(ctx, snapshot)["status"] == "creating" and clock.monotonic() < deadline:
             clock.sleep(0.2)
@@ -101,12 +106,12 @@ def _wait_until_taken(api: ApiContext, ctx: Context, snapshots: Sequence[str]) -
 def _freeze(api: ApiContext, ctx: Context, server: Server) -> bool:
     """Ask the guest to freeze its file systems, and return whether it did."""
     try:
-        host_agent.ask(api, ctx, server, guest_quiesce, Quiesce(server.host or "", server.uuid, on=True))
+        host_agent.call_agent(api, ctx, server, guest_quiesce, Quiesce(server.host or "", server.uuid, on=True))
     except Unavailable:
         raise  # the guest may be frozen
     except KilonovaError as error:
         if str(server.image_properties.get("os_require_quiesce")).strip().lower() in ("yes", "true", "1", "on"):
-            raise NotQuiesced(server=server.uuid, reason=error.text) from error
+            raise QuiesceFailed(server=server.uuid, reason=error.text) from error
         LOG.info("Server %s is not quiesced for its snapshot: %s", server.uuid, error.text)
         return False
     return True
@@ -115,10 +120,10 @@ def _freeze(api: ApiContext, ctx: Context, server: Server) -> bool:
 def thaw(api: ApiContext, ctx: Context, server: Server) -> None:
     """Thaw the guest's file systems if they are frozen. Raises HostUnreachable and Unavailable."""
     with suppress(NotFound, Unsupported):
-        host_agent.ask(api, ctx, server, guest_quiesce, Quiesce(server.host or "", server.uuid, on=False))
+        host_agent.call_agent(api, ctx, server, guest_quiesce, Quiesce(server.host or "", server.uuid, on=False))
 
 
-def _mapping(devices: Sequence[BlockDevice], snapshots: Mapping[str, Any]) -> dict[str, str]:
+def _build_mapping_properties(devices: Sequence[BlockDevice], snapshots: Mapping[str, Any]) -> dict[str, str]:
     """Build the image's block device mapping properties (parsed by `block_device_mapping`)."""
     entries = []
     for device in devices:
@@ -132,19 +137,19 @@ def _mapping(devices: Sequence[BlockDevice], snapshots: Mapping[str, Any]) -> di
     return {"block_device_mapping": json.dump_str(entries), "bdm_v2": "True", "root_device_name": root}
 
 
-def _store(api: ApiContext, ctx: Context, record: dict[str, Any]) -> None:
+def _create_image(api: ApiContext, ctx: Context, record: dict[str, Any]) -> None:
     """Create the image and activate it with an empty upload. min_disk is 0, as the snapshot sets the size."""
     images = api.images.as_user(ctx)
     images.create(record | {"owner": ctx.project_id, "disk_format": "raw", "container_format": "bare", "min_disk": 0})
     images.upload(record["id"], b"")
 
 
-def discard(api: ApiContext, params: VolumeImage) -> None:
+def discard(api: ApiContext, params: VolumeImageParams) -> None:
     """Delete the image and its volume snapshots, if they exist. Raises Glance and Cinder errors."""
     try:
         api.images.delete(params.image)
     finally:
         for volume in params.volumes:
             for snapshot in api.volumes.list_snapshots(None, all_tenants=True, volume_id=volume):
-                if (snapshot.get("metadata") or {}).get(OUR_KEY) == params.image:
+                if (snapshot.get("metadata") or {}).get(IMAGE_METADATA_KEY) == params.image:
                     api.volumes.delete_snapshot(None, snapshot["id"])

@@ -12,10 +12,10 @@ import msgspec
 
 from kilonova.clients.volumes import VolumeNotFound, VolumeUnusable
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.availability import zone_of_host
+from kilonova.compute.availability import get_host_zone
 from kilonova.compute.journaled_call import begin_call
 from kilonova.compute.servers import attachments, volume_zones
-from kilonova.compute.servers.lookup import FoundServer, in_cell
+from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid
@@ -24,7 +24,7 @@ from kilonova.core.server import BlockDevice
 _NOT_MIGRATING: Final = (None, "", "success", "error")
 
 
-class NotMigrating(Conflict):
+class VolumeNotMigrating(Conflict):
     """The volume cannot be swapped because Cinder is not migrating it."""
 
     code = "volume_not_migrating"
@@ -54,47 +54,49 @@ def swap(api: ApiContext, ctx: Context, found: FoundServer, old: str, new: str) 
 
     Raises VolumeNotFound, VolumeAttachmentNotFound, VolumeNotMigrating, SwapInvalid and the errors of `actions.check`.
     """
-    server, _ = in_cell(found)
+    server, _ = require_cell(found)
     old_volume = api.volumes.show(None, old)
-    device = attachments.one(api, found, old)
+    device = attachments.get_attachment(api, found, old)
     if old_volume.get("migration_status") in _NOT_MIGRATING:
-        raise NotMigrating(volume=old)
-    new_volume = _new(api, old, new)
-    _check(old_volume, new_volume, api.volumes.list_attachments(None, volume_id=new_volume["id"], all_tenants=True))
+        raise VolumeNotMigrating(volume=old)
+    new_volume = _fetch_new_volume(api, old, new)
+    _check_new_volume(
+        old_volume, new_volume, api.volumes.list_attachments(None, volume_id=new_volume["id"], all_tenants=True)
+    )
     if (
         len(
             [
                 attachment
                 for attachment in api.volumes.list_attachments(None, volume_id=old, all_tenants=True)
-                if _writes(attachment)
+                if _is_writable(attachment)
             ]
         )
         > 1
     ):
         raise SwapInvalid(new=new, volume=old, why="several servers write to the old volume")
     if not api.settings.cross_az_attach:
-        zone = zone_of_host(api, server.host) or server.availability_zone
+        zone = get_host_zone(api, server.host) or server.availability_zone
         volume_zones.check(zone, new_volume["availability_zone"])
     new = new_volume["id"]  # the canonical form of the id
     call = begin_call(api, ctx, found, "swap-volume", lambda _connection: SwapVolume(device, new))
     try:
-        with call.made():
+        with call.guard():
             attachment_id: str = api.volumes.create_attachment(None, new, server.uuid)["id"]
     except VolumeUnusable as error:
         raise SwapInvalid(new=new, volume=old, why=error.text) from None
-    call.go_on(
+    call.proceed(
         SwapVolume(device, new, attachment_id), remove=lambda: api.volumes.delete_attachment(None, attachment_id)
     )
 
 
-def _new(api: ApiContext, old: str, new: str) -> dict[str, Any]:
+def _fetch_new_volume(api: ApiContext, old: str, new: str) -> dict[str, Any]:
     try:
         return api.volumes.show(None, ids.canonical_uuid(new))
     except VolumeNotFound as error:
         raise SwapInvalid(new=new, volume=old, why=error.text) from None
 
 
-def _check(old_volume: dict[str, Any], new_volume: dict[str, Any], attached: list[dict[str, Any]]) -> None:
+def _check_new_volume(old_volume: dict[str, Any], new_volume: dict[str, Any], attached: list[dict[str, Any]]) -> None:
     why = ""
     if attached:
         why = "it is attached"
@@ -104,5 +106,5 @@ def _check(old_volume: dict[str, Any], new_volume: dict[str, Any], attached: lis
         raise SwapInvalid(new=new_volume["id"], volume=old_volume["id"], why=why)
 
 
-def _writes(attachment: dict[str, Any]) -> bool:
+def _is_writable(attachment: dict[str, Any]) -> bool:
     return bool(attachment.get("attach_mode") != "ro")

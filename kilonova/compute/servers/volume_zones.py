@@ -16,7 +16,7 @@ class VolumeInOtherZone(Invalid):
     message = "A server and its volumes must be in the same availability zone: {why}."
 
 
-def zone_with(settings: ComputeSettings, zone: str | None, volumes: Iterable[dict[str, Any]]) -> str | None:
+def choose_zone(settings: ComputeSettings, zone: str | None, volumes: Iterable[dict[str, Any]]) -> str | None:
     """Return the availability zone for a new server: the requested zone, or else its volumes' zone.
 
     Volumes in the default zone do not restrict the server to it. Raises VolumeInOtherZone.

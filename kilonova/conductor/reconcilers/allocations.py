@@ -44,14 +44,14 @@ def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
         after = 0
         while True:
             with cell.database.read() as connection:
-                batch = leftovers.nodes(connection, after)
+                batch = leftovers.list_node_page(connection, after)
             if not batch:
                 break
             after = batch[-1].id
             held = _allocations(api, state, [node.uuid for node in batch])
             yield from _orphans(api, _servers_in(held))
             with cell.database.read() as connection:
-                hosted = leftovers.on_hosts(connection, [node.host for node in batch])
+                hosted = leftovers.list_idle_on_hosts(connection, [node.host for node in batch])
             for server in hosted:
                 if server.compute_id in held and server.uuid not in held[server.compute_id]:
                     text = f"Server {server.uuid} held nothing of its host {server.host} in Placement; it is claimed"
@@ -66,7 +66,7 @@ def _allocations(api: ApiContext, state: Memory, providers: Iterable[str]) -> He
         if state.pause(_PAUSE_S):
             break
         try:
-            allocations[provider] = api.placement.provider_allocations(provider)
+            allocations[provider] = api.placement.get_provider_allocations(provider)
         except ProviderNotFound:
             continue  # its agent will create it again
     return allocations
@@ -103,21 +103,21 @@ def _unknown(api: ApiContext, consumers: list[str]) -> set[str]:
     Servers that were deleted before they had a cell are not returned.
     """
     unknown = {uuid for uuid, row in idle_servers(api, consumers).items() if row is None}
-    for cell in api.cells.every():
+    for cell in api.cells.list_all():
         with cell.database.read() as connection:
-            unknown -= repair_evidence.migrations(connection, sorted(unknown))
+            unknown -= repair_evidence.find_migrations(connection, sorted(unknown))
     if not unknown:
         return unknown
     with api.cells.api.read() as connection:
-        requested = repair_evidence.of_failed_boots(connection, unknown)
+        requested = repair_evidence.find_in_failed_boots(connection, unknown)
     return unknown - (requested - evidence.mapped(api, requested))
 
 
 def _without_server(api: ApiContext, consumers: set[str]) -> list[str]:
     orphans = [uuid for uuid, row in idle_servers(api, consumers).items() if row is None or row.deleted or not row.host]
-    for cell in api.cells.every():
+    for cell in api.cells.list_all():
         with cell.database.read() as connection:
-            moves = leftovers.moves(connection, orphans)
+            moves = leftovers.find_active_migrations(connection, orphans)
         orphans = [uuid for uuid in orphans if uuid not in moves]
     return orphans
 
@@ -128,8 +128,8 @@ def _release(api: ApiContext, consumer: str) -> bool:
 
 def _claim(api: ApiContext, uuid: str) -> bool:
     """Have the scheduler claim a server's resources on the host that it is already on."""
-    spec = requests.specs(api.cells.api, [uuid]).get(uuid)
-    placed = [server for server in lookup.in_cells(api, [uuid]) if server.host and server.node]
+    spec = requests.get_specs(api.cells.api, [uuid]).get(uuid)
+    placed = [server for server in lookup.load_from_cells(api, [uuid]) if server.host and server.node]
     if spec is None or not placed or uuid not in idle_servers(api, [uuid]):
         return False
     (server,) = placed

@@ -13,6 +13,6 @@ from kilonova.conductor.reconcilers.memory import Memory
 
 def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
     """Yield a single routine finding that deletes all expired console tokens, if there are any."""
-    if remote_consoles.any_expired(api):
+    if remote_consoles.has_expired_tokens(api):
         text = "Console tokens that have expired are deleted"
         yield Finding("expired", text, partial(remote_consoles.delete_expired, api), grace=0, routine=True)

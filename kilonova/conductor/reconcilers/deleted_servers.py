@@ -18,7 +18,9 @@ def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
     interval = api.settings.reclaim_instance_interval
     for cell in api.cells if interval > 0 else ():
         with cell.database.read() as connection:
-            uuids = leftovers.reclaimable(connection, clock.after(-interval))
-        for server in servers.several(cell.database, uuids):
+            uuids = leftovers.list_reclaimable(connection, clock.after(-interval))
+        for server in servers.get_many(cell.database, uuids):
             text = f"Server {server.uuid} was deleted more than {interval} seconds ago and is deleted for good"
-            yield Finding(server.uuid, text, partial(delete.again, api, server, cell.uuid), grace=0, routine=True)
+            yield Finding(
+                server.uuid, text, partial(delete.resume_deletion, api, server, cell.uuid), grace=0, routine=True
+            )

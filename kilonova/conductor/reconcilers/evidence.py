@@ -20,7 +20,7 @@ def workflows_of(api: ApiContext, server: str) -> list[JournalEntry]:
     workflows: list[JournalEntry] = []
     for cell in api.cells:
         with cell.database.read() as connection:
-            workflows += repair_evidence.workflows_of(connection, server)
+            workflows += repair_evidence.list_workflows(connection, server)
     return workflows
 
 
@@ -31,7 +31,9 @@ def is_in_journal(api: ApiContext, server: str, value: str) -> bool:
 
 def was_never_built(api: ApiContext, server: str) -> bool:
     """Return whether the server has a `delete_volumes` workflow, which shows that it was never built."""
-    return any(workflow.name == "delete_volumes" for workflow in journal_history.latest(*api.database(API), server, 10))
+    return any(
+        workflow.name == "delete_volumes" for workflow in journal_history.list_latest(*api.database(API), server, 10)
+    )
 
 
 def is_unreleased(api: ApiContext, server: str, resource: str) -> bool:
@@ -51,7 +53,7 @@ def last_move_involved(api: ApiContext, server: str, host: str) -> bool:
     """Return whether the host was the source or destination of the server's last migration, whatever its result."""
     for cell in api.cells:
         with cell.database.read() as connection:
-            if host in repair_evidence.hosts_of_last_migration(connection, server):
+            if host in repair_evidence.get_last_migration_hosts(connection, server):
                 return True
     return False
 
@@ -61,4 +63,4 @@ def mapped(api: ApiContext, servers: Collection[str]) -> set[str]:
     if not servers:
         return set()
     with api.cells.api.read() as connection:
-        return set(requests.mappings(connection, sorted(servers)))
+        return set(requests.get_mappings(connection, sorted(servers)))

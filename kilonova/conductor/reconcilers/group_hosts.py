@@ -19,7 +19,7 @@ from kilonova.conductor.reconcilers.memory import Memory
 
 def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
     """Yield a finding for each server group member whose recorded hosts are wrong."""
-    for difference in group_hosts.differences(api.cells):
+    for difference in group_hosts.find_differences(api.cells):
         actual_hosts = ", ".join(sorted(difference.actual)) or "no host"
         text = (
             f"Member {difference.server} of server group {difference.group} did not hold what it is on: {actual_hosts}"

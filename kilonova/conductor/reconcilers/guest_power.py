@@ -14,7 +14,7 @@ from typing import Final
 from kilonova.bus.calls import Guest, Guests
 from kilonova.cells.cells import Cell
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.begin import begin
+from kilonova.compute.servers.begin import start_action
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.conductor.guest_states import VM_STATES
 from kilonova.conductor.reconcilers.findings import Finding
@@ -22,7 +22,7 @@ from kilonova.core import states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict
 from kilonova.db.queries import leftovers, servers
-from kilonova.db.queries.leftovers import Quiet
+from kilonova.db.queries.leftovers import IdleServerRow
 
 _OFF: Final = (states.NOSTATE, states.SHUTDOWN, states.CRASHED)
 _STAY_OFF: Final = (states.STOPPED, states.SOFT_DELETED)
@@ -43,8 +43,8 @@ def differences(api: ApiContext, cell: Cell, response: Guests, stop: Stop) -> It
     """
     by_server = {(guest.server, guest.host): guest for guest in response.guests}
     with cell.database.read() as connection:
-        idle = leftovers.on_hosts(connection, response.hosts)
-        moving = leftovers.moving(connection, [server.uuid for server in idle])
+        idle = leftovers.list_idle_on_hosts(connection, response.hosts)
+        moving = leftovers.find_migrating_servers(connection, [server.uuid for server in idle])
     for server in idle:
         guest = by_server.get((server.uuid, server.host))
         if server.uuid in moving:
@@ -62,7 +62,7 @@ def differences(api: ApiContext, cell: Cell, response: Guests, stop: Stop) -> It
             yield from _changed(api, cell, server, guest.power_state)
 
 
-def _changed(api: ApiContext, cell: Cell, server: Quiet, power_state: int) -> Iterator[Finding]:
+def _changed(api: ApiContext, cell: Cell, server: IdleServerRow, power_state: int) -> Iterator[Finding]:
     key = f"state {server.uuid} {power_state}"
     if server.vm_state not in VM_STATES.values() or power_state not in VM_STATES:
         text = f"The guest of server {server.uuid} is {states.POWER_NAMES.get(power_state, power_state)}"
@@ -76,34 +76,34 @@ def _changed(api: ApiContext, cell: Cell, server: Quiet, power_state: int) -> It
         yield Finding(key, text, partial(_adopt, cell, server, values))
 
 
-def _adopt(cell: Cell, server: Quiet, values: dict[str, object]) -> bool:
+def _adopt(cell: Cell, server: IdleServerRow, values: dict[str, object]) -> bool:
     with cell.database.write() as connection:
-        return servers.change(connection, server.uuid, values, version=server.version)
+        return servers.update(connection, server.uuid, values, version=server.version)
 
 
-def _stop(cell: Cell, server: Quiet, guest: Guest, stop: Stop) -> bool:
+def _stop(cell: Cell, server: IdleServerRow, guest: Guest, stop: Stop) -> bool:
     """Power the guest off, unless the server has changed meanwhile, for example by a start request."""
     current = servers.get(cell.database, server.uuid)
     return current is not None and current.version == server.version and stop(guest)
 
 
-def _start(api: ApiContext, cell: Cell, server: Quiet) -> bool:
+def _start(api: ApiContext, cell: Cell, server: IdleServerRow) -> bool:
     current = servers.get(cell.database, server.uuid)
     if current is None or current.version != server.version:
         return False
     owner = Context(user_id=current.user_id, project_id=current.project_id, is_admin=True, overwrite=False)
     try:
-        begin(api, owner, FoundServer(current, cell.uuid), "reboot-hard")
+        start_action(api, owner, FoundServer(current, cell.uuid), "reboot-hard")
     except Conflict:
         return False
     return True
 
 
-def _fail(cell: Cell, server: Quiet) -> bool:
+def _fail(cell: Cell, server: IdleServerRow) -> bool:
     text = "The hypervisor has lost the guest."
     with cell.database.write() as connection:
         values = {"vm_state": states.ERROR, "power_state": states.NOSTATE}
-        if not servers.change(connection, server.uuid, values, version=server.version):
+        if not servers.update(connection, server.uuid, values, version=server.version):
             return False
         servers.add_fault(connection, server.uuid, 500, text, f"Host: {server.host}", server.host)
     return True

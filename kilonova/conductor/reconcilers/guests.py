@@ -32,7 +32,7 @@ from kilonova.bus.calls import (
 from kilonova.cells.cells import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import lookup
-from kilonova.compute.servers.begin import begin
+from kilonova.compute.servers.begin import start_action
 from kilonova.compute.servers.moves import ChangeCell
 from kilonova.conductor.reconcilers import guest_power, stray_guests
 from kilonova.conductor.reconcilers.findings import Finding
@@ -42,7 +42,7 @@ from kilonova.core import clock, liveness, states
 from kilonova.core.context import service_context
 from kilonova.core.errors import Conflict, KilonovaError, NotFound
 from kilonova.db.queries import leftovers
-from kilonova.db.queries.leftovers import Agent, Standing
+from kilonova.db.queries.leftovers import Agent, ServerStateRow
 
 _BATCH = 500  # hosts in one call
 
@@ -51,7 +51,7 @@ def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
     """Yield findings for guests without a server, and for servers whose state differs from their guest's."""
     for cell in api.cells:
         with cell.database.read() as connection:
-            agents = leftovers.agents(connection)
+            agents = leftovers.list_agents(connection)
         for agent in agents:
             up = liveness.is_up(agent.last_seen_up, clock.utcnow(), api.settings.service_down_time)
             if up and not _due(api, state, agent):
@@ -86,7 +86,7 @@ def _compare(api: ApiContext, cell: Cell, agent: Agent) -> Iterator[Finding]:
 
 def _batches(cell: Cell, agent: Agent) -> Iterator[tuple[str, ...]]:
     with cell.database.read() as connection:
-        hosts = leftovers.hosts_of(connection, agent.id)
+        hosts = leftovers.list_agent_hosts(connection, agent.id)
     for start in range(0, len(hosts), _BATCH):
         yield tuple(hosts[start : start + _BATCH])
 
@@ -94,12 +94,12 @@ def _batches(cell: Cell, agent: Agent) -> Iterator[tuple[str, ...]]:
 def _without_server(api: ApiContext, cell: Cell, agent: Agent, response: Guests) -> Iterator[Finding]:
     uuids = sorted({guest.server for guest in response.guests})
     with cell.database.read() as connection:
-        moving = leftovers.moving(connection, uuids)
-        known = leftovers.standing(connection, uuids)
+        moving = leftovers.find_migrating_servers(connection, uuids)
+        known = leftovers.get_server_states(connection, uuids)
     outside_cell = idle_servers(api, {guest.server for guest in response.guests if guest.server not in known})
     for other in api.cells if outside_cell else ():  # a server that was resized to another cell has its original here
         with other.database.read() as connection:
-            moving |= leftovers.moving(connection, sorted(outside_cell))
+            moving |= leftovers.find_migrating_servers(connection, sorted(outside_cell))
     for guest in response.guests:
         server = known.get(guest.server)
         key, subject = f"guest {guest.server} {guest.host}", f"Guest {guest.server} on host {guest.host}"
@@ -124,18 +124,18 @@ def _without_server(api: ApiContext, cell: Cell, agent: Agent, response: Guests)
             yield Finding(key, f"{subject} is of no server in cell {cell.name}", None, grace=0)
 
 
-def _arrived_unnoticed(api: ApiContext, cell: Cell, guest: Guest, server: Standing) -> bool:
+def _arrived_unnoticed(api: ApiContext, cell: Cell, guest: Guest, server: ServerStateRow) -> bool:
     """Return whether the hypervisors may have completed a live migration while their agents were unreachable."""
     if server.deleted or server.vm_state != states.ERROR or server.host == guest.host:
         return False
     with cell.database.read() as connection:
-        if not leftovers.was_sent_live_to(connection, guest.server, guest.host):
+        if not leftovers.was_live_migrated_to(connection, guest.server, guest.host):
             return False
     return guest.power_state == states.RUNNING or not stray_guests.runs_on(api, server.host, guest.server)
 
 
 def _of_server(
-    api: ApiContext, agent: Agent, guest: Guest, server: Standing, key: str, subject: str
+    api: ApiContext, agent: Agent, guest: Guest, server: ServerStateRow, key: str, subject: str
 ) -> Iterable[Finding]:
     """Yield the finding, if any, for a guest whose server is deleted or recorded on another host."""
     remove = partial(_remove, api, agent, guest)
@@ -170,7 +170,7 @@ def _fetch_server(api: ApiContext, cell: Cell, guest: Guest) -> bool:
         found = lookup.find(api, ctx, guest.server)
         if found.cell == cell.uuid or found.server.host != guest.host:
             return False
-        begin(api, ctx, found, "change-cell", ChangeCell(cell.uuid))
+        start_action(api, ctx, found, "change-cell", ChangeCell(cell.uuid))
     except (Conflict, NotFound):
         return False
     return True

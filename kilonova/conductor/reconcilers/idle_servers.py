@@ -12,7 +12,7 @@ from typing import Final
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import states
 from kilonova.db.queries import leftovers, repair_evidence
-from kilonova.db.queries.leftovers import Standing
+from kilonova.db.queries.leftovers import ServerStateRow
 
 GRACE_S: Final = 60.0
 """Seconds for which every run must find the same problem before it is repaired.
@@ -21,24 +21,24 @@ At one run per minute, this is two runs. All repairs finish within five minutes,
 """
 
 
-def idle_servers(api: ApiContext, uuids: Collection[str]) -> dict[str, Standing | None]:
+def idle_servers(api: ApiContext, uuids: Collection[str]) -> dict[str, ServerStateRow | None]:
     """Return the state rows, by uuid, of the given servers on which no request or workflow is working.
 
     A server that is in no cell counts as deleted if an archive or its mapping says so; otherwise its value is None.
     """
     with api.cells.api.read() as connection:
-        pending = leftovers.pending(connection, sorted(uuids))
-    idle: dict[str, Standing | None] = dict.fromkeys(uuid for uuid in uuids if uuid not in pending)
-    for cell in api.cells.every():
+        pending = leftovers.find_unscheduled(connection, sorted(uuids))
+    idle: dict[str, ServerStateRow | None] = dict.fromkeys(uuid for uuid in uuids if uuid not in pending)
+    for cell in api.cells.list_all():
         with cell.database.read() as connection:
-            rows = leftovers.standing(connection, sorted(idle))
+            rows = leftovers.get_server_states(connection, sorted(idle))
         for uuid, row in rows.items():
             if row.attended:
                 del idle[uuid]
             elif (previous := idle[uuid]) is None or previous.deleted:
                 idle[uuid] = row
     for uuid in _recorded_as_deleted(api, sorted(uuid for uuid, row in idle.items() if row is None)):
-        idle[uuid] = Standing(uuid, None, True, states.DELETED, False)
+        idle[uuid] = ServerStateRow(uuid, None, True, states.DELETED, False)
     return idle
 
 
@@ -46,18 +46,18 @@ def _recorded_as_deleted(api: ApiContext, uuids: list[str]) -> set[str]:
     if not uuids:
         return set()
     with api.cells.api.read() as connection:
-        deleted = repair_evidence.queued_for_delete(connection, uuids)
-    for cell in api.cells.every():
+        deleted = repair_evidence.find_queued_for_delete(connection, uuids)
+    for cell in api.cells.list_all():
         with cell.database.read() as connection:
-            deleted |= repair_evidence.archived(connection, uuids)
+            deleted |= repair_evidence.find_archived(connection, uuids)
     return deleted
 
 
-def is_gone(row: Standing | None) -> bool:
+def is_gone(row: ServerStateRow | None) -> bool:
     """Return whether the server does not exist any more."""
     return row is None or row.deleted
 
 
-def has_ended(row: Standing) -> bool:
+def has_ended(row: ServerStateRow) -> bool:
     """Return whether the server is deleted or its build has failed, so that no guest will use its ports and volumes."""
     return row.deleted or (row.host is None and row.vm_state == states.ERROR)

@@ -30,7 +30,7 @@ _BRING_BACK: Final = ("restore", "resetState")
 def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
     """Yield findings for instance mappings that differ from the servers in the cells."""
     yield from _without_row(api, state)
-    for cell in api.cells.every():
+    for cell in api.cells.list_all():
         yield from _wrong_mappings(api, state, cell)
 
 
@@ -38,7 +38,7 @@ def _without_row(api: ApiContext, state: Memory) -> Iterator[Finding]:
     after = 0
     while not state.pause(0):
         with api.cells.api.read() as connection:
-            batch = leftovers.mapped(connection, after)
+            batch = leftovers.list_mapping_page(connection, after)
         if not batch:
             return
         after = batch[-1][0]
@@ -58,15 +58,15 @@ def _forget(api: ApiContext, uuid: str) -> bool:
 
 
 def _wrong_mappings(api: ApiContext, state: Memory, cell: Cell) -> Iterator[Finding]:
-    after: leftovers.Sized | None = None
+    after: leftovers.ServerUsageRow | None = None
     while not state.pause(0):
         with cell.database.read() as connection:
-            batch = leftovers.page(connection, after)
+            batch = leftovers.list_idle_page(connection, after)
         if not batch:
             break
         after = batch[-1]
         with api.cells.api.read() as connection:
-            mappings = requests.mappings(connection, [server.uuid for server in batch])
+            mappings = requests.get_mappings(connection, [server.uuid for server in batch])
         for server in batch:
             uuid, mapping = server.uuid, mappings.get(server.uuid)
             if mapping is None:
@@ -103,7 +103,7 @@ def _keep_one(api: ApiContext, cell: Cell, mapping: requests.Mapping) -> bool:
 def _was_brought_back(cell: Cell, uuid: str) -> bool:
     """Return whether a user or an administrator has undone the server's deletion, and not deleted it again since."""
     with cell.database.read() as connection:
-        return actions.newest(connection, uuid, ("delete", *_BRING_BACK)) in _BRING_BACK
+        return actions.find_newest(connection, uuid, ("delete", *_BRING_BACK)) in _BRING_BACK
 
 
 def _count(api: ApiContext, uuid: str) -> bool:
@@ -114,9 +114,9 @@ def _count(api: ApiContext, uuid: str) -> bool:
 
 def _map(api: ApiContext, cell: Cell, uuid: str) -> bool:
     server = servers.get(cell.database, uuid)
-    if server is None or requests.mapping(api.cells.api, uuid) is not None:
+    if server is None or requests.get_mapping(api.cells.api, uuid) is not None:
         return False
-    devices = block_devices.of(cell.database, uuid)
+    devices = block_devices.list_for_server(cell.database, uuid)
     with api.cells.api.write() as connection:
         requests.restore_mapping(connection, server, devices, cell.uuid)
     return True
@@ -133,4 +133,4 @@ def _copy_size(api: ApiContext, cell: Cell, uuid: str) -> bool:
 
 def _delete(api: ApiContext, cell: Cell, uuid: str) -> bool:
     server = servers.get(cell.database, uuid)
-    return server is not None and delete.again(api, server, cell.uuid)
+    return server is not None and delete.resume_deletion(api, server, cell.uuid)

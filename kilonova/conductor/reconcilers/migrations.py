@@ -26,7 +26,7 @@ from kilonova.conductor.reconcilers.timeouts import owner_of
 from kilonova.core import clock, states
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
 from kilonova.db.queries import migrations, servers
-from kilonova.db.queries.leftovers import Standing
+from kilonova.db.queries.leftovers import ServerStateRow
 from kilonova.db.queries.migrations import Migration
 
 LOG = logging.getLogger(__name__)
@@ -34,10 +34,10 @@ LOG = logging.getLogger(__name__)
 
 def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
     """Yield findings for migrations that are due for confirmation or completion, or have lost their workflow."""
-    find_agent = cache(partial(hosts.agent_now, api))
+    find_agent = cache(partial(hosts.get_agent_uncached, api))
     for cell in api.cells:
         with cell.database.read() as connection:
-            unfinished = migrations.unfinished(connection)
+            unfinished = migrations.list_unfinished(connection)
         idle = idle_servers(api, {row.instance_uuid for row in unfinished if row.status != "done"})
         for row in unfinished:
             if row.status == "done":
@@ -49,7 +49,9 @@ def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
                 yield from _of_idle_server(api, cell, row, idle[row.instance_uuid])
 
 
-def _of_idle_server(api: ApiContext, cell: Cell, migration: Migration, server: Standing | None) -> Iterator[Finding]:
+def _of_idle_server(
+    api: ApiContext, cell: Cell, migration: Migration, server: ServerStateRow | None
+) -> Iterator[Finding]:
     key, subject = (
         f"{migration.uuid} {migration.status}",
         f"Migration {migration.uuid} of server {migration.instance_uuid}",
@@ -72,13 +74,13 @@ def _of_idle_server(api: ApiContext, cell: Cell, migration: Migration, server: S
 
 def _set(cell: Cell, migration: Migration, status: str) -> bool:
     with cell.database.write() as connection:
-        return migrations.change(connection, migration.uuid, {"status": status}, statuses=(migration.status,))
+        return migrations.update(connection, migration.uuid, {"status": status}, statuses=(migration.status,))
 
 
 def _confirm(api: ApiContext, cell: Cell, migration: Migration, action: str) -> bool:
     with cell.database.read() as connection:
         server = servers.read(connection, migration.instance_uuid)
-        if server is None or migrations.unconfirmed(connection, server.uuid) != migration:
+        if server is None or migrations.find_unconfirmed(connection, server.uuid) != migration:
             return False
     try:
         resize.confirm_if_healthy(api, owner_of(server), FoundServer(server, cell.uuid), action)
@@ -100,7 +102,7 @@ def _complete(api: ApiContext, cell: Cell, migration: Migration, agent: str) -> 
     try:
         request = list_remaining()
         with cell.database.read() as connection:
-            if migrations.by_uuid(connection, migration.uuid) != migration:  # another conductor was faster
+            if migrations.get(connection, migration.uuid) != migration:  # another conductor was faster
                 return False
         api.bus.call(remove_evacuated, request, to=agent)
         return not list_remaining().guests and _set(cell, migration, "completed")

@@ -18,16 +18,16 @@ from typing import Any
 from kilonova.cells.cells import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import network_info
-from kilonova.compute.servers.interfaces import MADE_BY
-from kilonova.compute.servers.port_binding import MIGRATING_TO, align_bindings, unbind
-from kilonova.compute.servers.ports import MADE_FOR, Port
+from kilonova.compute.servers.interfaces import ATTACHMENT_PROFILE_KEY
+from kilonova.compute.servers.port_binding import MIGRATING_TO, sync_bindings, unbind
+from kilonova.compute.servers.ports import SERVER_PROFILE_KEY, Port
 from kilonova.conductor.reconcilers import evidence
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import has_ended, idle_servers
 from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.core import ids
 from kilonova.db.queries import leftovers, servers
-from kilonova.db.queries.leftovers import Quiet, Standing
+from kilonova.db.queries.leftovers import IdleServerRow, ServerStateRow
 from kilonova.workflows.moves.sync_services import bind_ports
 
 _HOSTS = 100  # hosts whose ports are compared in one batch
@@ -42,7 +42,7 @@ def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
                 return
             ports = api.network.list_ports(**{"binding:host_id": hosts}, fields=_FIELDS)
             with cell.database.read() as connection:
-                idle = leftovers.on_hosts(connection, hosts)
+                idle = leftovers.list_idle_on_hosts(connection, hosts)
             used = {(vif["id"], server.uuid) for server in idle for vif in server.network_info}
             yield from _unused_ports(api, [port for port in ports if (port["id"], _server_of(port)) not in used])
             settled = (port for port in ports if MIGRATING_TO not in _profile(port))
@@ -59,7 +59,7 @@ def _hosts(cell: Cell) -> Iterator[list[str]]:
     after = 0
     while True:
         with cell.database.read() as connection:
-            batch = leftovers.nodes(connection, after)
+            batch = leftovers.list_node_page(connection, after)
         if not batch:
             return
         after = batch[-1].id
@@ -70,7 +70,7 @@ def _hosts(cell: Cell) -> Iterator[list[str]]:
 # -- interfaces without their port -------------------------------------------------------------------------------------
 
 
-def _missing_ports(api: ApiContext, cell: Cell, server: Quiet, missing: list[str]) -> Iterator[Finding]:
+def _missing_ports(api: ApiContext, cell: Cell, server: IdleServerRow, missing: list[str]) -> Iterator[Finding]:
     """Yield findings for a server's interfaces whose ports are missing, on another host, or still set to migrate."""
     listed = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid, fields=_FIELDS)}
     for port in missing:
@@ -101,7 +101,7 @@ def _rebind(api: ApiContext, cell: Cell, uuid: str, port: str) -> bool:
     server = servers.get(cell.database, uuid)
     if server is None or uuid not in idle_servers(api, [uuid]):
         return False
-    align_bindings(api, server, port)
+    sync_bindings(api, server, port)
     bind_ports(api, server, [vif for vif in server.network_info if vif["id"] == port])
     network_info.refresh(api, cell.uuid, uuid)
     return True
@@ -116,19 +116,19 @@ def _profile(port: Port) -> dict[str, Any]:
 
 def _server_of(port: Port) -> str:
     """Return the uuid of the server that the port was created for, else its `device_id`, which users can change."""
-    return str(_profile(port).get(MADE_FOR) or port["device_id"])
+    return str(_profile(port).get(SERVER_PROFILE_KEY) or port["device_id"])
 
 
 def _unused_ports(api: ApiContext, ports: Sequence[Port]) -> Iterator[Finding]:
     """Yield findings for the ports whose server is idle and has no interface for them."""
     idle = idle_servers(api, {_server_of(port) for port in ports if ids.is_uuid_like(_server_of(port))})
-    rows = [server for cell in api.cells for server in servers.several(cell.database, sorted(idle))]
+    rows = [server for cell in api.cells for server in servers.get_many(cell.database, sorted(idle))]
     used = {vif["id"] for server in rows if not server.deleted for vif in server.network_info}
     created = {vif["id"] for server in rows for vif in server.network_info if vif["ours"]}  # release 0.1.0 set no mark
     mapped = evidence.mapped(api, [uuid for uuid, row in idle.items() if row is None])
     for port in ports:
         if (uuid := _server_of(port)) in idle and port["id"] not in used:
-            ours = MADE_FOR in _profile(port) or port["id"] in created
+            ours = SERVER_PROFILE_KEY in _profile(port) or port["id"] in created
             if ours or idle[uuid] is not None or uuid in mapped:
                 yield _removal(api, port, idle[uuid], ours=ours)
             elif port["device_owner"].startswith("compute:"):  # routers and trunks have ports on compute hosts too
@@ -136,7 +136,7 @@ def _unused_ports(api: ApiContext, ports: Sequence[Port]) -> Iterator[Finding]:
                 yield Finding(f"foreign {port['id']}", text, None)
 
 
-def _removal(api: ApiContext, port: Port, server: Standing | None, *, ours: bool) -> Finding:
+def _removal(api: ApiContext, port: Port, server: ServerStateRow | None, *, ours: bool) -> Finding:
     uuid = _server_of(port)
     proven = server is not None and (has_ended(server) or _is_leftover(api, port, uuid))
     why = "is in no cell" if server is None else "is deleted" if server.deleted else "does not have it"
@@ -151,10 +151,10 @@ def _is_leftover(api: ApiContext, port: Port, server: str) -> bool:
     profile = _profile(port)
     if evidence.is_unreleased(api, server, port["id"]):
         return True
-    if MADE_BY in profile:  # created by a request to attach an interface
+    if ATTACHMENT_PROFILE_KEY in profile:  # created by a request to attach an interface
         attaching = [workflow for workflow in evidence.workflows_of(api, server) if workflow.name == "attach_interface"]
         return bool(attaching) and attaching[-1].state != "done"
-    return MADE_FOR in profile  # created by the server's build, whose ports are all in the server's row
+    return SERVER_PROFILE_KEY in profile  # created by the server's build, whose ports are all in the server's row
 
 
 def _remove(api: ApiContext, port: Port, *, ours: bool) -> bool:

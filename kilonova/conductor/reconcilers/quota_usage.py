@@ -19,7 +19,7 @@ from kilonova.db.queries import quota_usage
 def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
     """Yield a finding for each project whose recorded quota usage is wrong."""
     with api.cells.api.read() as connection:
-        projects = {row.project_id for row in quota_usage.differences(connection)}
+        projects = {row.project_id for row in quota_usage.find_drift(connection)}
     for project in sorted(projects):
         text = f"What project {project} uses was not recorded correctly; the sum of its servers is"
         yield Finding(project, text, partial(_correct, api, project), grace=0)
@@ -27,4 +27,4 @@ def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
 
 def _correct(api: ApiContext, project: str) -> bool:
     with api.cells.api.write() as connection:
-        return bool(quota_usage.correct(connection, project))
+        return bool(quota_usage.repair(connection, project))

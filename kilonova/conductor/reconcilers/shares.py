@@ -17,7 +17,7 @@ from kilonova.workflows.steps import share_access
 def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
     """Yield a routine finding for each share of a deleted server. Server deletion always leaves this cleanup here."""
     for cell in api.cells:
-        for share in rows.of_deleted(cell.database):
+        for share in rows.list_for_deleted_servers(cell.database):
             text = f"The access of deleted server {share.instance_uuid} to share {share.share_id} is taken back"
             yield Finding(share.uuid, text, partial(_revoke, api, cell.database, share), grace=0, routine=True)
 

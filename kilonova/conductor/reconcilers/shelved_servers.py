@@ -29,8 +29,8 @@ def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
     state.facts["due"] = now + interval
     for cell in api.cells:
         with cell.database.read() as connection:
-            uuids = leftovers.shelved(connection)
-        for server in servers.several(cell.database, uuids):
+            uuids = leftovers.list_shelved(connection)
+        for server in servers.get_many(cell.database, uuids):
             since = server.system_metadata.get(shelve.SHELVED_AT)
             if since and clock.age(datetime.fromisoformat(since)) >= offload_time:
                 text = f"Server {server.uuid} was shelved more than {offload_time} seconds ago and leaves its host"

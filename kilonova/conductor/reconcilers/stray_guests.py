@@ -19,7 +19,7 @@ def is_leftover(api: ApiContext, guest: Guest) -> bool:
     The server must have its data elsewhere, or never have been launched. For a running guest, a migration or a workflow
     must also refer to the host, because a restored database does not know about later moves.
     """
-    server = next(filter(None, (servers.get(cell.database, guest.server) for cell in api.cells.every())), None)
+    server = next(filter(None, (servers.get(cell.database, guest.server) for cell in api.cells.list_all())), None)
     if server is None:
         return False
     if server.launched_at is None:
@@ -53,7 +53,7 @@ def runs_on(api: ApiContext, host: str | None, server: str) -> bool:
 
 def _power_state(api: ApiContext, host: str | None, server: str) -> int:
     """Return the power state of a server's guest on a host, or NOSTATE if it has none there or the agent is down."""
-    if host is None or (agent := hosts.agent_now(api, host)) is None or not agent.alive:
+    if host is None or (agent := hosts.get_agent_uncached(api, host)) is None or not agent.alive:
         return states.NOSTATE
     host_guests = api.bus.call(list_guests, GuestList((host,)), to=agent.agent).guests
     return next((guest.power_state for guest in host_guests if guest.server == server), states.NOSTATE)

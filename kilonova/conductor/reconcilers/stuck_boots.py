@@ -19,7 +19,7 @@ from functools import partial
 from kilonova.cells import group_hosts
 from kilonova.cells.cells import API
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.create import Boot
+from kilonova.compute.servers.create import BootParams
 from kilonova.compute.waking import wake
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.memory import Memory
@@ -40,10 +40,10 @@ def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
     held: list[tuple[str, str, str]] = []
     for cell in api.cells:
         with cell.database.read() as connection:
-            held += [(cell.uuid, *build) for build in leftovers.held(connection, clock.after(-GRACE_S))]
+            held += [(cell.uuid, *build) for build in leftovers.list_held_workflows(connection, clock.after(-GRACE_S))]
     with api.cells.api.read() as connection:
-        old = leftovers.old_requests(connection, clock.after(-GRACE_S))
-        booting = leftovers.booting(connection)
+        old = leftovers.list_old_build_requests(connection, clock.after(-GRACE_S))
+        booting = leftovers.list_booting(connection)
     for cell_uuid, workflow, server in held:
         if server not in booting:
             text = f"The build {workflow} of server {server} is still held; it goes on, unless it is in the wrong cell"
@@ -55,7 +55,7 @@ def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
 
 
 def _end_hold(api: ApiContext, cell: str, workflow: str, server: str) -> bool:
-    mapping = requests.mapping(api.cells.api, server)
+    mapping = requests.get_mapping(api.cells.api, server)
     database, tables = api.database(cell)
     if mapping is not None and mapping.cell_uuid == cell:
         with database.write() as connection:
@@ -66,7 +66,7 @@ def _end_hold(api: ApiContext, cell: str, workflow: str, server: str) -> bool:
         if not journal.discard(connection, tables, workflow):
             return False
         servers.mark_deleted(connection, server, clock.utcnow())
-        block_devices.delete_of(connection, server)
+        block_devices.delete_for_server(connection, server)
     return True
 
 
@@ -77,7 +77,7 @@ def _put_into_cell0(api: ApiContext, server: str) -> bool:
     ctx = Context(user_id=request.server.user_id, project_id=request.server.project_id, overwrite=False)
     api.placement.delete_allocations(server)
     group_hosts.release(api.cells.api, [server])
-    params = Boot((server,), fault={"code": 500, "text": _FAULT})
+    params = BootParams((server,), fault={"code": 500, "text": _FAULT})
     new = NewWorkflow(ids.derived_uuid(server, "lost"), "boot", server, params, ctx.to_message())
     database, tables = api.database(API)
     with database.write() as connection:

@@ -27,11 +27,13 @@ def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
     """Yield a finding for each server that has a task_state but no workflow."""
     for cell in api.cells:
         with cell.database.read() as connection:
-            uuids = leftovers.stuck(connection, clock.after(-GRACE_S))
-        for server in servers.several(cell.database, uuids):
+            uuids = leftovers.list_stuck(connection, clock.after(-GRACE_S))
+        for server in servers.get_many(cell.database, uuids):
             text = f"No workflow works on server {server.uuid}, whose task_state is {server.task_state}"
             if server.task_state == "deleting":
-                yield Finding(server.uuid, f"{text}; it is deleted", partial(delete.again, api, server, cell.uuid), 0)
+                yield Finding(
+                    server.uuid, f"{text}; it is deleted", partial(delete.resume_deletion, api, server, cell.uuid), 0
+                )
             else:
                 yield Finding(server.uuid, f"{text}; that ends", partial(_end_task, cell.database, server), 0)
 
@@ -45,7 +47,7 @@ def _end_task(database: Database, server: Server) -> bool:
     if server.vm_state == states.BUILDING:
         values["vm_state"] = states.ERROR
     with database.write() as connection:
-        if not servers.change(connection, server.uuid, values, tasks=(server.task_state,), version=server.version):
+        if not servers.update(connection, server.uuid, values, tasks=(server.task_state,), version=server.version):
             return False
         text = _FAULT.format(task=server.task_state or "building")
         servers.add_fault(connection, server.uuid, 500, text, "", server.host)

@@ -10,7 +10,7 @@ from functools import partial
 
 from kilonova.cells.cells import Cell
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.begin import begin, override
+from kilonova.compute.servers.begin import cancel_workflows, start_action
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.compute.waking import wake
 from kilonova.conductor.reconcilers.findings import Finding
@@ -26,18 +26,20 @@ def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
     """Yield a finding for each server whose build, reboot or rescue has timed out."""
     settings = api.settings
     for cell in api.cells:
-        yield from _late(api, cell, settings.instance_build_timeout, leftovers.building_since, "was not built", _fail)
+        yield from _late(
+            api, cell, settings.instance_build_timeout, leftovers.list_building_since, "was not built", _fail
+        )
         reboot = partial(_act, "reboot-hard")
-        yield from _late(api, cell, settings.reboot_timeout, leftovers.rebooting_since, "did not reboot", reboot)
+        yield from _late(api, cell, settings.reboot_timeout, leftovers.list_rebooting_since, "did not reboot", reboot)
         unrescue = partial(_act, "unrescue")
-        yield from _late(api, cell, settings.rescue_timeout, leftovers.rescued_since, "was in rescue", unrescue)
+        yield from _late(api, cell, settings.rescue_timeout, leftovers.list_rescued_since, "was in rescue", unrescue)
 
 
 def _late(
     api: ApiContext,
     cell: Cell,
     seconds: int,
-    query: leftovers.Since,
+    query: leftovers.OverdueQuery,
     description: str,
     end: Callable[[ApiContext, Cell, Server, int], bool],
 ) -> Iterator[Finding]:
@@ -45,7 +47,7 @@ def _late(
         return
     with cell.database.read() as connection:
         uuids = query(connection, clock.after(-seconds))
-    for server in servers.several(cell.database, uuids):
+    for server in servers.get_many(cell.database, uuids):
         text = f"Server {server.uuid} {description} for {seconds} seconds; that ends"
         yield Finding(
             f"{description} {server.uuid}", text, partial(end, api, cell, server, seconds), grace=0, routine=True
@@ -57,11 +59,11 @@ def _fail(api: ApiContext, cell: Cell, server: Server, seconds: int) -> bool:
     database, tables = api.database(cell.uuid)
     values = {"vm_state": states.ERROR, "task_state": None, "power_state": states.NOSTATE}
     with database.write() as connection:
-        if not servers.change(connection, server.uuid, values, states=(states.BUILDING,), version=server.version):
+        if not servers.update(connection, server.uuid, values, states=(states.BUILDING,), version=server.version):
             return False
         text = f"The server was not built within {seconds} seconds."
         servers.add_fault(connection, server.uuid, 500, text, "", server.host)
-        cancelled = override(connection, tables, server.uuid, None)
+        cancelled = cancel_workflows(connection, tables, server.uuid, None)
     for workflow in cancelled:
         wake(api, cell.uuid, workflow, owner_of(server))
     return True
@@ -70,7 +72,7 @@ def _fail(api: ApiContext, cell: Cell, server: Server, seconds: int) -> bool:
 def _act(action: str, api: ApiContext, cell: Cell, server: Server, _seconds: int) -> bool:
     """Begin an action on the server, unless it has changed meanwhile."""
     try:
-        begin(api, owner_of(server), FoundServer(server, cell.uuid), action)
+        start_action(api, owner_of(server), FoundServer(server, cell.uuid), action)
     except Conflict:
         return False
     return True

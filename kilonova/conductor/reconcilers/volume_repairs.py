@@ -9,8 +9,8 @@ from kilonova.clients.rest import Doc
 from kilonova.clients.volumes import VolumeNotFound, VolumeUnusable
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import lookup
-from kilonova.compute.servers.attachments import OfVolume
-from kilonova.compute.servers.begin import begin
+from kilonova.compute.servers.attachments import VolumeParams
+from kilonova.compute.servers.begin import start_action
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.conductor.reconcilers import evidence
 from kilonova.conductor.reconcilers.idle_servers import idle_servers, is_gone
@@ -19,7 +19,7 @@ from kilonova.core.context import Context, service_context
 from kilonova.core.errors import Conflict
 from kilonova.core.server import BlockDevice, Server
 from kilonova.db.queries import block_devices, servers
-from kilonova.db.queries.leftovers import Attached
+from kilonova.db.queries.leftovers import VolumeAttachmentRow
 from kilonova.workflows.steps import disks
 
 LOG = logging.getLogger(__name__)
@@ -34,7 +34,9 @@ def free(api: ApiContext, attachment: Doc) -> bool:
     if uuid not in idle:
         return False
     for cell in () if is_gone(idle[uuid]) else api.cells:
-        if any(device.attachment_id == attachment["id"] for device in block_devices.of(cell.database, uuid)):
+        if any(
+            device.attachment_id == attachment["id"] for device in block_devices.list_for_server(cell.database, uuid)
+        ):
             return False
     deleted = api.volumes.delete_attachment(None, attachment["id"])
     evidence.forget_unreleased(api, uuid, attachment["id"])
@@ -48,7 +50,9 @@ def complete(api: ApiContext, attachment: Doc) -> bool:
         found = lookup.find(api, service_context(overwrite=False), uuid)
     except lookup.ServerNotFound:
         return False
-    devices = [candidate for candidate in lookup.devices_of(api, found) if candidate.attachment_id == attachment["id"]]
+    devices = [
+        candidate for candidate in lookup.list_block_devices(api, found) if candidate.attachment_id == attachment["id"]
+    ]
     if not devices or uuid not in idle_servers(api, [uuid]):
         return False
     disks.connect(api, _owner(found.server), found.server, attachment["id"], devices[0].device_name)
@@ -71,7 +75,7 @@ def roll_back(api: ApiContext, volume: str) -> bool:
     return True
 
 
-def restore(api: ApiContext, cell: Cell, row: Attached) -> bool:
+def restore(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> bool:
     """Recreate the missing attachment of a volume that a server still uses."""
     server_and_device = _idle_device(api, cell, row)
     try:
@@ -81,12 +85,12 @@ def restore(api: ApiContext, cell: Cell, row: Attached) -> bool:
         return False
 
 
-def _idle_device(api: ApiContext, cell: Cell, row: Attached) -> tuple[Server, BlockDevice] | None:
+def _idle_device(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> tuple[Server, BlockDevice] | None:
     """Return the server and its block device, or None if the device has changed or the server is not idle."""
     server = servers.get(cell.database, row.server)
     if server is None or row.server not in idle_servers(api, [row.server]):
         return None
-    devices = block_devices.of(cell.database, row.server)
+    devices = block_devices.list_for_server(cell.database, row.server)
     return next(
         (
             (server, candidate)
@@ -101,25 +105,25 @@ def _attach(api: ApiContext, cell: Cell, server: Server, device: BlockDevice) ->
     attachment = disks.attach(api, _owner(server), server, device.volume_id or "", device.device_name, may_exist=True)
     api.volumes.complete_attachment(None, attachment["id"])
     with cell.database.write() as connection:
-        block_devices.change(
+        block_devices.update(
             connection, device.uuid, attachment_id=attachment["id"], connection_info=disks.connection_text(attachment)
         )
     return True
 
 
-def remove_lost(api: ApiContext, cell: Cell, row: Attached) -> bool:
+def remove_lost(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> bool:
     """Handle a server's lost volume: set the server to ERROR if it is the root volume, else detach the volume."""
     if (server_and_device := _idle_device(api, cell, row)) is None:
         return False
     server, device = server_and_device
     if device.boot_index == 0:
         with cell.database.write() as connection:
-            if not servers.change(connection, server.uuid, {"vm_state": states.ERROR}, version=server.version):
+            if not servers.update(connection, server.uuid, {"vm_state": states.ERROR}, version=server.version):
                 return False
             servers.add_fault(connection, server.uuid, 500, _FAULT.format(volume=device.volume_id), "", server.host)
         return True
     try:
-        begin(api, _owner(server), FoundServer(server, cell.uuid), "detach-volume", OfVolume(device))
+        start_action(api, _owner(server), FoundServer(server, cell.uuid), "detach-volume", VolumeParams(device))
     except Conflict:
         return False
     return True

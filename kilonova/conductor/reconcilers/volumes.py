@@ -17,7 +17,7 @@ from kilonova.cells.cells import Cell
 from kilonova.clients.rest import Doc, EndpointNotFound, RemoteForbidden
 from kilonova.clients.volumes import VolumeNotFound
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.device_volumes import OUR_KEY
+from kilonova.compute.servers.device_volumes import DEVICE_METADATA_KEY
 from kilonova.conductor.reconcilers import evidence
 from kilonova.conductor.reconcilers import volume_repairs as repairs
 from kilonova.conductor.reconcilers.findings import Finding
@@ -25,7 +25,7 @@ from kilonova.conductor.reconcilers.idle_servers import has_ended, idle_servers,
 from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.core import states
 from kilonova.db.queries import block_devices, hosts, leftovers, repair_evidence
-from kilonova.db.queries.leftovers import Attached, Standing
+from kilonova.db.queries.leftovers import ServerStateRow, VolumeAttachmentRow
 
 _HALF_DONE = ("reserved", "attaching")
 _HINT = "Does the service user have the admin role, and is this the right endpoint?"
@@ -38,7 +38,7 @@ def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
     """
     listed_ids: set[str] = set()
     try:
-        for page in api.volumes.attachment_pages(None, all_tenants=True):
+        for page in api.volumes.iter_attachment_pages(None, all_tenants=True):
             listed_ids |= {row["id"] for row in page}
             yield from _of_volume_service(api, state, page)
             if state.pause(0):
@@ -62,13 +62,13 @@ def _of_volume_service(api: ApiContext, state: Memory, page: list[Doc]) -> Itera
     known: set[tuple[str, str]] = set()
     for cell in api.cells:
         with cell.database.read() as connection:
-            known |= leftovers.attachments_of(connection, [uuid for uuid, row in idle.items() if not is_gone(row)])
+            known |= leftovers.get_attachments(connection, [uuid for uuid, row in idle.items() if not is_gone(row)])
     for row in with_server:
         if row["instance"] not in idle:
             continue
         server = idle[row["instance"]]
         if server is None and row["status"] == "reserved" and evidence.was_never_built(api, row["instance"]):
-            server = Standing(row["instance"], None, True, states.DELETED, False)
+            server = ServerStateRow(row["instance"], None, True, states.DELETED, False)
         if server is None and row["instance"] not in mapped and not api.settings.only_compute_service:
             yield from _of_unknown_server(api, state, row)
         elif (row["instance"], row["id"]) not in known:
@@ -88,7 +88,7 @@ def _is_usable(api: ApiContext, attachment: Doc) -> bool:
         return False
 
 
-def _removal(api: ApiContext, attachment: Doc, server: Standing | None) -> Finding:
+def _removal(api: ApiContext, attachment: Doc, server: ServerStateRow | None) -> Finding:
     uuid = attachment["instance"]
     proven = server is not None and (
         has_ended(server) or _is_leftover(api, attachment) or _is_replaced(api, attachment)
@@ -122,8 +122,8 @@ def _is_replaced(api: ApiContext, attachment: Doc) -> bool:
     server, own = attachment["instance"], set[tuple[str, str]]()
     for cell in api.cells:
         with cell.database.read() as connection:
-            if repair_evidence.hosts_of_last_migration(connection, server):
-                own |= leftovers.attachments_of(connection, [server])
+            if repair_evidence.get_last_migration_hosts(connection, server):
+                own |= leftovers.get_attachments(connection, [server])
     listed = api.volumes.list_attachments(None, all_tenants=True, volume_id=attachment["volume_id"]) if own else []
     return any((server, entry["id"]) in own and entry["status"] == "attached" for entry in listed)
 
@@ -142,10 +142,10 @@ def _of_unknown_server(api: ApiContext, state: Memory, attachment: Doc) -> Itera
         return
     matches = [row for row in volume["attachments"] if row["attachment_id"] == attachment["id"]]
     with api.cells.api.read() as connection:
-        ours = hosts.cells_of(connection, [row["host_name"] for row in matches if row.get("host_name")])
+        ours = hosts.get_cells(connection, [row["host_name"] for row in matches if row.get("host_name")])
     if not ours:
         state.facts[attachment["id"]] = attachment["status"]
-    elif OUR_KEY in (volume.get("metadata") or {}):
+    elif DEVICE_METADATA_KEY in (volume.get("metadata") or {}):
         yield _removal(api, attachment, None)
     else:
         text = f"Volume {volume['id']} is attached on host {min(ours)} to the unknown server {attachment['instance']}"
@@ -158,7 +158,7 @@ def _of_servers(api: ApiContext, state: Memory, listed_ids: set[str]) -> Iterato
         after = 0
         while not state.pause(0):
             with cell.database.read() as connection:
-                batch = leftovers.attached(connection, after)
+                batch = leftovers.list_volume_page(connection, after)
             if not batch:
                 break
             after = batch[-1].id
@@ -167,7 +167,7 @@ def _of_servers(api: ApiContext, state: Memory, listed_ids: set[str]) -> Iterato
                     yield from _without_attachment(api, cell, row)
 
 
-def _without_attachment(api: ApiContext, cell: Cell, row: Attached) -> Iterator[Finding]:
+def _without_attachment(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> Iterator[Finding]:
     subject = f"Server {row.server} has volume {row.volume}"
     try:
         volume = api.volumes.show(None, row.volume)
@@ -188,9 +188,10 @@ def _without_attachment(api: ApiContext, cell: Cell, row: Attached) -> Iterator[
         yield _loss(api, cell, row, f"{subject}, which is {volume['status']} and not attached to it")
 
 
-def _loss(api: ApiContext, cell: Cell, row: Attached, subject: str) -> Finding:
+def _loss(api: ApiContext, cell: Cell, row: VolumeAttachmentRow, subject: str) -> Finding:
     is_root = any(
-        entry.uuid == row.device and entry.boot_index == 0 for entry in block_devices.of(cell.database, row.server)
+        entry.uuid == row.device and entry.boot_index == 0
+        for entry in block_devices.list_for_server(cell.database, row.server)
     )
     text = (
         f"{subject}. Repair: {'set the server to ERROR, as this is its root disk' if is_root else 'detach the volume'}"

@@ -17,9 +17,9 @@ from kilonova.db.api_schema.metadata import metadata
 from kilonova.db.api_schema.quotas import project_user_quotas, quota_classes, quota_locks, quota_usages, quotas
 from kilonova.db.api_schema.region import region
 from kilonova.db.api_schema.requests import build_requests, request_specs
-from kilonova.db.journal_schema import journal_tables
+from kilonova.db.journal_schema import define_journal_tables
 
-workflows, workflow_events, conductors = journal_tables(metadata)
+workflows, workflow_events, conductors = define_journal_tables(metadata)
 
 __all__ = [
     "aggregate_hosts",

@@ -3,7 +3,7 @@
 import sqlalchemy as sa
 
 from kilonova.db.api_schema.metadata import metadata
-from kilonova.db.columns import stamps
+from kilonova.db.columns import timestamps
 from kilonova.sql.types import Uuid
 
 aggregates = sa.Table(
@@ -12,7 +12,7 @@ aggregates = sa.Table(
     sa.Column("id", sa.Integer, primary_key=True, autoincrement=True),
     sa.Column("uuid", Uuid, nullable=False, unique=True),
     sa.Column("name", sa.String(255), nullable=False, unique=True),
-    *stamps(),
+    *timestamps(),
 )
 
 aggregate_hosts = sa.Table(
@@ -21,7 +21,7 @@ aggregate_hosts = sa.Table(
     sa.Column("id", sa.Integer, primary_key=True, autoincrement=True),
     sa.Column("aggregate_id", sa.ForeignKey("aggregates.id", ondelete="CASCADE"), nullable=False),
     sa.Column("host", sa.String(255), nullable=False, index=True),
-    *stamps(),
+    *timestamps(),
     sa.UniqueConstraint("aggregate_id", "host", name="aggregate_hosts_host"),
 )
 
@@ -32,7 +32,7 @@ aggregate_metadata = sa.Table(
     sa.Column("aggregate_id", sa.ForeignKey("aggregates.id", ondelete="CASCADE"), nullable=False),
     sa.Column("key", sa.String(255), nullable=False),
     sa.Column("value", sa.String(255), nullable=False),
-    *stamps(),
+    *timestamps(),
     sa.UniqueConstraint("aggregate_id", "key", name="aggregate_metadata_key"),
     sa.Index("aggregate_metadata_value", "key", "value"),
 )

@@ -3,7 +3,7 @@
 import sqlalchemy as sa
 
 from kilonova.db.api_schema.metadata import metadata
-from kilonova.db.columns import stamps
+from kilonova.db.columns import timestamps
 
 flavors = sa.Table(
     "flavors",
@@ -21,7 +21,7 @@ flavors = sa.Table(
     sa.Column("disabled", sa.Boolean, nullable=False, default=False),
     sa.Column("is_public", sa.Boolean, nullable=False, default=True),
     sa.Column("description", sa.Text),
-    *stamps(),
+    *timestamps(),
 )
 
 flavor_extra_specs = sa.Table(
@@ -31,7 +31,7 @@ flavor_extra_specs = sa.Table(
     sa.Column("flavor_id", sa.ForeignKey("flavors.id", ondelete="CASCADE"), nullable=False),
     sa.Column("key", sa.String(255), nullable=False),
     sa.Column("value", sa.String(255)),
-    *stamps(),
+    *timestamps(),
     sa.UniqueConstraint("flavor_id", "key", name="flavor_extra_specs_key"),
 )
 
@@ -41,6 +41,6 @@ flavor_projects = sa.Table(
     sa.Column("id", sa.Integer, primary_key=True, autoincrement=True),
     sa.Column("flavor_id", sa.ForeignKey("flavors.id", ondelete="CASCADE"), nullable=False),
     sa.Column("project_id", sa.String(255), nullable=False),
-    *stamps(),
+    *timestamps(),
     sa.UniqueConstraint("flavor_id", "project_id", name="flavor_projects_project"),
 )

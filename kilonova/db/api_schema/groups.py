@@ -3,7 +3,7 @@
 import sqlalchemy as sa
 
 from kilonova.db.api_schema.metadata import metadata
-from kilonova.db.columns import stamps
+from kilonova.db.columns import timestamps
 from kilonova.sql.types import LongText, Uuid
 
 instance_groups = sa.Table(
@@ -14,7 +14,7 @@ instance_groups = sa.Table(
     sa.Column("name", sa.String(255), nullable=False),
     sa.Column("user_id", sa.String(255), nullable=False),
     sa.Column("project_id", sa.String(255), nullable=False, index=True),
-    *stamps(),
+    *timestamps(),
     # whether `instance_group_host` has the hosts of all members; NULL in groups older than that table
     sa.Column("hosts_recorded", sa.Boolean, default=True),
 )
@@ -34,7 +34,7 @@ instance_group_member = sa.Table(
     sa.Column("id", sa.Integer, primary_key=True, autoincrement=True),
     sa.Column("group_id", sa.ForeignKey("instance_groups.id", ondelete="CASCADE"), nullable=False),
     sa.Column("instance_uuid", Uuid, nullable=False, index=True),
-    *stamps(),
+    *timestamps(),
     sa.UniqueConstraint("group_id", "instance_uuid", name="instance_group_member_instance"),
 )
 

@@ -3,7 +3,7 @@
 import sqlalchemy as sa
 
 from kilonova.db.api_schema.metadata import metadata
-from kilonova.db.columns import stamps
+from kilonova.db.columns import timestamps
 
 key_pairs = sa.Table(
     "key_pairs",
@@ -14,6 +14,6 @@ key_pairs = sa.Table(
     sa.Column("fingerprint", sa.String(255), nullable=False),
     sa.Column("public_key", sa.Text, nullable=False),
     sa.Column("type", sa.String(8), nullable=False, default="ssh"),
-    *stamps(),
+    *timestamps(),
     sa.UniqueConstraint("user_id", "name", name="key_pairs_name"),
 )

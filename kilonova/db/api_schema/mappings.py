@@ -3,7 +3,7 @@
 import sqlalchemy as sa
 
 from kilonova.db.api_schema.metadata import metadata
-from kilonova.db.columns import stamps
+from kilonova.db.columns import timestamps
 from kilonova.sql.types import Uuid
 
 cell_mappings = sa.Table(
@@ -15,7 +15,7 @@ cell_mappings = sa.Table(
     sa.Column("transport_url", sa.Text, nullable=False),
     sa.Column("database_connection", sa.Text, nullable=False),
     sa.Column("disabled", sa.Boolean, nullable=False, default=False),
-    *stamps(),
+    *timestamps(),
 )
 
 host_mappings = sa.Table(
@@ -24,7 +24,7 @@ host_mappings = sa.Table(
     sa.Column("id", sa.Integer, primary_key=True, autoincrement=True),
     sa.Column("host", sa.String(255), nullable=False, unique=True),
     sa.Column("cell_uuid", Uuid, sa.ForeignKey("cell_mappings.uuid"), nullable=False, index=True),
-    *stamps(),
+    *timestamps(),
 )
 
 instance_mappings = sa.Table(
@@ -39,7 +39,7 @@ instance_mappings = sa.Table(
     # the server's contribution to `quota_usages`, unless it is queued for deletion
     sa.Column("vcpus", sa.Integer, nullable=False, default=0),
     sa.Column("memory_mb", sa.Integer, nullable=False, default=0),
-    *stamps(),
+    *timestamps(),
     sa.Index("instance_mappings_project", "project_id", "queued_for_delete"),
     # For reconcilers. SQLite uses this index for `= false` only, so queries with a better index write `IS false`.
     sa.Index("instance_mappings_living", "queued_for_delete", "id", sqlite_where=sa.text("queued_for_delete = 0")),

@@ -3,7 +3,7 @@
 import sqlalchemy as sa
 
 from kilonova.db.api_schema.metadata import metadata
-from kilonova.db.columns import stamps
+from kilonova.db.columns import timestamps
 
 quotas = sa.Table(
     "quotas",
@@ -12,7 +12,7 @@ quotas = sa.Table(
     sa.Column("project_id", sa.String(255), nullable=False),
     sa.Column("resource", sa.String(255), nullable=False),
     sa.Column("hard_limit", sa.Integer, nullable=False),
-    *stamps(),
+    *timestamps(),
     sa.UniqueConstraint("project_id", "resource", name="quotas_resource"),
 )
 
@@ -24,7 +24,7 @@ project_user_quotas = sa.Table(
     sa.Column("user_id", sa.String(255), nullable=False),
     sa.Column("resource", sa.String(255), nullable=False),
     sa.Column("hard_limit", sa.Integer, nullable=False),
-    *stamps(),
+    *timestamps(),
     sa.UniqueConstraint("project_id", "user_id", "resource", name="project_user_quotas_resource"),
 )
 
@@ -35,7 +35,7 @@ quota_classes = sa.Table(
     sa.Column("class_name", sa.String(255), nullable=False),
     sa.Column("resource", sa.String(255), nullable=False),
     sa.Column("hard_limit", sa.Integer, nullable=False),
-    *stamps(),
+    *timestamps(),
     sa.UniqueConstraint("class_name", "resource", name="quota_classes_resource"),
 )
 

@@ -3,7 +3,7 @@
 import sqlalchemy as sa
 
 from kilonova.db.api_schema.metadata import metadata
-from kilonova.db.columns import stamps
+from kilonova.db.columns import timestamps
 from kilonova.sql.types import LongText, Uuid
 
 request_specs = sa.Table(
@@ -12,7 +12,7 @@ request_specs = sa.Table(
     sa.Column("id", sa.Integer, primary_key=True, autoincrement=True),
     sa.Column("instance_uuid", Uuid, nullable=False, unique=True),
     sa.Column("spec", LongText, nullable=False),  # core.request_spec.RequestSpec as JSON
-    *stamps(),
+    *timestamps(),
 )
 
 build_requests = sa.Table(
@@ -24,5 +24,5 @@ build_requests = sa.Table(
     sa.Column("instance", LongText, nullable=False),  # JSON of the row that `instances` will get
     sa.Column("block_device_mappings", LongText, nullable=False),
     sa.Column("tags", LongText, nullable=False),
-    *stamps(),
+    *timestamps(),
 )

@@ -14,9 +14,9 @@ from kilonova.db.cell_schema.servers import instance_addresses, instance_extra, 
 from kilonova.db.cell_schema.shares import share_mapping
 from kilonova.db.cell_schema.usage_audits import usage_audits
 from kilonova.db.cell_schema.volume_usages import volume_usages
-from kilonova.db.journal_schema import journal_tables
+from kilonova.db.journal_schema import define_journal_tables
 
-workflows, workflow_events, conductors = journal_tables(metadata)
+workflows, workflow_events, conductors = define_journal_tables(metadata)
 
 __all__ = [
     "agents",

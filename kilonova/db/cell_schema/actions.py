@@ -3,7 +3,7 @@
 import sqlalchemy as sa
 
 from kilonova.db.cell_schema.metadata import metadata
-from kilonova.db.columns import stamps
+from kilonova.db.columns import timestamps
 from kilonova.sql.types import BigId, LongText, Timestamp, Uuid
 
 instance_actions = sa.Table(
@@ -18,7 +18,7 @@ instance_actions = sa.Table(
     sa.Column("start_time", Timestamp, nullable=False),
     sa.Column("finish_time", Timestamp),
     sa.Column("message", sa.String(255)),
-    *stamps(),
+    *timestamps(),
     sa.Index("instance_actions_instance", "instance_uuid", "created_at"),
     sa.Index("instance_actions_request", "instance_uuid", "request_id"),
 )
@@ -35,7 +35,7 @@ instance_actions_events = sa.Table(
     sa.Column("traceback", LongText),
     sa.Column("host", sa.String(255)),
     sa.Column("details", sa.String(255)),
-    *stamps(),
+    *timestamps(),
 )
 
 instance_faults = sa.Table(
@@ -47,5 +47,5 @@ instance_faults = sa.Table(
     sa.Column("message", sa.String(255), nullable=False),
     sa.Column("details", LongText),
     sa.Column("host", sa.String(255)),
-    *stamps(),
+    *timestamps(),
 )

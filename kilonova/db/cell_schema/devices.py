@@ -3,7 +3,7 @@
 import sqlalchemy as sa
 
 from kilonova.db.cell_schema.metadata import metadata
-from kilonova.db.columns import stamps
+from kilonova.db.columns import timestamps
 from kilonova.sql.types import LongText, Uuid
 
 block_device_mapping = sa.Table(
@@ -29,7 +29,7 @@ block_device_mapping = sa.Table(
     sa.Column("tag", sa.String(60)),
     sa.Column("attachment_id", Uuid),
     sa.Column("connection_info", LongText),
-    *stamps(),
+    *timestamps(),
 )
 
 console_auth_tokens = sa.Table(
@@ -44,6 +44,6 @@ console_auth_tokens = sa.Table(
     sa.Column("instance_uuid", Uuid, nullable=False, index=True),
     sa.Column("access_url_base", sa.String(255)),
     sa.Column("expires", sa.BigInteger, nullable=False),
-    *stamps(),
+    *timestamps(),
     sa.Column("tls_port", sa.Integer),
 )

@@ -7,7 +7,7 @@ liveness of a host is that of its agent. Services without an agent (conductor, s
 import sqlalchemy as sa
 
 from kilonova.db.cell_schema.metadata import metadata
-from kilonova.db.columns import stamps
+from kilonova.db.columns import timestamps
 from kilonova.sql.types import LongText, Timestamp, Uuid
 
 agents = sa.Table(
@@ -36,7 +36,7 @@ services = sa.Table(
     sa.Column("last_seen_up", Timestamp),
     sa.Column("version", sa.Integer, nullable=False, default=0),
     sa.Column("deleted", sa.Boolean, nullable=False, default=False),
-    *stamps(),
+    *timestamps(),
     sa.UniqueConstraint("host", "binary", "deleted", name="services_host_binary"),
 )
 
@@ -71,5 +71,5 @@ compute_nodes = sa.Table(
     sa.Column("cpu_allocation_ratio", sa.Double, nullable=False),
     sa.Column("ram_allocation_ratio", sa.Double, nullable=False),
     sa.Column("disk_allocation_ratio", sa.Double, nullable=False),
-    *stamps(),
+    *timestamps(),
 )

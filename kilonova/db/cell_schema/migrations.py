@@ -3,7 +3,7 @@
 import sqlalchemy as sa
 
 from kilonova.db.cell_schema.metadata import metadata
-from kilonova.db.columns import stamps
+from kilonova.db.columns import timestamps
 from kilonova.sql.types import Json, Uuid
 
 migrations = sa.Table(
@@ -31,6 +31,6 @@ migrations = sa.Table(
     sa.Column("hidden", sa.Boolean, nullable=False, default=False),
     sa.Column("user_id", sa.String(255)),
     sa.Column("project_id", sa.String(255)),
-    *stamps(),
+    *timestamps(),
     sa.Column("revert", Json),  # of a resize: the parameters of the workflow that reverts it
 )

@@ -3,7 +3,7 @@
 import sqlalchemy as sa
 
 from kilonova.db.cell_schema.metadata import metadata
-from kilonova.db.columns import stamps
+from kilonova.db.columns import timestamps
 from kilonova.sql.types import LongText, Uuid
 
 move_batches = sa.Table(
@@ -16,5 +16,5 @@ move_batches = sa.Table(
     sa.Column("status", sa.String(16), nullable=False),
     sa.Column("parallel", sa.Integer, nullable=False),
     sa.Column("servers", LongText, nullable=False),  # JSON; only the workflow changes it
-    *stamps(),
+    *timestamps(),
 )

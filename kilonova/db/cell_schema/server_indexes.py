@@ -15,7 +15,7 @@ from typing import Final
 import sqlalchemy as sa
 
 from kilonova.db.cell_schema.servers import instances
-from kilonova.sql.types import only_on
+from kilonova.sql.types import restrict_to_dialects
 
 INDEXED: Final = (
     "access_ip_v4", "access_ip_v6", "auto_disk_config", "availability_zone", "config_drive", "created_at",
@@ -25,23 +25,23 @@ INDEXED: Final = (
 )  # fmt: skip
 """Columns that are indexed for non-deleted servers."""
 
-OF_DELETED: Final = ("created_at", "project_id", "updated_at")
+INDEXED_FOR_DELETED: Final = ("created_at", "project_id", "updated_at")
 """Columns that are also indexed for deleted servers. On MariaDB and MySQL, all of INDEXED are."""
 
 _WITH_PARTIAL: Final = ("sqlite", "postgresql")
-_OTHERS: Final = ("mysql", "mariadb")
+_WITHOUT_PARTIAL: Final = ("mysql", "mariadb")
 
 
-def _add(name: str, column: str, where: sa.ColumnElement[bool] | None) -> None:
+def _add_index(name: str, column: str, where: sa.ColumnElement[bool] | None) -> None:
     """Add a partial index (SQLite, PostgreSQL) or, if `where` is None, a full index (MySQL, MariaDB)."""
     key_columns = (column, "created_at", "id", "project_id")
     columns = dict.fromkeys(("deleted", *key_columns) if where is None else (*key_columns, "deleted"))
     index = sa.Index(name, *[instances.c[key] for key in columns], sqlite_where=where, postgresql_where=where)
-    only_on(index, _OTHERS if where is None else _WITH_PARTIAL)
+    restrict_to_dialects(index, _WITHOUT_PARTIAL if where is None else _WITH_PARTIAL)
 
 
 for _name in INDEXED:
-    _add(f"instances_{_name}", _name, instances.c.deleted == sa.false())
-    _add(f"instances_deleted_{_name}", _name, None)
-for _name in OF_DELETED:
-    _add(f"instances_of_deleted_{_name}", _name, instances.c.deleted == sa.true())
+    _add_index(f"instances_{_name}", _name, instances.c.deleted == sa.false())
+    _add_index(f"instances_deleted_{_name}", _name, None)
+for _name in INDEXED_FOR_DELETED:
+    _add_index(f"instances_of_deleted_{_name}", _name, instances.c.deleted == sa.true())

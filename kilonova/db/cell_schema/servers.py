@@ -3,7 +3,7 @@
 import sqlalchemy as sa
 
 from kilonova.db.cell_schema.metadata import metadata
-from kilonova.db.columns import stamps
+from kilonova.db.columns import timestamps
 from kilonova.sql.types import Json, LongText, Timestamp, Uuid
 
 instances = sa.Table(
@@ -59,7 +59,7 @@ instances = sa.Table(
     sa.Column("network_info", Json, nullable=False),  # list of vifs, see workflows.build
     sa.Column("security_groups", Json, nullable=False),  # requested names or ids, until the ports have them
     sa.Column("attachments", Json, nullable=False),  # [{id, delete_on_termination}] copied from block_device_mapping
-    *stamps(),
+    *timestamps(),
 )
 """The table of servers. Its indexes are defined in `server_indexes`."""
 
@@ -83,7 +83,7 @@ instance_extra = sa.Table(
     sa.Column("trusted_certs", LongText),
     sa.Column("numa_topology", LongText),
     sa.Column("pci_requests", LongText),
-    *stamps(),
+    *timestamps(),
 )
 
 tags = sa.Table(

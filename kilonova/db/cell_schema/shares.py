@@ -3,7 +3,7 @@
 import sqlalchemy as sa
 
 from kilonova.db.cell_schema.metadata import metadata
-from kilonova.db.columns import stamps
+from kilonova.db.columns import timestamps
 from kilonova.sql.types import LongText, Uuid
 
 share_mapping = sa.Table(
@@ -18,7 +18,7 @@ share_mapping = sa.Table(
     sa.Column("export_location", LongText, nullable=False),
     sa.Column("share_proto", sa.String(32), nullable=False),
     sa.Column("access_to", sa.String(255)),  # the host's address, or the user of CEPHFS; null: no access
-    *stamps(),
+    *timestamps(),
     sa.UniqueConstraint("instance_uuid", "share_id", name="share_mapping_share"),
     sa.UniqueConstraint("instance_uuid", "tag", name="share_mapping_tag"),
 )

@@ -3,7 +3,7 @@
 import sqlalchemy as sa
 
 from kilonova.db.cell_schema.metadata import metadata
-from kilonova.db.columns import stamps
+from kilonova.db.columns import timestamps
 from kilonova.sql.types import Timestamp
 
 usage_audits = sa.Table(
@@ -17,6 +17,6 @@ usage_audits = sa.Table(
     sa.Column("instances", sa.Integer, nullable=False, default=0),
     sa.Column("errors", sa.Integer, nullable=False, default=0),
     sa.Column("message", sa.String(255), nullable=False),
-    *stamps(),
+    *timestamps(),
     sa.UniqueConstraint("period_ending", "period_beginning", "host", name="usage_audits_period_host"),
 )

@@ -79,10 +79,14 @@ _NEWEST = (
     .order_by(_A.id.desc())
     .limit(1)
 )
-KEPT = 1000
+MAX_PER_SERVER = 1000
 """The number of actions to keep for each server."""
 _OLDEST_TO_KEEP = (
-    sa.select(_A.id).where(_A.instance_uuid == sa.bindparam("b_uuid")).order_by(_A.id.desc()).limit(1).offset(KEPT - 1)
+    sa.select(_A.id)
+    .where(_A.instance_uuid == sa.bindparam("b_uuid"))
+    .order_by(_A.id.desc())
+    .limit(1)
+    .offset(MAX_PER_SERVER - 1)
 )
 _DROP_OLDER = sa.delete(instance_actions).where(
     _A.instance_uuid == sa.bindparam("b_uuid"), _A.id < sa.bindparam("b_oldest")
@@ -107,12 +111,12 @@ def start(connection: Connection, server: str, action: str, ctx: Context) -> Non
     )
 
 
-def forget(connection: Connection, server: str, action: str, request_id: str) -> None:
+def discard(connection: Connection, server: str, action: str, request_id: str) -> None:
     """Delete the record of an action that was rejected after its start was recorded."""
     connection.execute(_DELETE_UNFINISHED, {"b_uuid": server, "b_action": action, "b_request": request_id})
 
 
-def finished(connection: Connection, server: str, action: str, ctx: Context) -> None:
+def record_finished(connection: Connection, server: str, action: str, ctx: Context) -> None:
     """Record the start and end of an action that the API request completed synchronously."""
     now = clock.utcnow()
     _insert(
@@ -186,13 +190,13 @@ def close(connection: Connection, action_id: int, *, failed: bool) -> None:
     connection.execute(_CLOSE, {"b_id": action_id, "b_now": clock.utcnow(), "b_message": message})
 
 
-def every(database: Database, server: str) -> list[Any]:
+def list_for_server(database: Database, server: str) -> list[Any]:
     """Return a server's actions, newest first."""
     with database.read() as connection:
         return list(connection.execute(_LIST, {"b_uuid": server}))
 
 
-def one(database: Database, server: str, request_id: str) -> tuple[Any, list[Any]] | None:
+def get_with_events(database: Database, server: str, request_id: str) -> tuple[Any, list[Any]] | None:
     """Return the action of a request and its events, newest first; None if there is no such action."""
     with database.read() as connection:
         row = connection.execute(_SHOW, {"b_uuid": server, "b_request": request_id}).first()
@@ -201,7 +205,7 @@ def one(database: Database, server: str, request_id: str) -> tuple[Any, list[Any
         return row, list(connection.execute(_EVENTS, {"b_id": row.id}))
 
 
-def between(rows: list[Any], since: datetime | None, before: datetime | None) -> list[Any]:
+def filter_by_period(rows: list[Any], since: datetime | None, before: datetime | None) -> list[Any]:
     """Return the actions last changed between `since` and `before`. None means no bound."""
 
     def changed_at(row: Any) -> datetime:
@@ -215,7 +219,7 @@ def between(rows: list[Any], since: datetime | None, before: datetime | None) ->
     ]
 
 
-def newest(connection: Connection, server: str, actions: Sequence[str]) -> str | None:
+def find_newest(connection: Connection, server: str, actions: Sequence[str]) -> str | None:
     """Return the name of the server's most recent action that is listed in `actions`, or None."""
     name: str | None = connection.execute(_NEWEST, {"b_uuid": server, "b_actions": list(actions)}).scalar()
     return name

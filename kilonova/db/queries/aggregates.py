@@ -79,13 +79,13 @@ class Aggregate:
         return self.metadata.get(ZONE)
 
 
-def every(database: Database) -> list[Aggregate]:
+def list_all(database: Database) -> list[Aggregate]:
     """Return all aggregates, oldest first."""
     with database.read() as connection:
         rows = connection.execute(_ALL).all()
-        hosts = _by_aggregate(connection.execute(_HOSTS))
-        metadata = _by_aggregate(connection.execute(_METADATA))
-    return [_aggregate(row, hosts.get(row.id, []), metadata.get(row.id, [])) for row in rows]
+        hosts = _group_by_aggregate(connection.execute(_HOSTS))
+        metadata = _group_by_aggregate(connection.execute(_METADATA))
+    return [_from_row(row, hosts.get(row.id, []), metadata.get(row.id, [])) for row in rows]
 
 
 def read(connection: Connection, aggregate_id: int) -> Aggregate | None:
@@ -97,9 +97,9 @@ def _read(connection: Connection, aggregate_id: int, statement: sa.Select[Any]) 
     row = connection.execute(statement, {"b_id": aggregate_id}).first()
     if row is None:
         return None
-    hosts = _by_aggregate(connection.execute(_HOSTS_OF, {"b_id": aggregate_id}))
-    metadata = _by_aggregate(connection.execute(_METADATA_OF, {"b_id": aggregate_id}))
-    return _aggregate(row, hosts.get(aggregate_id, []), metadata.get(aggregate_id, []))
+    hosts = _group_by_aggregate(connection.execute(_HOSTS_OF, {"b_id": aggregate_id}))
+    metadata = _group_by_aggregate(connection.execute(_METADATA_OF, {"b_id": aggregate_id}))
+    return _from_row(row, hosts.get(aggregate_id, []), metadata.get(aggregate_id, []))
 
 
 def get(database: Database, aggregate_id: int) -> Aggregate | None:
@@ -108,33 +108,33 @@ def get(database: Database, aggregate_id: int) -> Aggregate | None:
         return read(connection, aggregate_id)
 
 
-def with_host(database: Database, host: str) -> list[int]:
+def list_ids_for_host(database: Database, host: str) -> list[int]:
     """Return the ids of the aggregates that contain a host."""
     with database.read() as connection:
         return list(connection.execute(_WITH_HOST, {"b_host": host}).scalars())
 
 
-def zones_by_other_aggregates(connection: Connection, hosts: Sequence[str], aggregate_id: int) -> dict[str, str]:
+def get_zones_from_other_aggregates(connection: Connection, hosts: Sequence[str], aggregate_id: int) -> dict[str, str]:
     """Map each host to the availability zone that an aggregate other than `aggregate_id` gives it."""
     rows = connection.execute(_ZONES, {"b_hosts": list(hosts)})
     return {row.host: row.value for row in rows if row.aggregate_id != aggregate_id}
 
 
-def _by_aggregate(rows: Any) -> dict[int, list[Any]]:
+def _group_by_aggregate(rows: Any) -> dict[int, list[Any]]:
     grouped: dict[int, list[Any]] = {}
     for aggregate_id, *rest in rows:
         grouped.setdefault(aggregate_id, []).append(rest[0] if len(rest) == 1 else tuple(rest))
     return grouped
 
 
-def _aggregate(row: Any, hosts: Sequence[str], metadata: Sequence[tuple[str, str]]) -> Aggregate:
+def _from_row(row: Any, hosts: Sequence[str], metadata: Sequence[tuple[str, str]]) -> Aggregate:
     return Aggregate(row.id, row.uuid, row.name, tuple(hosts), dict(metadata), row.created_at, row.updated_at)
 
 
 # -- changes
 
 
-def locked(connection: Connection, aggregate_id: int) -> Aggregate | None:
+def read_for_update(connection: Connection, aggregate_id: int) -> Aggregate | None:
     """Lock an aggregate until the transaction ends, and read it; None if it does not exist."""
     return _read(connection, aggregate_id, _LOCK)
 
@@ -151,7 +151,7 @@ def insert(connection: Connection, uuid: str, name: str) -> int:
     return int(key[0])
 
 
-def taken(error: Exception) -> bool:
+def is_duplicate(error: Exception) -> bool:
     """Return whether an error reports a duplicate value in a unique column."""
     return isinstance(error, sa.exc.IntegrityError)
 
@@ -171,7 +171,7 @@ def add_host(connection: Connection, aggregate_id: int, host: str) -> None:
     connection.execute(_ADD_HOST, {"aggregate_id": aggregate_id, "host": host, "created_at": clock.utcnow()})
 
 
-def drop_host(connection: Connection, aggregate_id: int, host: str) -> bool:
+def remove_host(connection: Connection, aggregate_id: int, host: str) -> bool:
     """Remove a host from an aggregate. Returns False if it was not a member."""
     return connection.execute(_DROP_HOST, {"b_id": aggregate_id, "b_host": host}).rowcount == 1
 

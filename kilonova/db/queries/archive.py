@@ -20,7 +20,7 @@ from kilonova.sql.connection import Connection
 _I, _A = instances.c, archived_rows.c
 _UUIDS: Final[sa.BindParameter[str]] = sa.bindparam("b_uuids", expanding=True)
 
-OWNERS: Final = {
+SERVER_UUID_COLUMNS: Final = {
     instance_actions: instance_actions.c.instance_uuid,
     cell_schema.instance_faults: cell_schema.instance_faults.c.instance_uuid,
     cell_schema.instance_extra: cell_schema.instance_extra.c.instance_uuid,
@@ -54,10 +54,11 @@ _EVENTS = (
     .where(instance_actions.c.instance_uuid.in_(_UUIDS))
 )
 _READ = {instance_actions_events: _EVENTS} | {
-    table: sa.select(owner.label("owner"), table).where(owner.in_(_UUIDS)) for table, owner in OWNERS.items()
+    table: sa.select(owner.label("owner"), table).where(owner.in_(_UUIDS))
+    for table, owner in SERVER_UUID_COLUMNS.items()
 }
 _DROP = [sa.delete(table).where(table.c.instance_uuid.in_(_UUIDS)) for table in DROPPED] + [
-    sa.delete(table).where(owner.in_(_UUIDS)) for table, owner in OWNERS.items()
+    sa.delete(table).where(owner.in_(_UUIDS)) for table, owner in SERVER_UUID_COLUMNS.items()
 ]  # events are deleted by cascade with their actions
 _INSERT = sa.insert(archived_rows)
 _OLDEST = (
@@ -72,18 +73,18 @@ _MAPPINGS = api_schema.instance_mappings
 _MAPPED = sa.select(_MAPPINGS.c.instance_uuid, _MAPPINGS.c.cell_uuid, _MAPPINGS.c.queued_for_delete).where(
     _MAPPINGS.c.instance_uuid.in_(_UUIDS)
 )
-_FORGET = [
+_DELETE_API_ROWS = [
     sa.delete(table).where(table.c.instance_uuid.in_(_UUIDS))
     for table in (_MAPPINGS, api_schema.request_specs, api_schema.instance_group_member)
 ]
 
 
-def deleted(connection: Connection, before: datetime, limit: int) -> list[str]:
+def list_archivable(connection: Connection, before: datetime, limit: int) -> list[str]:
     """Return the uuids of servers that were deleted before `before` and can be archived, oldest first."""
     return list(connection.execute(_DELETED, {"b_before": before, "b_limit": limit}).scalars())
 
 
-def move(connection: Connection, uuids: Sequence[str]) -> int:
+def move_to_archive(connection: Connection, uuids: Sequence[str]) -> int:
     """Move the rows of deleted servers to the archive in one transaction. Returns the number of servers.
 
     Servers that another process has archived concurrently are skipped.
@@ -93,7 +94,7 @@ def move(connection: Connection, uuids: Sequence[str]) -> int:
         return 0
     parameters = {"b_uuids": list(deleted_at)}
     rows = [
-        _archived(table, row, deleted_at)
+        _to_archive_row(table, row, deleted_at)
         for table, query in _READ.items()
         for row in connection.execute(query, parameters)
     ]
@@ -103,7 +104,7 @@ def move(connection: Connection, uuids: Sequence[str]) -> int:
     return len(deleted_at)
 
 
-def _archived(table: sa.Table, row: Any, deleted_at: dict[str, datetime]) -> dict[str, Any]:
+def _to_archive_row(table: sa.Table, row: Any, deleted_at: dict[str, datetime]) -> dict[str, Any]:
     uuid, *values = row
     record = dict(zip(map(str, table.c.keys()), values, strict=True))
     return {
@@ -120,13 +121,13 @@ def purge(connection: Connection, before: datetime, limit: int) -> int:
     return connection.execute(_PURGE, {"b_ids": ids}).rowcount if ids else 0
 
 
-def counted(connection: Connection, uuids: Sequence[str], cell: str) -> tuple[list[str], list[str]]:
+def list_mapped(connection: Connection, uuids: Sequence[str], cell: str) -> tuple[list[str], list[str]]:
     """Return the servers that the API database maps to `cell`, and the subset that still counts against quota."""
     rows = [row for row in connection.execute(_MAPPED, {"b_uuids": list(uuids)}) if row.cell_uuid == cell]
     return [row.instance_uuid for row in rows], [row.instance_uuid for row in rows if not row.queued_for_delete]
 
 
-def forget(connection: Connection, uuids: Sequence[str]) -> None:
+def delete_api_rows(connection: Connection, uuids: Sequence[str]) -> None:
     """Delete the mappings, request specs and group memberships of these servers from the API database."""
-    for statement in _FORGET:
+    for statement in _DELETE_API_ROWS:
         connection.execute(statement, {"b_uuids": list(uuids)})

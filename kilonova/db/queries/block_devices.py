@@ -49,7 +49,7 @@ def insert(connection: Connection, server: str, devices: Iterable[BlockDevice]) 
         connection.execute(_INSERT, rows)
 
 
-def of(database: Database, server: str) -> list[BlockDevice]:
+def list_for_server(database: Database, server: str) -> list[BlockDevice]:
     """Return the block devices of a server, in the order in which they were added."""
     with database.read() as connection:
         return read(connection, server)
@@ -61,13 +61,13 @@ def read(connection: Connection, server: str) -> list[BlockDevice]:
     return [BlockDevice(**dict(zip(FIELDS, row, strict=True))) for row in rows]
 
 
-def servers_with(database: Database, volume: str) -> list[str]:
+def list_servers_with_volume(database: Database, volume: str) -> list[str]:
     """Return the servers to which a volume is attached."""
     with database.read() as connection:
         return list(connection.execute(_OF_VOLUME, {"b_volume": volume}).scalars())
 
 
-def change(connection: Connection, uuid: str, **values: Any) -> None:
+def update(connection: Connection, uuid: str, **values: Any) -> None:
     """Update columns of a block device."""
     for name, value in values.items():
         connection.execute(_CHANGE[name], {"b_uuid": uuid, "b_value": value, "b_now": clock.utcnow()})
@@ -78,6 +78,6 @@ def delete(connection: Connection, uuid: str) -> None:
     connection.execute(_DELETE, {"b_uuid": uuid})
 
 
-def delete_of(connection: Connection, server: str) -> None:
+def delete_for_server(connection: Connection, server: str) -> None:
     """Delete all block devices of a server."""
     connection.execute(_DELETE_OF, {"b_uuid": server})

@@ -35,13 +35,13 @@ _SERVERS = (
 )
 
 
-def every(database: Database) -> list[Any]:
+def list_all(database: Database) -> list[Any]:
     """Return all cells, oldest first."""
     with database.read() as connection:
-        return rows(connection)
+        return read_all(connection)
 
 
-def rows(connection: Connection) -> list[Any]:
+def read_all(connection: Connection) -> list[Any]:
     """Return all cells, oldest first, on an open connection."""
     return list(connection.execute(_EVERY))
 
@@ -56,7 +56,7 @@ def insert(connection: Connection, row: Mapping[str, Any]) -> None:
     connection.execute(_INSERT, dict(row))
 
 
-def change(connection: Connection, uuid: str, values: Mapping[str, Any]) -> None:
+def update(connection: Connection, uuid: str, values: Mapping[str, Any]) -> None:
     """Update columns of a cell."""
     connection.execute(cell_mappings.update().where(cell_mappings.c.uuid == uuid).values(**values))
 
@@ -67,13 +67,13 @@ def remove(connection: Connection, uuid: str) -> None:
         connection.execute(statement, {"b_cell": uuid})
 
 
-def servers_of(connection: Connection, uuid: str) -> tuple[int, int]:
+def count_servers(connection: Connection, uuid: str) -> tuple[int, int]:
     """Return the numbers of (non-deleted, deleted) servers that are mapped to a cell."""
     counts = {bool(deleted): int(count) for deleted, count in connection.execute(_SERVERS, {"b_cell": uuid})}
     return counts.get(False, 0), counts.get(True, 0)
 
 
-def hosts(connection: Connection) -> list[tuple[str | None, str, str]]:
+def list_hosts(connection: Connection) -> list[tuple[str | None, str, str]]:
     """Return all hosts as (cell name, cell uuid, host), in the order of discovery."""
     return [(row.name, row.uuid, row.host) for row in connection.execute(_HOSTS)]
 
@@ -86,7 +86,7 @@ def ensure(database: Database, uuid: str, name: str, transport_url: str, databas
             insert(connection, {"uuid": uuid, **values})
 
 
-def cell_of_host(database: Database, host: str) -> str | None:
+def find_cell_for_host(database: Database, host: str) -> str | None:
     """Return the uuid of the cell that contains a host, or None."""
     with database.read() as connection:
         cell_uuid: str | None = connection.execute(_HOST, {"b_host": host}).scalar()

@@ -63,7 +63,7 @@ class ComputeNode:
     forced_down: bool
     last_seen_up: datetime | None
 
-    def up(self, now: datetime, down_time: float) -> bool:
+    def is_up(self, now: datetime, down_time: float) -> bool:
         """Return whether the node's service is up. down_time: heartbeat timeout in seconds."""
         return liveness.is_up(self.last_seen_up, now, down_time, forced_down=self.forced_down)
 
@@ -97,7 +97,7 @@ _BY_HOSTS = _SELECT.where(compute_nodes.c.host.in_(sa.bindparam("hosts", expandi
 def list_nodes(connection: Connection, *, limit: int | None = None, after: int = 0) -> list[ComputeNode]:
     """Return up to `limit` nodes with an id above `after`, ordered by id."""
     values = {"after": after, "count": _NO_LIMIT if limit is None else limit}
-    return [_node(row) for row in connection.execute(_PAGE, values)]
+    return [_from_row(row) for row in connection.execute(_PAGE, values)]
 
 
 def search_nodes(connection: Connection, pattern: str) -> list[ComputeNode]:
@@ -105,21 +105,21 @@ def search_nodes(connection: Connection, pattern: str) -> list[ComputeNode]:
     escaped = pattern
     for special in (_ESCAPE, "%", "_"):
         escaped = escaped.replace(special, _ESCAPE + special)
-    return [_node(row) for row in connection.execute(_MATCHING, {"pattern": f"%{escaped}%"})]
+    return [_from_row(row) for row in connection.execute(_MATCHING, {"pattern": f"%{escaped}%"})]
 
 
-def nodes_of(connection: Connection, hosts: Sequence[str]) -> list[ComputeNode]:
+def list_for_hosts(connection: Connection, hosts: Sequence[str]) -> list[ComputeNode]:
     """Return the nodes of these hosts, ordered by id."""
-    return [_node(row) for row in connection.execute(_BY_HOSTS, {"hosts": list(hosts)})]
+    return [_from_row(row) for row in connection.execute(_BY_HOSTS, {"hosts": list(hosts)})]
 
 
 def get_node(connection: Connection, key: str | int) -> ComputeNode | None:
     """Return a node by uuid (str) or id (int), or None."""
     row = connection.execute(_BY_ID if isinstance(key, int) else _BY_UUID, {"key": key}).first()
-    return None if row is None else _node(row)
+    return None if row is None else _from_row(row)
 
 
-def _node(row: Any) -> ComputeNode:
+def _from_row(row: Any) -> ComputeNode:
     values = dict(row._mapping)
     for name in ("cpu_info", "supported_instances", "stats", "metrics"):
         values[name] = json.loads(values[name])
@@ -144,7 +144,7 @@ _SUMS = (
 )
 
 
-def statistics(connection: Connection) -> dict[str, int]:
+def get_statistics(connection: Connection) -> dict[str, int]:
     """Return the number of nodes with an enabled service (`count`), and the sums of their resources."""
     row = connection.execute(_SUMS).one()._mapping
     return {"count": int(row["nodes"])} | {name: int(row[name]) for name in _SUMMED}
@@ -206,6 +206,6 @@ def delete_node(connection: Connection, host: str) -> bool:
 _NAMED = _SELECT.where(compute_nodes.c.hypervisor_hostname == sa.bindparam("of_name"))
 
 
-def named(connection: Connection, hostname: str) -> list[ComputeNode]:
+def list_by_hostname(connection: Connection, hostname: str) -> list[ComputeNode]:
     """Return the nodes whose hypervisor_hostname equals `hostname`."""
-    return [_node(row) for row in connection.execute(_NAMED, {"of_name": hostname})]
+    return [_from_row(row) for row in connection.execute(_NAMED, {"of_name": hostname})]

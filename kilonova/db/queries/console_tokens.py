@@ -11,7 +11,7 @@ from kilonova.core import clock
 from kilonova.db.cell_schema import console_auth_tokens, instances
 from kilonova.sql.connection import Connection
 
-MOST: Final = 50
+MAX_PER_SERVER: Final = 50
 """The maximum number of tokens stored for one server."""
 
 
@@ -44,7 +44,7 @@ _FIND = (
 )
 _OF_SERVER = _C.instance_uuid == sa.bindparam("b_server")
 _DELETE_OF = sa.delete(console_auth_tokens).where(_OF_SERVER)
-_TOO_OLD = sa.select(_C.id).where(_OF_SERVER).order_by(_C.id.desc()).offset(MOST).limit(1)
+_TOO_OLD = sa.select(_C.id).where(_OF_SERVER).order_by(_C.id.desc()).offset(MAX_PER_SERVER).limit(1)
 _DELETE_OLD = sa.delete(console_auth_tokens).where(_OF_SERVER, _C.id <= sa.bindparam("b_id"))
 _EXPIRED = _C.expires <= sa.bindparam("b_now")
 _ANY_EXPIRED = sa.select(_C.id).where(_EXPIRED).limit(1)
@@ -65,7 +65,7 @@ def find(connection: Connection, token_hash: str, now: int) -> ConsoleToken | No
     return None if row is None else ConsoleToken(*row)
 
 
-def any_expired(connection: Connection, now: int) -> bool:
+def has_expired(connection: Connection, now: int) -> bool:
     """Return whether any stored token has expired."""
     return connection.execute(_ANY_EXPIRED, {"b_now": now}).first() is not None
 
@@ -75,6 +75,6 @@ def delete_expired(connection: Connection, now: int) -> int:
     return connection.execute(_DELETE_EXPIRED, {"b_now": now}).rowcount
 
 
-def delete_of(connection: Connection, server: str) -> None:
+def delete_for_server(connection: Connection, server: str) -> None:
     """Delete the tokens of a server that leaves its host."""
     connection.execute(_DELETE_OF, {"b_server": server})

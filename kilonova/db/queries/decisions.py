@@ -42,7 +42,7 @@ _OF_REQUEST = (
 )
 
 
-class Listed(msgspec.Struct, frozen=True):
+class DecisionSummary(msgspec.Struct, frozen=True):
     """A scheduling decision as shown in lists, without its full record."""
 
     id: int
@@ -72,7 +72,7 @@ class DecisionFilter:
 
 def insert(database: Database, decisions: Iterable[Decision]) -> None:
     """Insert decisions in one transaction."""
-    rows = [(_row(decision), decision.servers) for decision in decisions]  # packed before the transaction begins
+    rows = [(_to_row(decision), decision.servers) for decision in decisions]  # packed before the transaction begins
     with database.write() as connection:
         servers = []
         for row, uuids in rows:
@@ -82,7 +82,7 @@ def insert(database: Database, decisions: Iterable[Decision]) -> None:
             connection.execute(_INSERT_SERVERS, servers)
 
 
-def _row(decision: Decision) -> dict[str, Any]:
+def _to_row(decision: Decision) -> dict[str, Any]:
     return {
         "created_at": decision.at,
         "request_id": decision.request_id and decision.request_id[:64],
@@ -108,12 +108,12 @@ def prune(database: Database, max_count: int, oldest: datetime | None) -> int:
     upto, deleted = max(newest - max_count, aged or 0), 0
     if upto <= 0:
         return 0
-    while chunk := _delete_some(database, upto):
+    while chunk := _delete_chunk(database, upto):
         deleted += chunk
     return deleted
 
 
-def _delete_some(database: Database, upto: int) -> int:
+def _delete_chunk(database: Database, upto: int) -> int:
     with database.write() as connection:
         ids = list(connection.execute(_OLD, {"b_upto": upto}).scalars())
         if ids:
@@ -122,16 +122,18 @@ def _delete_some(database: Database, upto: int) -> int:
     return len(ids)
 
 
-def every(database: Database, filters: DecisionFilter, limit: int, below: int | None = None) -> list[Listed]:
+def list_summaries(
+    database: Database, filters: DecisionFilter, limit: int, below: int | None = None
+) -> list[DecisionSummary]:
     """Return up to `limit` matching decisions, newest first. below: return only decisions with a smaller id."""
-    statement = sa.select(*_LISTED).where(*_conditions(filters)).order_by(_D.id.desc()).limit(limit)
+    statement = sa.select(*_LISTED).where(*_build_conditions(filters)).order_by(_D.id.desc()).limit(limit)
     if below is not None:
         statement = statement.where(_D.id < below)
     with database.read() as connection:
-        return [Listed(**row._mapping) for row in connection.execute(statement)]
+        return [DecisionSummary(**row._mapping) for row in connection.execute(statement)]
 
 
-def _conditions(filters: DecisionFilter) -> Iterator[sa.ColumnElement[bool]]:
+def _build_conditions(filters: DecisionFilter) -> Iterator[sa.ColumnElement[bool]]:
     if filters.server is not None:
         yield _D.id.in_(sa.select(_S.decision_id).where(_S.server_uuid == filters.server))
     for column, value in (
@@ -148,7 +150,7 @@ def _conditions(filters: DecisionFilter) -> Iterator[sa.ColumnElement[bool]]:
         yield _D.created_at < filters.before
 
 
-def newest(database: Database, limit: int) -> list[Decision]:
+def list_newest(database: Database, limit: int) -> list[Decision]:
     """Return the full records of the newest `limit` decisions, newest first."""
     with database.read() as connection:
         return [unpacked(data) for data in connection.execute(_LATEST, {"b_most": limit}).scalars()]
@@ -160,13 +162,13 @@ def get(database: Database, decision_id: int) -> Decision | None:
         return _read(connection, decision_id)
 
 
-def numbers_of_server(database: Database, server: str, limit: int) -> Sequence[int]:
+def list_ids_for_server(database: Database, server: str, limit: int) -> Sequence[int]:
     """Return the ids of the newest decisions about a server, newest first."""
     with database.read() as connection:
         return list(connection.execute(_OF_SERVER, {"b_server": server, "b_most": limit}).scalars())
 
 
-def numbers_of_request(database: Database, request_id: str, limit: int) -> Sequence[int]:
+def list_ids_for_request(database: Database, request_id: str, limit: int) -> Sequence[int]:
     """Return the ids of the newest decisions of a request, newest first."""
     with database.read() as connection:
         return list(connection.execute(_OF_REQUEST, {"b_request": request_id, "b_most": limit}).scalars())

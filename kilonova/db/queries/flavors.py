@@ -43,7 +43,7 @@ _REVOKE = sa.delete(flavor_projects).where(
 )
 
 
-def spec_of(row: Any, extra_specs: dict[str, str]) -> FlavorSpec:
+def from_row(row: Any, extra_specs: dict[str, str]) -> FlavorSpec:
     """Convert a row of `flavors` and its extra specs to a FlavorSpec."""
     return FlavorSpec(
         id=row.id,
@@ -65,7 +65,7 @@ def spec_of(row: Any, extra_specs: dict[str, str]) -> FlavorSpec:
 def read(connection: Connection, flavorid: str) -> FlavorSpec | None:
     """Return a flavor by its public id (`flavorid`), or None, on an open connection."""
     row = connection.execute(_BY_FLAVORID, {"b_id": flavorid}).first()
-    return None if row is None else spec_of(row, _specs(connection, [row.id]).get(row.id, {}))
+    return None if row is None else from_row(row, _read_extra_specs(connection, [row.id]).get(row.id, {}))
 
 
 def get(database: Database, flavorid: str) -> FlavorSpec | None:
@@ -74,7 +74,7 @@ def get(database: Database, flavorid: str) -> FlavorSpec | None:
         return read(connection, flavorid)
 
 
-def _specs(connection: Connection, ids: Sequence[int]) -> dict[int, dict[str, str]]:
+def _read_extra_specs(connection: Connection, ids: Sequence[int]) -> dict[int, dict[str, str]]:
     by_flavor: dict[int, dict[str, str]] = {}
     for flavor, key, value in connection.execute(_SPECS, {"b_ids": list(ids)}):
         by_flavor.setdefault(flavor, {})[key] = value
@@ -99,7 +99,7 @@ class FlavorFilter:
     descending: bool = False
 
 
-def page(database: Database, filters: FlavorFilter, limit: int, marker: FlavorSpec | None) -> list[FlavorSpec]:
+def list_page(database: Database, filters: FlavorFilter, limit: int, marker: FlavorSpec | None) -> list[FlavorSpec]:
     """Return up to `limit` matching flavors after the marker. Ties in the sort key are ordered by id."""
     conditions: list[Any] = []
     if filters.public is not None:
@@ -125,11 +125,11 @@ def page(database: Database, filters: FlavorFilter, limit: int, marker: FlavorSp
             at = next((index for index, row in enumerate(rows) if row.id == marker.id), len(rows))
             rows = rows[at + 1 :]
         rows = rows[:limit]
-        specs = _specs(connection, [row.id for row in rows])
-        return [spec_of(row, specs.get(row.id, {})) for row in rows]
+        specs = _read_extra_specs(connection, [row.id for row in rows])
+        return [from_row(row, specs.get(row.id, {})) for row in rows]
 
 
-def projects_of(database: Database, flavor_id: int) -> list[str]:
+def list_projects(database: Database, flavor_id: int) -> list[str]:
     """Return the projects that have access to a private flavor, in the order in which it was granted."""
     with database.read() as connection:
         return list(connection.execute(_PROJECTS, {"b_id": flavor_id}).scalars())
@@ -148,7 +148,7 @@ def insert(connection: Connection, values: Mapping[str, Any]) -> int:
     return int(key[0])
 
 
-def taken(error: Exception) -> bool:
+def is_duplicate(error: Exception) -> bool:
     """Return whether an error reports a duplicate value in a unique column."""
     return isinstance(error, sa.exc.IntegrityError)
 
@@ -158,7 +158,7 @@ def lock(connection: Connection, flavor_id: int) -> bool:
     return connection.execute(_LOCK, {"b_id": flavor_id}).first() is not None
 
 
-def describe(connection: Connection, flavor_id: int, text: str | None) -> None:
+def set_description(connection: Connection, flavor_id: int, text: str | None) -> None:
     """Set a flavor's description."""
     connection.execute(_DESCRIBE, {"b_id": flavor_id, "b_text": text, "b_now": clock.utcnow()})
 
@@ -177,7 +177,7 @@ def set_specs(connection: Connection, flavor_id: int, specs: Mapping[str, str]) 
             connection.execute(_ADD_SPEC, {"flavor_id": flavor_id, "key": key, "value": value, "created_at": now})
 
 
-def drop_spec(connection: Connection, flavor_id: int, key: str) -> bool:
+def delete_spec(connection: Connection, flavor_id: int, key: str) -> bool:
     """Delete an extra spec; False if there was none."""
     return connection.execute(_DROP_SPEC, {"b_id": flavor_id, "b_key": key}).rowcount == 1
 

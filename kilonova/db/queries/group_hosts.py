@@ -47,7 +47,7 @@ _RECORDED = sa.update(instance_groups).where(_G.id == sa.bindparam("b_id")).valu
 _RELEASE = sa.delete(instance_group_host).where(_H.instance_uuid.in_(sa.bindparam("b_servers", expanding=True)))
 _RELEASE_ONE = _RELEASE.where(_H.host == sa.bindparam("b_host"))
 
-Held = tuple[str, str]
+MemberHost = tuple[str, str]
 """(server, host). A server that migrates has two hosts."""
 
 
@@ -60,7 +60,7 @@ class GroupRow(NamedTuple):
     recorded: bool
 
 
-def group(connection: Connection, uuid: str, *, lock: bool = False) -> GroupRow | None:
+def get_group(connection: Connection, uuid: str, *, lock: bool = False) -> GroupRow | None:
     """Read a group, or None. lock: lock its row until the transaction ends."""
     row = connection.execute(_GROUP_LOCKED if lock else _GROUP, {"b_uuid": uuid}).first()
     if row is None:
@@ -68,17 +68,17 @@ def group(connection: Connection, uuid: str, *, lock: bool = False) -> GroupRow 
     return GroupRow(row.id, row.policy, int(json.loads(row.rules).get("max_server_per_host", 1)), bool(row[3]))
 
 
-def held(connection: Connection, group_id: int) -> set[Held]:
+def list_member_hosts(connection: Connection, group_id: int) -> set[MemberHost]:
     """Return the (server, host) pairs of a group's members."""
     return {(row[0], row[1]) for row in connection.execute(_HOSTS, {"b_id": group_id})}
 
 
-def members(connection: Connection, group_id: int) -> list[str]:
+def list_members(connection: Connection, group_id: int) -> list[str]:
     """Return all servers created in a group, including deleted ones."""
     return list(connection.execute(_MEMBERS, {"b_id": group_id}).scalars())
 
 
-def next_members(connection: Connection, after: int) -> list[tuple[int, str, str]]:
+def list_member_page(connection: Connection, after: int) -> list[tuple[int, str, str]]:
     """Return up to 500 group members with a row id above `after`, as (row id, server, group uuid).
 
     Deleted servers are skipped unless a host is still recorded for them.
@@ -86,12 +86,12 @@ def next_members(connection: Connection, after: int) -> list[tuple[int, str, str
     return [(row[0], row[1], row[2]) for row in connection.execute(_NEXT_MEMBERS, {"b_after": after})]
 
 
-def held_by(connection: Connection, servers: Collection[str]) -> set[Held]:
+def list_for_servers(connection: Connection, servers: Collection[str]) -> set[MemberHost]:
     """Return the recorded (server, host) pairs of these servers."""
     return {(row[0], row[1]) for row in connection.execute(_HOSTS_OF, {"b_servers": list(servers)})}
 
 
-def add(connection: Connection, group_id: int, pairs: Iterable[Held]) -> None:
+def add(connection: Connection, group_id: int, pairs: Iterable[MemberHost]) -> None:
     """Record (server, host) pairs for a group."""
     rows = [{"group_id": group_id, "instance_uuid": server, "host": host} for server, host in sorted(pairs)]
     if rows:
@@ -108,6 +108,6 @@ def release(connection: Connection, servers: Collection[str]) -> None:
     connection.execute(_RELEASE, {"b_servers": list(servers)})
 
 
-def release_one(connection: Connection, pair: Held) -> None:
+def release_one(connection: Connection, pair: MemberHost) -> None:
     """Delete one recorded (server, host) pair."""
     connection.execute(_RELEASE_ONE, {"b_servers": [pair[0]], "b_host": pair[1]})

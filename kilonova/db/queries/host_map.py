@@ -67,16 +67,16 @@ class ServerRow(NamedTuple):
     disk_gb: int
 
 
-def hosts(connection: Connection) -> list[HostRow]:
+def list_hosts(connection: Connection) -> list[HostRow]:
     """Return all hosts of a cell."""
     return list(map(HostRow._make, connection.execute(_HOSTS)))
 
 
-def servers(connection: Connection, names: Sequence[str], limit: int) -> list[ServerRow]:
+def list_servers(connection: Connection, names: Sequence[str], limit: int) -> list[ServerRow]:
     """Return up to `limit` servers on these hosts, ordered by host and creation time."""
     return list(map(ServerRow._make, connection.execute(_SERVERS, {"b_hosts": list(names), "b_limit": limit})))
 
 
-def last_changes(connection: Connection) -> list[object]:
+def get_change_markers(connection: Connection) -> list[object]:
     """Return the highest ids and latest update times of servers and hosts, to detect changes cheaply."""
     return [value for row in connection.execute(_LAST_CHANGES) for value in row]

@@ -143,7 +143,7 @@ _without_service = (
 _agents = sa.select(agents.c.id, agents.c.last_seen_up)
 
 
-def _change_columns(table: sa.Table, *where: sa.ColumnElement[bool]) -> list[Any]:
+def _build_change_columns(table: sa.Table, *where: sa.ColumnElement[bool]) -> list[Any]:
     return [
         sa.select(sa.func.count()).select_from(table).where(*where).scalar_subquery(),
         sa.select(sa.func.max(table.c.created_at)).where(*where).scalar_subquery(),
@@ -152,13 +152,13 @@ def _change_columns(table: sa.Table, *where: sa.ColumnElement[bool]) -> list[Any
 
 
 _host_mark = sa.select(
-    *_change_columns(compute_nodes),
-    *_change_columns(services, _SERVICE.binary == "nova-compute", _SERVICE.deleted == sa.false()),
+    *_build_change_columns(compute_nodes),
+    *_build_change_columns(services, _SERVICE.binary == "nova-compute", _SERVICE.deleted == sa.false()),
 )
 _latest_host = sa.select(aggregate_hosts).order_by(aggregate_hosts.c.id.desc()).limit(1).subquery()
 _aggregate_mark = sa.select(
-    *_change_columns(aggregates),
-    *_change_columns(aggregate_metadata),
+    *_build_change_columns(aggregates),
+    *_build_change_columns(aggregate_metadata),
     # rows of aggregate_hosts are never updated, so their count and the latest row reveal all changes
     sa.select(sa.func.count()).select_from(aggregate_hosts).scalar_subquery(),
     sa.select(_latest_host.c.id).scalar_subquery(),
@@ -174,57 +174,57 @@ _aggregate_hosts = sa.select(aggregate_hosts.c.aggregate_id, aggregate_hosts.c.h
 _aggregate_metadata = sa.select(
     aggregate_metadata.c.aggregate_id, aggregate_metadata.c.key, aggregate_metadata.c.value
 ).order_by(aggregate_metadata.c.id)
-Mark = tuple[Any, ...]
+ChangeMarker = tuple[Any, ...]
 
 
-def enabled_cells(api: Database) -> tuple[str, ...]:
+def list_enabled_cells(api: Database) -> tuple[str, ...]:
     """Return the uuids of all enabled cells except cell0."""
     with api.read() as connection:
         return tuple(connection.execute(_cells).scalars())
 
 
-def host_mark(cell: Database) -> Mark:
+def get_host_marker(cell: Database) -> ChangeMarker:
     """Return a value that differs whenever a hypervisor or compute service was added, changed or deleted."""
     with cell.read() as connection:
         return tuple(connection.execute(_host_mark).one())
 
 
-def aggregate_mark(api: Database) -> Mark:
+def get_aggregate_marker(api: Database) -> ChangeMarker:
     """Return a value that differs whenever an aggregate, its hosts or its metadata changed."""
     with api.read() as connection:
         return tuple(connection.execute(_aggregate_mark).one())
 
 
-def all_hosts(cell: Database, cell_uuid: str) -> list[HostRow]:
+def list_hosts(cell: Database, cell_uuid: str) -> list[HostRow]:
     """Return all hypervisors that have a compute service."""
     with cell.read() as connection:
-        return [_row(cell_uuid, row) for row in connection.execute(_hosts)]
+        return [_to_host_row(cell_uuid, row) for row in connection.execute(_hosts)]
 
 
-def hosts_since(cell: Database, cell_uuid: str, since: datetime) -> list[HostRow]:
+def list_hosts_changed_since(cell: Database, cell_uuid: str, since: datetime) -> list[HostRow]:
     """Return the hypervisors whose compute node or service changed at `since` or later."""
     with cell.read() as connection:
-        return [_row(cell_uuid, row) for row in connection.execute(_hosts_since, {"since": since})]
+        return [_to_host_row(cell_uuid, row) for row in connection.execute(_hosts_since, {"since": since})]
 
 
-def hosts_named(cell: Database, cell_uuid: str, hosts: Iterable[str]) -> list[HostRow]:
+def list_hosts_by_name(cell: Database, cell_uuid: str, hosts: Iterable[str]) -> list[HostRow]:
     """Return the hypervisors of these hosts. Hosts without a hypervisor or service are left out."""
     names = sorted(set(hosts))
     with cell.read() as connection:
         return [
-            _row(cell_uuid, row)
+            _to_host_row(cell_uuid, row)
             for start in range(0, len(names), CHUNK)
             for row in connection.execute(_hosts_named, {"hosts": names[start : start + CHUNK]})
         ]
 
 
-def without_service(cell: Database) -> list[tuple[str, str]]:
+def list_nodes_without_service(cell: Database) -> list[tuple[str, str]]:
     """Return the hypervisors without a compute service, as (host, node). All other queries omit them."""
     with cell.read() as connection:
         return [(host, node) for host, node in connection.execute(_without_service)]
 
 
-def agents_seen(cell: Database) -> dict[str, datetime]:
+def get_agent_heartbeats(cell: Database) -> dict[str, datetime]:
     """Return the time of each agent's last heartbeat, by agent id."""
     with cell.read() as connection:
         return {row.id: row.last_seen_up for row in connection.execute(_agents)}
@@ -245,7 +245,7 @@ def load_aggregates(api: Database) -> tuple[AggregateRow, ...]:
         )
 
 
-def _row(cell_uuid: str, row: Any) -> HostRow:
+def _to_host_row(cell_uuid: str, row: Any) -> HostRow:
     """Convert a row of `_hosts`, whose columns are in the order of HostRow's fields, without the cell."""
     uuid, *values = row
     for index, decode in _DECODERS_BY_POSITION:
@@ -254,7 +254,7 @@ def _row(cell_uuid: str, row: Any) -> HostRow:
 
 
 @lru_cache(maxsize=4096)
-def _document(text: str | None) -> Any:
+def _parse_json(text: str | None) -> Any:
     """Parse a JSON column. The result is cached, because similar hypervisors have the same text."""
     try:
         return json.loads(text) if text else {}
@@ -262,29 +262,29 @@ def _document(text: str | None) -> Any:
         return {}
 
 
-def _mapping(text: str | None) -> dict[str, Any]:
-    parsed = _document(text)
+def _parse_json_object(text: str | None) -> dict[str, Any]:
+    parsed = _parse_json(text)
     return parsed if isinstance(parsed, dict) else {}
 
 
 @lru_cache(maxsize=256)
-def _supported_instances(text: str | None) -> tuple[tuple[str, str, str], ...]:
-    parsed = _document(text)
+def _parse_supported_instances(text: str | None) -> tuple[tuple[str, str, str], ...]:
+    parsed = _parse_json(text)
     rows = parsed if isinstance(parsed, list) else []
     return tuple((str(row[0]), str(row[1]), str(row[2])) for row in rows if isinstance(row, list) and len(row) == 3)
 
 
-def _interned(text: str | None) -> str | None:
+def _intern(text: str | None) -> str | None:
     return text and sys.intern(text)
 
 
 _DECODERS: dict[str, Callable[[str | None], Any]] = {
-    "cpu_info": _document,
-    "supported_instances": _supported_instances,
-    "stats": _mapping,
-    "metrics": _document,
-    "numa_topology": _interned,
-    "pci_stats": _interned,
+    "cpu_info": _parse_json,
+    "supported_instances": _parse_supported_instances,
+    "stats": _parse_json_object,
+    "metrics": _parse_json,
+    "numa_topology": _intern,
+    "pci_stats": _intern,
 }
 _DECODERS_BY_POSITION = [
     (index - 1, _DECODERS[name]) for index, name in enumerate(_hosts.selected_columns.keys()) if name in _DECODERS

@@ -43,7 +43,7 @@ _BY_PROJECT = (
 )
 
 
-class OnHost(NamedTuple):
+class HostedServer(NamedTuple):
     """A server on a host, as hypervisor lists show it."""
 
     host: str
@@ -52,34 +52,34 @@ class OnHost(NamedTuple):
     display_name: str
 
 
-def servers_on(connection: Connection, hosts: Sequence[str]) -> dict[str, list[OnHost]]:
+def list_servers(connection: Connection, hosts: Sequence[str]) -> dict[str, list[HostedServer]]:
     """Return the servers on these hosts, by host."""
-    by_host: dict[str, list[OnHost]] = {}
+    by_host: dict[str, list[HostedServer]] = {}
     for row in connection.execute(_SERVERS, {"b_hosts": list(hosts)}):
-        by_host.setdefault(row.host, []).append(OnHost(*row))
+        by_host.setdefault(row.host, []).append(HostedServer(*row))
     return by_host
 
 
-def by_project(connection: Connection, host: str) -> list[tuple[str, int, int, int]]:
+def sum_usage_by_project(connection: Connection, host: str) -> list[tuple[str, int, int, int]]:
     """Return (project, vCPUs, memory in MiB, disk in GiB) for each project with servers on the host."""
     rows = connection.execute(_BY_PROJECT, {"b_host": host})
     return [(row[0], int(row[1]), int(row[2]), int(row[3])) for row in rows]
 
 
-def busy_hosts(connection: Connection, hosts: Sequence[str]) -> set[str]:
+def find_hosts_with_servers(connection: Connection, hosts: Sequence[str]) -> set[str]:
     """Return the subset of `hosts` that have at least one server."""
     return set(connection.execute(_HOSTS_WITH_SERVERS, {"b_hosts": list(hosts)}).scalars())
 
 
-def is_moving(connection: Connection, host: str) -> bool:
+def has_active_migration(connection: Connection, host: str) -> bool:
     """Return whether a migration from or to the host is in progress."""
-    return _any(connection.execute(_MOVING, {"b_host": host}))
+    return _has_rows(connection.execute(_MOVING, {"b_host": host}))
 
 
 def was_evacuated(connection: Connection, host: str) -> bool:
     """Return whether servers were evacuated from the host and it has not yet deleted their old guests."""
-    return _any(connection.execute(_EVACUATED, {"b_host": host}))
+    return _has_rows(connection.execute(_EVACUATED, {"b_host": host}))
 
 
-def _any(rows: Any) -> bool:
+def _has_rows(rows: Any) -> bool:
     return rows.first() is not None

@@ -19,11 +19,11 @@ from kilonova.core.errors import Conflict
 from kilonova.db.api_schema import host_mappings
 from kilonova.db.cell_schema import agents, compute_nodes, services
 from kilonova.sql.connection import Connection
-from kilonova.sql.engine import Database, unreachable
+from kilonova.sql.engine import Database, is_unreachable
 
 COMPUTE: Final = "nova-compute"
-_NEW_DISABLED: Final = "New compute services are disabled by the option enable_new_services."
-_SILENT: Final = "AUTO: The hypervisor does not answer."
+_NEW_DISABLED_REASON: Final = "New compute services are disabled by the option enable_new_services."
+_UNREACHABLE_REASON: Final = "AUTO: The hypervisor does not answer."
 _CACHED_HOSTS: Final = 20_000
 _CACHE_SECONDS: Final = 10.0
 _INSERT_AGENT = agents.insert()
@@ -37,7 +37,7 @@ class AgentSuperseded(Conflict):
 
 
 @dataclass(frozen=True, slots=True)
-class Beat:
+class HeartbeatResult:
     """The result of a heartbeat. known: the agent is registered. restarted: its epoch is new."""
 
     known: bool
@@ -45,7 +45,7 @@ class Beat:
 
 
 @dataclass(frozen=True, slots=True)
-class Registered:
+class RegistrationResult:
     """The result of registering an agent's hosts, as lists of host names.
 
     refused: the hosts in `others`, and hosts whose name or node uuid conflicts with a registered compute node. others:
@@ -60,7 +60,7 @@ class Registered:
 
 # -- agents
 
-_BEAT = (
+_HEARTBEAT = (
     agents.update()
     .where(agents.c.id == sa.bindparam("agent"), agents.c.epoch == sa.bindparam("seen"))
     .values(last_seen_up=sa.bindparam("now"), report_count=agents.c.report_count + 1)
@@ -86,42 +86,42 @@ _RELEASE = (
 _DISABLED = sa.select(services.c.host).where(*_SERVED, services.c.disabled.is_(True))
 
 
-def agent_beat(db: Database, agent: str, epoch: int) -> Beat:
+def record_heartbeat(db: Database, agent: str, epoch: int) -> HeartbeatResult:
     """Record an agent's heartbeat. Raises AgentSuperseded if a process with a newer epoch has the same agent id."""
     values = {"agent": agent, "seen": epoch, "now": clock.utcnow()}
     with db.write() as connection:
-        if connection.execute(_BEAT, values).rowcount:
-            return Beat(True)
+        if connection.execute(_HEARTBEAT, values).rowcount:
+            return HeartbeatResult(True)
         if connection.execute(_RENEW, values).rowcount:
-            return Beat(True, True)
+            return HeartbeatResult(True, True)
         newest = connection.execute(_EPOCH, {"agent": agent}).scalar()
     if newest is None:
-        return Beat(False)
+        return HeartbeatResult(False)
     raise AgentSuperseded(agent=agent, epoch=newest)
 
 
-def disabled_hosts(connection: Connection, agent: str) -> tuple[str, ...]:
+def list_disabled_hosts(connection: Connection, agent: str) -> tuple[str, ...]:
     """Return the agent's hosts with a disabled service."""
     return tuple(connection.execute(_DISABLED, {"agent": agent}).scalars())
 
 
-_SILENCED = _DISABLED.where(services.c.disabled_reason == _SILENT)
+_AUTO_DISABLED = _DISABLED.where(services.c.disabled_reason == _UNREACHABLE_REASON)
 _SWITCH = services.update().where(
     services.c.host.in_(sa.bindparam("hosts", expanding=True)),
     services.c.agent == sa.bindparam("of_agent"),
     services.c.deleted.is_(False),
 )
-_DISABLE = _SWITCH.where(services.c.disabled.is_(False)).values(disabled=True, disabled_reason=_SILENT)
-_ENABLE = _SWITCH.where(services.c.disabled_reason == _SILENT).values(disabled=False, disabled_reason=None)
+_DISABLE = _SWITCH.where(services.c.disabled.is_(False)).values(disabled=True, disabled_reason=_UNREACHABLE_REASON)
+_ENABLE = _SWITCH.where(services.c.disabled_reason == _UNREACHABLE_REASON).values(disabled=False, disabled_reason=None)
 
 
-def disable_silent(db: Database, agent: str, unreachable_hosts: Collection[str]) -> list[str]:
+def disable_unreachable(db: Database, agent: str, unreachable_hosts: Collection[str]) -> list[str]:
     """Disable the agent's hosts whose hypervisor is unreachable, and re-enable those that have recovered.
 
     Hosts disabled by an operator stay disabled. Returns the hosts that may have changed.
     """
     with db.write() as connection:
-        before = set(connection.execute(_SILENCED, {"agent": agent}).scalars())
+        before = set(connection.execute(_AUTO_DISABLED, {"agent": agent}).scalars())
         for statement, hosts in (
             (_DISABLE, set(unreachable_hosts) - before),
             (_ENABLE, before - set(unreachable_hosts)),
@@ -131,7 +131,7 @@ def disable_silent(db: Database, agent: str, unreachable_hosts: Collection[str])
     return sorted(before ^ set(unreachable_hosts))
 
 
-def release_unless(db: Database, agent: str, count: int) -> bool:
+def check_host_count(db: Database, agent: str, count: int) -> bool:
     """Return whether the agent has exactly `count` registered hosts; if not, detach all hosts from it.
 
     The agent must then register its hosts again. Hosts that it does not register count as down after
@@ -144,24 +144,26 @@ def release_unless(db: Database, agent: str, count: int) -> bool:
         return False
 
 
-_FORGET_AGENT = agents.delete().where(agents.c.id == sa.bindparam("agent"))
-_GIVE_HOST = (
+_DELETE_AGENT = agents.delete().where(agents.c.id == sa.bindparam("agent"))
+_ASSIGN_HOST = (
     services.update()
     .where(services.c.host == sa.bindparam("of_host"), services.c.binary == COMPUTE, services.c.deleted.is_(False))
     .values(agent=sa.bindparam("to_agent"), last_seen_up=sa.bindparam("seen"))
 )
 
 
-def give_to_absent_agent(db: Database, agent: str, hosts: Collection[str], last_seen: datetime) -> None:
+def assign_to_offline_agent(db: Database, agent: str, hosts: Collection[str], last_seen: datetime) -> None:
     """Assign hosts to a placeholder agent that is not running, until their real agent registers them.
 
     If `hosts` is empty, the placeholder agent is deleted.
     """
     with db.write() as connection:
-        connection.execute(_FORGET_AGENT, {"agent": agent})
+        connection.execute(_DELETE_AGENT, {"agent": agent})
         if hosts:
             _write_agent(connection, agent, 0, liveness.SERVICE_VERSION, last_seen)
-            connection.execute(_GIVE_HOST, [{"of_host": host, "to_agent": agent, "seen": last_seen} for host in hosts])
+            connection.execute(
+                _ASSIGN_HOST, [{"of_host": host, "to_agent": agent, "seen": last_seen} for host in hosts]
+            )
 
 
 def _write_agent(connection: Connection, agent: str, epoch: int, version: int, now: datetime) -> None:
@@ -227,7 +229,7 @@ def register(
     *,
     enable: bool = True,
     down_time: float | None = None,
-) -> Registered:
+) -> RegistrationResult:
     """Create or update an agent and up to 500 of its hosts in one transaction.
 
     nodes: values of compute_nodes with the keys host, uuid and those in `_REPORTED`. enable: whether services of new
@@ -252,7 +254,7 @@ def _register(
     nodes: Sequence[Mapping[str, Any]],
     enable: bool,
     down_time: float | None,
-) -> Registered:
+) -> RegistrationResult:
     now = clock.utcnow()
     _write_agent(connection, agent, epoch, version, now)
     names = [node["host"] for node in nodes]
@@ -263,7 +265,7 @@ def _register(
     accepted = [node for node in nodes if node["host"] not in refused]
     added = _write_services(connection, agent, version, accepted, known, enable)
     inserts = [dict(node) | {"metrics": "[]"} for node in accepted if node["host"] not in existing]
-    updates = [_update_values(node) for node in accepted if node["host"] in existing]
+    updates = [_to_update_values(node) for node in accepted if node["host"] in existing]
     if inserts:
         connection.execute(_INSERT_NODE, inserts)
     if updates:
@@ -271,7 +273,7 @@ def _register(
     new = tuple(node["host"] for node in accepted if node["host"] not in known or node["host"] not in existing)
     disabled = [host for host, row in known.items() if row.disabled and host not in refused]
     disabled += [] if enable else added
-    return Registered(new, tuple(disabled), tuple(sorted(refused)), tuple(sorted(others.items())))
+    return RegistrationResult(new, tuple(disabled), tuple(sorted(refused)), tuple(sorted(others.items())))
 
 
 def _belongs_to_other(row: Any, agent: str, now: datetime, down_time: float | None) -> bool:
@@ -295,7 +297,7 @@ def _check_identities(connection: Connection, nodes: Sequence[Mapping[str, Any]]
     return refused, set(existing)
 
 
-def _update_values(node: Mapping[str, Any]) -> dict[str, Any]:
+def _to_update_values(node: Mapping[str, Any]) -> dict[str, Any]:
     return {"of_host": node["host"]} | {f"new_{name}": node.get(name) for name in _REPORTED}
 
 
@@ -312,7 +314,7 @@ def _write_services(
     for node in nodes:
         row = known.get(node["host"])
         if row is None:
-            inserts.append(_service(node["host"], agent, version, enable))
+            inserts.append(_build_service_row(node["host"], agent, version, enable))
         elif row.agent != agent or row.version != version:
             updates.append({"row": row.id, "agent": agent, "version": version})
     if inserts:
@@ -322,7 +324,7 @@ def _write_services(
     return [row["host"] for row in inserts]
 
 
-def _service(host: str, agent: str, version: int, enable: bool) -> dict[str, Any]:
+def _build_service_row(host: str, agent: str, version: int, enable: bool) -> dict[str, Any]:
     return {
         "uuid": ids.new_uuid(),
         "host": host,
@@ -331,7 +333,7 @@ def _service(host: str, agent: str, version: int, enable: bool) -> dict[str, Any
         "agent": agent,
         "version": version,
         "disabled": not enable,
-        "disabled_reason": None if enable else _NEW_DISABLED,
+        "disabled_reason": None if enable else _NEW_DISABLED_REASON,
     }
 
 
@@ -344,7 +346,7 @@ _AGENT_OF = (
 )
 
 
-class ServedBy(NamedTuple):
+class HostAgent(NamedTuple):
     """The agent process that serves a host: its bus address and epoch.
 
     alive: its last heartbeat is recent. up: it is alive, and the host is not forced down.
@@ -356,13 +358,13 @@ class ServedBy(NamedTuple):
     alive: bool
 
 
-def agent_of(connection: Connection, host: str, down_time: float) -> ServedBy | None:
+def find_agent(connection: Connection, host: str, down_time: float) -> HostAgent | None:
     """Return the agent of a host in this cell; None if it never had one. down_time in seconds."""
     row = connection.execute(_AGENT_OF, {"host": host}).first()
     if row is None:
         return None
     alive = liveness.is_up(row.last_seen_up, clock.utcnow(), down_time)
-    return ServedBy(row.id, row.epoch, alive and not row.forced_down, alive)
+    return HostAgent(row.id, row.epoch, alive and not row.forced_down, alive)
 
 
 _HAS_AGENT = sa.select(agents.c.id).where(agents.c.id == sa.bindparam("of_agent"))
@@ -379,35 +381,35 @@ class AgentDirectory:
     def __init__(self, cells: Callable[[], Iterable[Database]], down_time: float) -> None:
         self._cells, self._down_time = cells, down_time
         self._lock = threading.Lock()
-        self._known: dict[str, tuple[ServedBy, float]] = {}
+        self._cache: dict[str, tuple[HostAgent, float]] = {}
 
-    def agent_of(self, host: str) -> ServedBy | None:
+    def find_agent(self, host: str) -> HostAgent | None:
         """Return the agent of a host; None if it never had one."""
         now = clock.monotonic()
-        cached = self._known.get(host)
+        cached = self._cache.get(host)
         if cached is not None and cached[1] > now:
             return cached[0]
         host_agent = self._look_up(host)
         if host_agent is not None:
             with self._lock:
-                if len(self._known) >= _CACHED_HOSTS:
-                    self._known.clear()
-                self._known[host] = (host_agent, now + _CACHE_SECONDS)
+                if len(self._cache) >= _CACHED_HOSTS:
+                    self._cache.clear()
+                self._cache[host] = (host_agent, now + _CACHE_SECONDS)
         return host_agent
 
-    def forget(self) -> None:
+    def clear_cache(self) -> None:
         """Clear the cache, because an agent has restarted or a message could not be delivered."""
         with self._lock:
-            self._known.clear()
+            self._cache.clear()
 
-    def _look_up(self, host: str) -> ServedBy | None:
+    def _look_up(self, host: str) -> HostAgent | None:
         cell_error: Exception | None = None
         for cell in self._cells():
             try:
                 with cell.read() as connection:
-                    host_agent = agent_of(connection, host, self._down_time)
+                    host_agent = find_agent(connection, host, self._down_time)
             except Exception as error:  # the host may be in another cell than the one that is down
-                if not unreachable(error):
+                if not is_unreachable(error):
                     raise
                 cell_error = error
                 continue
@@ -430,7 +432,7 @@ _CELL_HOSTS = (
 )
 
 
-def cells_of(connection: Connection, hosts: Sequence[str]) -> dict[str, str]:
+def get_cells(connection: Connection, hosts: Sequence[str]) -> dict[str, str]:
     """Return the cell uuid of each of these hosts that is mapped, by host."""
     return {row.host: row.cell_uuid for row in connection.execute(_MAPPED, {"hosts": list(hosts)})}
 
@@ -445,7 +447,7 @@ def map_hosts(api_db: Database, cell_uuid: str, hosts: Sequence[str]) -> tuple[s
     for attempt in (1, 2):
         try:
             with api_db.write() as connection:
-                known = cells_of(connection, hosts)
+                known = get_cells(connection, hosts)
                 new = tuple(host for host in hosts if host not in known)
                 if new:
                     connection.execute(_INSERT_MAPPING, [{"host": host, "cell_uuid": cell_uuid} for host in new])
@@ -461,6 +463,6 @@ def unmap_host(connection: Connection, host: str) -> bool:
     return connection.execute(_UNMAP, {"of_host": host}).rowcount > 0
 
 
-def hosts_of_cell(connection: Connection) -> list[str]:
+def list_cell_hosts(connection: Connection) -> list[str]:
     """Return all hosts with a compute node in this cell, in the order of their registration."""
     return list(connection.execute(_CELL_HOSTS, {"after": 0}).scalars())

@@ -87,7 +87,7 @@ class StoredEvent(NamedTuple):
     payload: str
 
 
-class Live(NamedTuple):
+class WorkflowSummary(NamedTuple):
     """A workflow's id, name, owning conductor and state."""
 
     id: str
@@ -122,7 +122,7 @@ def insert(connection: Connection, tables: JournalTables, new: NewWorkflow, *, h
         "created_at": moment,
         "updated_at": moment,
     }
-    return connection.execute(_sql(connection.dialect.name, tables).insert, values).rowcount == 1
+    return connection.execute(_get_statements(connection.dialect.name, tables).insert, values).rowcount == 1
 
 
 def hold(connection: Connection, tables: JournalTables, new: NewWorkflow, seconds: float) -> None:
@@ -131,17 +131,17 @@ def hold(connection: Connection, tables: JournalTables, new: NewWorkflow, second
     `release` lets it run earlier.
     """
     insert(connection, tables, new, held=True)
-    put_off(connection, tables, new.id, seconds)
+    postpone(connection, tables, new.id, seconds)
 
 
-def put_off(connection: Connection, tables: JournalTables, workflow: str, seconds: float) -> None:
+def postpone(connection: Connection, tables: JournalTables, workflow: str, seconds: float) -> None:
     """Set the deadline of a held workflow to `seconds` from now."""
-    _set_deadline(connection, tables, seconds, _sql(connection.dialect.name, tables).hold, b_id=workflow)
+    _set_deadline(connection, tables, seconds, _get_statements(connection.dialect.name, tables).hold, b_id=workflow)
 
 
 def end_holds(connection: Connection, tables: JournalTables) -> None:
     """Expire the deadlines of all held workflows, so that conductors run them."""
-    _set_deadline(connection, tables, -1.0, _sql(connection.dialect.name, tables).end_holds)
+    _set_deadline(connection, tables, -1.0, _get_statements(connection.dialect.name, tables).end_holds)
 
 
 def _set_deadline(connection: Connection, tables: JournalTables, seconds: float, statement: Any, **where: str) -> None:
@@ -153,7 +153,7 @@ def release(connection: Connection, tables: JournalTables, workflow: str, new: N
 
     new: if given, its parameters replace the stored ones.
     """
-    statements = _sql(connection.dialect.name, tables)
+    statements = _get_statements(connection.dialect.name, tables)
     values = {"b_id": workflow, "at": clock.utcnow()}
     if new is None:
         return connection.execute(statements.release, values).rowcount == 1
@@ -162,13 +162,15 @@ def release(connection: Connection, tables: JournalTables, workflow: str, new: N
 
 def discard(connection: Connection, tables: JournalTables, workflow: str) -> bool:
     """Delete a held workflow; False if it is not held."""
-    return connection.execute(_sql(connection.dialect.name, tables).discard, {"b_id": workflow}).rowcount == 1
+    return (
+        connection.execute(_get_statements(connection.dialect.name, tables).discard, {"b_id": workflow}).rowcount == 1
+    )
 
 
-def live_of(connection: Connection, tables: JournalTables, subject: str) -> list[Live]:
+def list_live(connection: Connection, tables: JournalTables, subject: str) -> list[WorkflowSummary]:
     """Return the unfinished workflows of a subject (usually a server), including held ones, oldest first."""
-    rows = connection.execute(_sql(connection.dialect.name, tables).live_of, {"b_subject": subject})
-    return [Live(*row) for row in rows]
+    rows = connection.execute(_get_statements(connection.dialect.name, tables).live_of, {"b_subject": subject})
+    return [WorkflowSummary(*row) for row in rows]
 
 
 def add_event(
@@ -176,7 +178,7 @@ def add_event(
 ) -> bool:
     """Store an event for the subject's unfinished workflows. Returns False, storing nothing, if it has none."""
     values = {"b_subject": subject, "name": name, "key": key, "payload": json.dump_str(payload), "at": clock.utcnow()}
-    return connection.execute(_sql(connection.dialect.name, tables).add_event, values).rowcount == 1
+    return connection.execute(_get_statements(connection.dialect.name, tables).add_event, values).rowcount == 1
 
 
 def cancel(connection: Connection, tables: JournalTables, subject: str, workflow: str) -> None:
@@ -184,19 +186,19 @@ def cancel(connection: Connection, tables: JournalTables, subject: str, workflow
     add_event(connection, tables, subject, CANCEL, workflow, {"status": "completed"})
 
 
-def cancelled(connection: Connection, tables: JournalTables, subject: str, workflow: str) -> bool:
+def is_cancelled(connection: Connection, tables: JournalTables, subject: str, workflow: str) -> bool:
     """Return whether the cancellation of an unfinished workflow was requested."""
     values = {"b_subject": subject, "b_name": CANCEL, "b_key": workflow}
-    return connection.execute(_sql(connection.dialect.name, tables).event, values).first() is not None
+    return connection.execute(_get_statements(connection.dialect.name, tables).event, values).first() is not None
 
 
-def unfinished(connection: Connection, tables: JournalTables, subject: str) -> list[Live]:
+def list_not_succeeded(connection: Connection, tables: JournalTables, subject: str) -> list[WorkflowSummary]:
     """Return the subject's workflows that are unfinished, undone or failed, oldest first.
 
     Workflows that ended long ago are missing, because `prune` deletes them.
     """
-    rows = connection.execute(_sql(connection.dialect.name, tables).unfinished, {"b_subject": subject})
-    return [Live(*row) for row in rows]
+    rows = connection.execute(_get_statements(connection.dialect.name, tables).unfinished, {"b_subject": subject})
+    return [WorkflowSummary(*row) for row in rows]
 
 
 # -- for the engine ------------------------------------------------------------------------------------------------
@@ -211,18 +213,18 @@ class Journal:
     me: str
 
     @property
-    def _s(self) -> _Sql:
-        return _sql(self.database.dialect, self.tables)
+    def _statements(self) -> _Statements:
+        return _get_statements(self.database.dialect, self.tables)
 
     def claim(self, connection: Connection, workflow: str) -> Row | None:
         """Lock and return a workflow if this conductor may run it; otherwise return None.
 
         It may run a workflow that has no owner, that it already owns, or whose owner's lease has expired.
         """
-        row = connection.execute(self._s.claim, {"b_id": workflow, "me": self.me}).first()
+        row = connection.execute(self._statements.claim, {"b_id": workflow, "me": self.me}).first()
         return None if row is None else Row(*row)
 
-    def take(self, connection: Connection, row: Row, *, state: str, step: int, log: str) -> int:
+    def take_ownership(self, connection: Connection, row: Row, *, state: str, step: int, log: str) -> int:
         """Become the owner of a claimed workflow and write its first state. Returns its epoch. Raises LostWorkflow."""
         values = {
             "b_id": row.id,
@@ -234,7 +236,7 @@ class Journal:
             "log": log,
             "at": clock.utcnow(),
         }
-        if connection.execute(self._s.take, values).rowcount != 1:
+        if connection.execute(self._statements.take, values).rowcount != 1:
             raise LostWorkflow(id=row.id, epoch=row.epoch)
         return row.epoch + 1
 
@@ -262,53 +264,53 @@ class Journal:
             "error": error,
             "at": clock.utcnow(),
         }
-        if connection.execute(self._s.write, values).rowcount != 1:
+        if connection.execute(self._statements.write, values).rowcount != 1:
             raise LostWorkflow(id=workflow, epoch=epoch)
 
     def load(self, connection: Connection, workflow: str) -> Row | None:
         """Read a workflow without a lock."""
-        row = connection.execute(self._s.load, {"b_id": workflow}).first()
+        row = connection.execute(self._statements.load, {"b_id": workflow}).first()
         return None if row is None else Row(*row)
 
-    def events(self, connection: Connection, subject: str) -> list[StoredEvent]:
+    def list_events(self, connection: Connection, subject: str) -> list[StoredEvent]:
         """Return the stored events of a subject, oldest first."""
-        return [StoredEvent(*row) for row in connection.execute(self._s.events, {"b_subject": subject})]
+        return [StoredEvent(*row) for row in connection.execute(self._statements.events, {"b_subject": subject})]
 
     def consume(self, connection: Connection, ids: Sequence[int]) -> None:
         """Delete events by id."""
         if ids:
-            connection.execute(self._s.consume, {"ids": list(ids)})
+            connection.execute(self._statements.consume, {"ids": list(ids)})
 
-    def forget_events(self, connection: Connection, subject: str, *, keep: Iterable[str] = ()) -> None:
+    def delete_events(self, connection: Connection, subject: str, *, keep: Iterable[str] = ()) -> None:
         """Delete the subject's events, except those whose name is in `keep`."""
         kept_names = list(keep)
         values: dict[str, Any] = {"b_subject": subject} | ({"keep": kept_names} if kept_names else {})
-        connection.execute(self._s.forget_but if kept_names else self._s.forget, values)
+        connection.execute(self._statements.forget_but if kept_names else self._statements.forget, values)
 
-    def lease(self, connection: Connection, host: str, lease_ms: int) -> int:
+    def renew_lease(self, connection: Connection, host: str, lease_ms: int) -> int:
         """Renew or create this conductor's lease.
 
         Returns the milliseconds that the old lease had left: negative if it had expired or did not exist.
         """
-        remaining_ms = connection.execute(self._s.lease_left, {"me": self.me}).scalar()
+        remaining_ms = connection.execute(self._statements.lease_left, {"me": self.me}).scalar()
         if remaining_ms is None:
-            connection.execute(self._s.lease_make, {"me": self.me, "host": host, "lease_ms": lease_ms})
+            connection.execute(self._statements.lease_make, {"me": self.me, "host": host, "lease_ms": lease_ms})
             return -1
-        connection.execute(self._s.lease_renew, {"me": self.me, "lease_ms": lease_ms})
+        connection.execute(self._statements.lease_renew, {"me": self.me, "lease_ms": lease_ms})
         return int(remaining_ms)
 
-    def orphans(self, connection: Connection, limit: int) -> list[str]:
+    def list_orphans(self, connection: Connection, limit: int) -> list[str]:
         """Return the ids of workflows without a live owner, and of held ones whose deadline has passed."""
-        statements = (self._s.unowned, self._s.of_dead, self._s.overdue)
+        statements = (self._statements.unowned, self._statements.of_dead, self._statements.overdue)
         return [row[0] for statement in statements for row in connection.execute(statement, {"most": limit})]
 
-    def mine(self, connection: Connection) -> list[str]:
+    def list_owned(self, connection: Connection) -> list[str]:
         """Return the ids of unfinished workflows that this conductor owns."""
-        return [row[0] for row in connection.execute(self._s.mine, {"me": self.me})]
+        return [row[0] for row in connection.execute(self._statements.mine, {"me": self.me})]
 
-    def parked_with_events(self, connection: Connection) -> list[str]:
+    def list_parked_with_events(self, connection: Connection) -> list[str]:
         """Return the ids of this conductor's parked workflows whose subject has events, to detect lost wake-ups."""
-        return [row[0] for row in connection.execute(self._s.eventful, {"me": self.me})]
+        return [row[0] for row in connection.execute(self._statements.eventful, {"me": self.me})]
 
     def prune(self, connection: Connection, older_s: float, limit: int = 500) -> int:
         """Delete up to `limit` workflows that ended more than `older_s` seconds ago. Returns their number.
@@ -316,20 +318,20 @@ class Journal:
         Also deletes events of the same age whose subject has no unfinished workflow.
         """
         cutoff = clock.after(-older_s)
-        connection.execute(self._s.prune_events, {"cutoff": cutoff})
-        rows = connection.execute(self._s.old, {"cutoff": cutoff, "most": limit})
+        connection.execute(self._statements.prune_events, {"cutoff": cutoff})
+        rows = connection.execute(self._statements.old, {"cutoff": cutoff, "most": limit})
         ids = [row[0] for row in rows]
         if ids:
-            connection.execute(self._s.prune, {"ids": ids})
+            connection.execute(self._statements.prune, {"ids": ids})
         return len(ids)
 
 
-def transient(error: BaseException) -> bool:
+def is_transient(error: BaseException) -> bool:
     """Return whether a database error is temporary, such as a lost connection, a deadlock or a lock time-out."""
     return isinstance(error, sa.exc.OperationalError | sa.exc.InterfaceError | sa.exc.TimeoutError)
 
 
-def tables_in(metadata: sa.MetaData) -> JournalTables:
+def get_tables(metadata: sa.MetaData) -> JournalTables:
     """Return the journal's tables from a SQLAlchemy MetaData."""
     return JournalTables(*(metadata.tables[name] for name in ("workflows", "workflow_events", "conductors")))
 
@@ -338,7 +340,7 @@ def tables_in(metadata: sa.MetaData) -> JournalTables:
 
 
 @dataclass(frozen=True, slots=True)
-class _Sql:
+class _Statements:
     insert: Any
     hold: Any
     end_holds: Any
@@ -375,13 +377,13 @@ def _bind(name: str, type_: Any = None) -> sa.BindParameter[Any]:
 
 
 @lru_cache(maxsize=64)
-def _sql(dialect: str, tables: JournalTables) -> _Sql:
+def _get_statements(dialect: str, tables: JournalTables) -> _Statements:
     now = Database.clock(dialect)
-    rows = _workflow_statements(dialect, tables, now)
-    return _Sql(**rows, **_event_statements(tables), **_conductor_statements(tables, now))
+    rows = _build_workflow_statements(dialect, tables, now)
+    return _Statements(**rows, **_build_event_statements(tables), **_build_conductor_statements(tables, now))
 
 
-def _workflow_statements(dialect: str, tables: JournalTables, now: Any) -> dict[str, Any]:
+def _build_workflow_statements(dialect: str, tables: JournalTables, now: Any) -> dict[str, Any]:
     w, e, c = tables
     live = w.c.state.in_(LIVE)
     dead = sa.select(c.c.id).where(c.c.lease_until < now)
@@ -416,7 +418,7 @@ def _workflow_statements(dialect: str, tables: JournalTables, now: Any) -> dict[
         .order_by(w.c.created_at, w.c.id)
     )
     return {
-        "insert": _insert_absent(dialect, w),
+        "insert": _build_insert_ignore(dialect, w),
         "hold": w.update().where(held).values(deadline),
         "end_holds": w.update().where(w.c.state == HELD, w.c.wake_at.is_not(None)).values(deadline),
         "overdue": sa.select(w.c.id).where(overdue).limit(_bind("most", sa.Integer)),
@@ -443,7 +445,7 @@ def _workflow_statements(dialect: str, tables: JournalTables, now: Any) -> dict[
     }
 
 
-def _event_statements(tables: JournalTables) -> dict[str, Any]:
+def _build_event_statements(tables: JournalTables) -> dict[str, Any]:
     w, e, _conductors = tables
     has_workflow = sa.exists().where(w.c.subject == _bind("b_subject"), w.c.state.in_((*LIVE, HELD)))
     values = sa.select(
@@ -458,7 +460,9 @@ def _event_statements(tables: JournalTables) -> dict[str, Any]:
         w.c.state == "parked", w.c.owner == _bind("me"), w.c.subject.in_(sa.select(e.c.subject))
     )
     return {
-        "add_event": _counted(e.insert().from_select(["subject", "name", "key", "payload", "created_at"], values)),
+        "add_event": _preserve_rowcount(
+            e.insert().from_select(["subject", "name", "key", "payload", "created_at"], values)
+        ),
         "event": sa.select(e.c.id).where(of_subject, e.c.name == _bind("b_name"), e.c.key == _bind("b_key")),
         "events": sa.select(e.c.id, e.c.name, e.c.key, e.c.payload).where(of_subject).order_by(e.c.id),
         "consume": e.delete().where(e.c.id.in_(sa.bindparam("ids", expanding=True))),
@@ -472,7 +476,7 @@ def _event_statements(tables: JournalTables) -> dict[str, Any]:
     }
 
 
-def _conductor_statements(tables: JournalTables, now: Any) -> dict[str, Any]:
+def _build_conductor_statements(tables: JournalTables, now: Any) -> dict[str, Any]:
     c = tables.conductors
     until = now + _bind("lease_ms", sa.BigInteger)
     return {
@@ -482,16 +486,16 @@ def _conductor_statements(tables: JournalTables, now: Any) -> dict[str, Any]:
     }
 
 
-def _insert_absent(dialect: str, table: sa.Table) -> Any:
+def _build_insert_ignore(dialect: str, table: sa.Table) -> Any:
     if dialect == "sqlite":
-        return _counted(sqlite.insert(table).on_conflict_do_nothing(index_elements=["id"]))
+        return _preserve_rowcount(sqlite.insert(table).on_conflict_do_nothing(index_elements=["id"]))
     if dialect == "postgresql":
         from sqlalchemy.dialects import postgresql  # this import takes 30 ms, which SQLite does not need
 
-        return _counted(postgresql.insert(table).on_conflict_do_nothing(index_elements=["id"]))
-    return _counted(mysql.insert(table).prefix_with("IGNORE"))
+        return _preserve_rowcount(postgresql.insert(table).on_conflict_do_nothing(index_elements=["id"]))
+    return _preserve_rowcount(mysql.insert(table).prefix_with("IGNORE"))
 
 
-def _counted(insert: Any) -> Any:
+def _preserve_rowcount(insert: Any) -> Any:
     """Make `rowcount` of an INSERT reliable on all databases, without an implicit RETURNING."""
     return insert.inline().execution_options(preserve_rowcount=True)

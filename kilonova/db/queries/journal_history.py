@@ -12,7 +12,7 @@ from kilonova.db.queries.journal import JournalTables
 from kilonova.sql.engine import Database
 
 
-class Stored(NamedTuple):
+class WorkflowRecord(NamedTuple):
     """A journaled workflow without its parameters, which may contain a password or a token."""
 
     name: str
@@ -24,17 +24,17 @@ class Stored(NamedTuple):
     updated_at: datetime
 
 
-def latest(database: Database, tables: JournalTables, subject: str, limit: int) -> list[Stored]:
+def list_latest(database: Database, tables: JournalTables, subject: str, limit: int) -> list[WorkflowRecord]:
     """Return the latest workflows of a subject, newest first."""
     with database.read() as connection:
-        rows = connection.execute(_latest(tables.workflows), {"b_subject": subject, "most": limit})
-        return [Stored(*row) for row in rows]
+        rows = connection.execute(_build_statement(tables.workflows), {"b_subject": subject, "most": limit})
+        return [WorkflowRecord(*row) for row in rows]
 
 
 @cache
-def _latest(workflows: sa.Table) -> Any:
+def _build_statement(workflows: sa.Table) -> Any:
     return (
-        sa.select(*(workflows.c[name] for name in Stored._fields))
+        sa.select(*(workflows.c[name] for name in WorkflowRecord._fields))
         .where(workflows.c.subject == sa.bindparam("b_subject"))
         .order_by(workflows.c.created_at.desc())
         .limit(sa.bindparam("most", type_=sa.Integer))

@@ -31,7 +31,7 @@ def get(database: Database, user_id: str, name: str) -> Any | None:
         return connection.execute(_ONE, {"b_user": user_id, "b_name": name}).first()
 
 
-def page(database: Database, user_id: str, limit: int, after: str = "") -> list[Any]:
+def list_page(database: Database, user_id: str, limit: int, after: str = "") -> list[Any]:
     """Return up to `limit` key pairs of a user whose name sorts after `after`, ordered by name."""
     with database.read() as connection:
         return list(connection.execute(_PAGE, {"b_user": user_id, "b_after": after, "b_limit": limit}))
@@ -47,7 +47,7 @@ def insert(connection: Connection, values: Mapping[str, Any]) -> None:
     connection.execute(_INSERT, {"created_at": clock.utcnow(), **values})
 
 
-def taken(error: Exception) -> bool:
+def is_duplicate(error: Exception) -> bool:
     """Return whether an error reports a duplicate value in a unique column."""
     return isinstance(error, sa.exc.IntegrityError)
 

@@ -20,9 +20,9 @@ from kilonova.sql.connection import Connection
 _CHUNK = 500
 _I, _W = cell_schema.instances.c, cell_schema.workflows.c
 _HAS_WORKFLOW = sa.exists().where(_W.subject == _I.uuid, _W.state.in_((*LIVE, HELD)))
-_STANDING = sa.select(_I.uuid, _I.host, _I.deleted, _I.vm_state, _HAS_WORKFLOW.label("attended"), _I.deleted_at).where(
-    _I.uuid.in_(sa.bindparam("b_uuids", expanding=True))
-)
+_SERVER_STATES = sa.select(
+    _I.uuid, _I.host, _I.deleted, _I.vm_state, _HAS_WORKFLOW.label("attended"), _I.deleted_at
+).where(_I.uuid.in_(sa.bindparam("b_uuids", expanding=True)))
 # An expression in place of the column, so that SQLite does not begin with all servers that have no task_state.
 _IDLE = (_I.deleted == sa.false(), sa.func.coalesce(_I.task_state, "") == "", sa.not_(_HAS_WORKFLOW))
 _IDLE_COLUMNS = (_I.id, _I.uuid, _I.host, _I.vm_state, _I.power_state, _I.version, _I.network_info, _I.compute_id)
@@ -109,7 +109,7 @@ _PENDING = sa.select(_R.instance_uuid).where(_R.instance_uuid.in_(sa.bindparam("
 _BOOTS = sa.select(_A.params).where(_A.name == "boot", _A.state.in_((*LIVE, HELD)))
 
 
-class Standing(NamedTuple):
+class ServerStateRow(NamedTuple):
     """The state of a server in its cell. attended: it has an unfinished workflow."""
 
     uuid: str
@@ -120,7 +120,7 @@ class Standing(NamedTuple):
     deleted_at: datetime | None = None
 
 
-class Sized(NamedTuple):
+class ServerUsageRow(NamedTuple):
     """An idle server with the resources that count against quotas. memory_mb: in MiB."""
 
     id: int
@@ -139,7 +139,7 @@ class Node(NamedTuple):
     host: str
 
 
-class Quiet(NamedTuple):
+class IdleServerRow(NamedTuple):
     """A server on a host that has no task_state and no unfinished workflow. network_info: its VIFs."""
 
     id: int
@@ -152,7 +152,7 @@ class Quiet(NamedTuple):
     compute_id: str | None
 
 
-class Attached(NamedTuple):
+class VolumeAttachmentRow(NamedTuple):
     """A volume attached to an idle server. id, device: the id and uuid of its block device mapping."""
 
     id: int
@@ -170,73 +170,75 @@ class Agent(NamedTuple):
     last_seen_up: datetime
 
 
-def standing(connection: Connection, uuids: Sequence[str]) -> dict[str, Standing]:
+def get_server_states(connection: Connection, uuids: Sequence[str]) -> dict[str, ServerStateRow]:
     """Return the states of servers, including deleted ones, by uuid. Unknown uuids are omitted."""
     return {
-        row.uuid: Standing(*row) for chunk in chunks(uuids) for row in connection.execute(_STANDING, {"b_uuids": chunk})
+        row.uuid: ServerStateRow(*row)
+        for chunk in split_chunks(uuids)
+        for row in connection.execute(_SERVER_STATES, {"b_uuids": chunk})
     }
 
 
-def on_hosts(connection: Connection, hosts: Sequence[str]) -> list[Quiet]:
+def list_idle_on_hosts(connection: Connection, hosts: Sequence[str]) -> list[IdleServerRow]:
     """Return the servers on these hosts that have no task_state and no unfinished workflow."""
-    return [Quiet(*row) for row in connection.execute(_ON_HOSTS, {"b_hosts": list(hosts)})]
+    return [IdleServerRow(*row) for row in connection.execute(_ON_HOSTS, {"b_hosts": list(hosts)})]
 
 
-def page(connection: Connection, after: Sized | None) -> list[Sized]:
+def list_idle_page(connection: Connection, after: ServerUsageRow | None) -> list[ServerUsageRow]:
     """Return the next page of idle servers after `after`, in the order of creation."""
     created, id_ = (datetime(1970, 1, 1), 0) if after is None else (after.created_at, after.id)
-    return [Sized(*row) for row in connection.execute(_IDLE_PAGE, {"b_created": created, "b_id": id_})]
+    return [ServerUsageRow(*row) for row in connection.execute(_IDLE_PAGE, {"b_created": created, "b_id": id_})]
 
 
-def attached(connection: Connection, after: int) -> list[Attached]:
+def list_volume_page(connection: Connection, after: int) -> list[VolumeAttachmentRow]:
     """Return the next page of volumes of idle servers, from block device mappings with an id above `after`."""
-    return [Attached(*row) for row in connection.execute(_VOLUMES, {"b_after": after})]
+    return [VolumeAttachmentRow(*row) for row in connection.execute(_VOLUMES, {"b_after": after})]
 
 
-def attachments_of(connection: Connection, servers: Sequence[str]) -> set[tuple[str, str]]:
+def get_attachments(connection: Connection, servers: Sequence[str]) -> set[tuple[str, str]]:
     """Return the volume attachments of these servers, as (server, attachment id)."""
     return {
         (row.instance_uuid, row.attachment_id)
-        for chunk in chunks(servers)
+        for chunk in split_chunks(servers)
         for row in connection.execute(_ATTACHMENTS, {"b_uuids": chunk})
     }
 
 
-def stuck(connection: Connection, before: datetime) -> list[str]:
+def list_stuck(connection: Connection, before: datetime) -> list[str]:
     """Return servers that are building or have a task_state, but have no workflow and no update since `before`."""
     return list(connection.execute(_STUCK, {"b_before": before}).scalars())
 
 
-def reclaimable(connection: Connection, before: datetime) -> list[str]:
+def list_reclaimable(connection: Connection, before: datetime) -> list[str]:
     """Return the idle servers that were soft-deleted before `before`."""
     return list(connection.execute(_RECLAIMABLE, {"b_before": before}).scalars())
 
 
-def shelved(connection: Connection) -> list[str]:
+def list_shelved(connection: Connection) -> list[str]:
     """Return the idle servers that are shelved but not offloaded, least recently updated first."""
     return list(connection.execute(_SHELVED).scalars())
 
 
-Since = Callable[[Connection, datetime], list[str]]
+OverdueQuery = Callable[[Connection, datetime], list[str]]
 """A query that returns the servers that have been in some state since before a given time."""
 
 
-def building_since(connection: Connection, before: datetime) -> list[str]:
+def list_building_since(connection: Connection, before: datetime) -> list[str]:
     """Return the servers that were created before `before` and are still building."""
     return list(connection.execute(_BUILDING, {"b_before": before}).scalars())
 
 
-def rebooting_since(connection: Connection, before: datetime) -> list[str]:
+def list_rebooting_since(connection: Connection, before: datetime) -> list[str]:
     """Return the servers that are still in a soft reboot that began before `before`."""
     return list(connection.execute(_REBOOTING, {"b_before": before}).scalars())
 
 
-def rescued_since(connection: Connection, before: datetime) -> list[str]:
+def list_rescued_since(connection: Connection, before: datetime) -> list[str]:
     """Return the servers that have been in rescue mode since before `before`."""
     return list(connection.execute(_RESCUED, {"b_before": before}).scalars())
 
 
-def held(connection: Connection, before: datetime) -> list[tuple[str, str]]:
+def list_held_workflows(connection: Connection, before: datetime) -> list[tuple[str, str]]:
     """Return (workflow, server) for workflows created before `before` and still held without a deadline.
 
     Held workflows with a deadline are omitted, because the engine runs them when it passes.
@@ -244,43 +246,43 @@ def held(connection: Connection, before: datetime) -> list[tuple[str, str]]:
     return [(row.id, row.subject) for row in connection.execute(_HELD, {"b_before": before})]
 
 
-def moves(connection: Connection, uuids: Sequence[str]) -> set[str]:
+def find_active_migrations(connection: Connection, uuids: Sequence[str]) -> set[str]:
     """Return the subset of `uuids` that identify unfinished migrations."""
-    return {uuid for chunk in chunks(uuids) for uuid in connection.execute(_MOVES, {"b_uuids": chunk}).scalars()}
+    return {uuid for chunk in split_chunks(uuids) for uuid in connection.execute(_MOVES, {"b_uuids": chunk}).scalars()}
 
 
-def moving(connection: Connection, uuids: Sequence[str]) -> set[str]:
+def find_migrating_servers(connection: Connection, uuids: Sequence[str]) -> set[str]:
     """Return the servers that have a migration in progress."""
-    return {uuid for chunk in chunks(uuids) for uuid in connection.execute(_MOVING, {"b_uuids": chunk}).scalars()}
+    return {uuid for chunk in split_chunks(uuids) for uuid in connection.execute(_MOVING, {"b_uuids": chunk}).scalars()}
 
 
-def was_sent_live_to(connection: Connection, uuid: str, host: str) -> bool:
+def was_live_migrated_to(connection: Connection, uuid: str, host: str) -> bool:
     """Return whether the server's last migration, successful or not, was a live migration to `host`."""
     last = connection.execute(_LAST_MIGRATION, {"b_uuid": uuid}).first()
     return last is not None and tuple(last) == ("live-migration", host)
 
 
-def nodes(connection: Connection, after: int) -> list[Node]:
+def list_node_page(connection: Connection, after: int) -> list[Node]:
     """Return the next page of compute nodes with an id above `after`."""
     return [Node(*row) for row in connection.execute(_NODES, {"b_after": after})]
 
 
-def agents(connection: Connection) -> list[Agent]:
+def list_agents(connection: Connection) -> list[Agent]:
     """Return all agents of the cell."""
     return [Agent(*row) for row in connection.execute(_AGENTS)]
 
 
-def hosts_of(connection: Connection, agent: str) -> list[str]:
+def list_agent_hosts(connection: Connection, agent: str) -> list[str]:
     """Return the hosts that an agent serves."""
     return list(connection.execute(_HOSTS, {"b_agent": agent}).scalars())
 
 
-def old_requests(connection: Connection, before: datetime) -> list[str]:
+def list_old_build_requests(connection: Connection, before: datetime) -> list[str]:
     """Return the servers whose build request (API database) is older than `before`."""
     return list(connection.execute(_OLD_REQUESTS, {"b_before": before}).scalars())
 
 
-def mapped(connection: Connection, after: int) -> list[tuple[int, str, str]]:
+def list_mapping_page(connection: Connection, after: int) -> list[tuple[int, str, str]]:
     """Return the next page of instance mappings with an id above `after`, as (id, server, cell).
 
     Reads the API database. Deleted servers and servers without a cell are omitted.
@@ -288,17 +290,19 @@ def mapped(connection: Connection, after: int) -> list[tuple[int, str, str]]:
     return [(row.id, row.instance_uuid, row.cell_uuid) for row in connection.execute(_MAPPINGS, {"b_after": after})]
 
 
-def pending(connection: Connection, uuids: Sequence[str]) -> set[str]:
+def find_unscheduled(connection: Connection, uuids: Sequence[str]) -> set[str]:
     """Return the subset of servers that still have a build request (API database), and so no cell yet."""
-    return {uuid for chunk in chunks(uuids) for uuid in connection.execute(_PENDING, {"b_uuids": chunk}).scalars()}
+    return {
+        uuid for chunk in split_chunks(uuids) for uuid in connection.execute(_PENDING, {"b_uuids": chunk}).scalars()
+    }
 
 
-def booting(connection: Connection) -> set[str]:
+def list_booting(connection: Connection) -> set[str]:
     """Return the servers of all unfinished `boot` workflows in the API database."""
     return {uuid for params in connection.execute(_BOOTS).scalars() for uuid in json.loads(params)["servers"]}
 
 
-def chunks(uuids: Sequence[str]) -> Iterator[list[str]]:
+def split_chunks(uuids: Sequence[str]) -> Iterator[list[str]]:
     """Yield the uuids in lists that fit into one statement."""
     for start in range(0, len(uuids), _CHUNK):
         yield list(uuids[start : start + _CHUNK])

@@ -11,7 +11,7 @@ import sqlalchemy as sa
 
 from kilonova.core import clock
 from kilonova.db.cell_schema import migrations, services
-from kilonova.db.queries.actions import KEPT
+from kilonova.db.queries.actions import MAX_PER_SERVER
 from kilonova.sql import paging
 from kilonova.sql.connection import Connection
 
@@ -60,7 +60,7 @@ class Migration(NamedTuple):
         return self.migration_type == "live-migration" and self.status in IN_PROGRESS
 
     @property
-    def position(self) -> tuple[datetime, int, str]:
+    def sort_key(self) -> tuple[datetime, int, str]:
         """The sort key for migration lists, which are in descending order."""
         return self.created_at, self.id, self.uuid
 
@@ -84,7 +84,7 @@ _EVACUATED = (
     .where(services.c.agent == sa.bindparam("b_agent"), services.c.deleted == sa.false())
 )
 _ENDED = sa.and_(_M.instance_uuid == sa.bindparam("b_server"), _M.status.not_in(("done", *UNDER_WAY)))
-_NEWEST_DROPPED = sa.select(_M.id).where(_ENDED).order_by(_M.id.desc()).offset(KEPT).limit(1)
+_NEWEST_DROPPED = sa.select(_M.id).where(_ENDED).order_by(_M.id.desc()).offset(MAX_PER_SERVER).limit(1)
 _DROP_OLD = sa.delete(migrations).where(_ENDED, _M.id <= sa.bindparam("b_id"))
 _INSERT = sa.insert(migrations)
 _DELETE = sa.delete(migrations).where(_M.uuid == sa.bindparam("b_uuid"))
@@ -96,34 +96,34 @@ _CONDITIONS: Final[dict[str, Callable[[Any], Any]]] = {
 """The filters that are not a plain equality test on the column of the same name."""
 
 
-def by_uuid(connection: Connection, uuid: str) -> Migration | None:
+def get(connection: Connection, uuid: str) -> Migration | None:
     """Return a migration, or None."""
     row = connection.execute(_BY_UUID, {"b_uuid": uuid}).first()
     return None if row is None else Migration(*row)
 
 
-def live_migrations_of(connection: Connection, server: str) -> list[Migration]:
+def list_live_in_progress(connection: Connection, server: str) -> list[Migration]:
     """Return the live migrations in progress of a server."""
     return [Migration(*row) for row in connection.execute(_LIVE, {"b_server": server})]
 
 
-def unconfirmed(connection: Connection, server: str) -> Migration | None:
+def find_unconfirmed(connection: Connection, server: str) -> Migration | None:
     """Return the resize or cold migration of a server that is neither confirmed nor reverted yet."""
     row = connection.execute(_UNCONFIRMED, {"b_server": server}).first()
     return None if row is None else Migration(*row)
 
 
-def hosts_with_remains(connection: Connection, server: str) -> list[str]:
+def list_hosts_to_clean(connection: Connection, server: str) -> list[str]:
     """Return the source hosts of a server's migrations that still have to delete its old guest."""
     return [row.source_compute for row in connection.execute(_WITH_REMAINS, {"b_server": server})]
 
 
-def unfinished(connection: Connection) -> list[Migration]:
+def list_unfinished(connection: Connection) -> list[Migration]:
     """Return the migrations in progress, and the evacuations whose source host has yet to clean up."""
     return [Migration(*row) for row in connection.execute(_UNFINISHED)]
 
 
-def evacuated_from(connection: Connection, agent: str) -> list[tuple[str, str]]:
+def list_evacuated_guests(connection: Connection, agent: str) -> list[tuple[str, str]]:
     """Return (server, host) for guests on an agent's hosts that must not run because they were evacuated."""
     return [(row[0], row[1]) for row in connection.execute(_EVACUATED, {"b_agent": agent})]
 
@@ -140,20 +140,20 @@ def insert(connection: Connection, row: Mapping[str, Any]) -> None:
 
 
 @cache
-def _update(columns: tuple[str, ...], statuses: tuple[str, ...] | None) -> sa.Update:
+def _build_update(columns: tuple[str, ...], statuses: tuple[str, ...] | None) -> sa.Update:
     statement = sa.update(migrations).where(_M.uuid == sa.bindparam("b_uuid"))
     if statuses is not None:
         statement = statement.where(_M.status.in_(statuses))
     return statement.values({name: sa.bindparam(f"v_{name}", type_=_M[name].type) for name in columns})
 
 
-def change(
+def update(
     connection: Connection, uuid: str, values: Mapping[str, Any], *, statuses: tuple[str, ...] | None = None
 ) -> bool:
     """Update columns of a migration. Returns False if its status is not in `statuses`."""
     values = {**values, "updated_at": clock.utcnow()}
     parameters = {f"v_{name}": value for name, value in values.items()} | {"b_uuid": uuid}
-    return connection.execute(_update(tuple(sorted(values)), statuses), parameters).rowcount == 1
+    return connection.execute(_build_update(tuple(sorted(values)), statuses), parameters).rowcount == 1
 
 
 def delete(connection: Connection, uuid: str) -> None:
@@ -162,18 +162,20 @@ def delete(connection: Connection, uuid: str) -> None:
 
 
 @cache
-def _statement(filters: frozenset[str], paged: bool) -> sa.Select[Any]:
+def _build_select(filters: frozenset[str], paged: bool) -> sa.Select[Any]:
     statement = _COLUMNS.where(_M.hidden == sa.false())
     for name in sorted(filters):
         value: Any = sa.bindparam(f"f_{name}")
         statement = statement.where(_CONDITIONS[name](value) if name in _CONDITIONS else _M[name] == value)
     if paged:
         marker: list[Any] = [sa.bindparam(f"b_{name}") for name, _ in _ORDER]
-        statement = statement.where(paging.after(_M, _ORDER, marker))
-    return paging.ordered(statement, _M, _ORDER).limit(sa.bindparam("b_limit"))
+        statement = statement.where(paging.build_after_condition(_M, _ORDER, marker))
+    return paging.add_order_by(statement, _M, _ORDER).limit(sa.bindparam("b_limit"))
 
 
-def page(connection: Connection, filters: Mapping[str, Any], after: Migration | None, limit: int) -> list[Migration]:
+def list_page(
+    connection: Connection, filters: Mapping[str, Any], after: Migration | None, limit: int
+) -> list[Migration]:
     """Return up to `limit` migrations after the marker `after`, newest first, without hidden ones.
 
     filters: values by name. A name is a column, `host` (source or destination), changed_since or changed_before.
@@ -181,5 +183,5 @@ def page(connection: Connection, filters: Mapping[str, Any], after: Migration | 
     values: dict[str, Any] = {f"f_{name}": value for name, value in filters.items()} | {"b_limit": limit}
     if after is not None:
         values |= {f"b_{name}": getattr(after, name) for name, _ in _ORDER}
-    rows = connection.execute(_statement(frozenset(filters), after is not None), values)
+    rows = connection.execute(_build_select(frozenset(filters), after is not None), values)
     return [Migration(*row) for row in rows]

@@ -62,37 +62,37 @@ _SET_STATUS = (
 _decode = msgspec.json.Decoder(tuple[Member, ...]).decode
 
 
-def _batch(row: Any) -> Batch:
+def _from_row(row: Any) -> Batch:
     return Batch(row.uuid, row.kind, row.host, row.status, row.parallel, _decode(row.servers))
 
 
-def _text(members: Sequence[Member]) -> str:
+def _encode(members: Sequence[Member]) -> str:
     return msgspec.json.encode(members).decode()
 
 
 def insert(connection: Connection, batch: Batch) -> None:
     """Insert a batch."""
-    connection.execute(_INSERT, msgspec.structs.asdict(batch) | {"servers": _text(batch.servers)})
+    connection.execute(_INSERT, msgspec.structs.asdict(batch) | {"servers": _encode(batch.servers)})
 
 
 def read(connection: Connection, uuid: str, *, lock: bool = False) -> Batch:
     """Return a batch, which must exist. lock: lock its row until the transaction ends."""
-    return _batch(connection.execute(_LOCKED if lock else _BY_UUID, {"b_uuid": uuid}).first())
+    return _from_row(connection.execute(_LOCKED if lock else _BY_UUID, {"b_uuid": uuid}).first())
 
 
-def of_host(connection: Connection, host: str) -> list[Batch]:
+def list_for_host(connection: Connection, host: str) -> list[Batch]:
     """Return the batches of a host, oldest first."""
-    return [_batch(row) for row in connection.execute(_BY_HOST, {"b_host": host})]
+    return [_from_row(row) for row in connection.execute(_BY_HOST, {"b_host": host})]
 
 
-def delete_of(connection: Connection, host: str) -> None:
+def delete_for_host(connection: Connection, host: str) -> None:
     """Delete the batches of a host."""
     connection.execute(_DELETE, {"b_host": host})
 
 
 def set_members(connection: Connection, uuid: str, members: Sequence[Member]) -> None:
     """Replace the servers of a batch."""
-    connection.execute(_SET_MEMBERS, {"b_uuid": uuid, "v_servers": _text(members)})
+    connection.execute(_SET_MEMBERS, {"b_uuid": uuid, "v_servers": _encode(members)})
 
 
 def set_status(connection: Connection, uuid: str, status: str, statuses: Sequence[str] = UNFINISHED) -> bool:

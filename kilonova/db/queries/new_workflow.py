@@ -12,7 +12,7 @@ class NoParams(msgspec.Struct, frozen=True):
     """The parameters of a workflow that needs none."""
 
 
-class Order(msgspec.Struct, frozen=True, omit_defaults=True):
+class ActionRecord(msgspec.Struct, frozen=True, omit_defaults=True):
     """The server action that a workflow carries out, stored in the journal with the workflow's parameters.
 
     row: the action's name in the table of server actions. action, event: names of the instance action and its event.
@@ -31,7 +31,7 @@ class Order(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 NO_PARAMS = NoParams()
-NO_ORDER = Order()
+NO_ACTION = ActionRecord()
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +47,7 @@ class NewWorkflow:
     subject: str
     params: msgspec.Struct | dict[str, Any]
     context: dict[str, Any]
-    order: Order = NO_ORDER
+    order: ActionRecord = NO_ACTION
 
     @property
     def document(self) -> dict[str, Any]:

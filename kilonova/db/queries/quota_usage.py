@@ -30,7 +30,7 @@ _USED_LOCKED = _USED.with_for_update()  # SQLite needs no row lock: the transact
 _FIRST_CELL_LOCKED = sa.select(cell_mappings.c.id).order_by(cell_mappings.c.id).limit(1).with_for_update(key_share=True)
 
 
-class Used(NamedTuple):
+class Usage(NamedTuple):
     """Quota usage: the number of instances, cores, and RAM in MiB."""
 
     instances: int
@@ -38,7 +38,7 @@ class Used(NamedTuple):
     ram: int
 
 
-class Difference(NamedTuple):
+class UsageDrift(NamedTuple):
     """The amount to add to a usage row so that it matches the instance mappings.
 
     user_id: ALL_USERS for the project's total.
@@ -46,15 +46,15 @@ class Difference(NamedTuple):
 
     project_id: str
     user_id: str
-    missing: Used
+    missing: Usage
 
 
-def used(connection: Connection, project_id: str, user_id: str = ALL_USERS) -> Used:
+def get(connection: Connection, project_id: str, user_id: str = ALL_USERS) -> Usage:
     """Return the usage of a project, or of one of its users. Servers that are being deleted do not count."""
-    return _read(connection, _USED, project_id, user_id) or Used(0, 0, 0)
+    return _read(connection, _USED, project_id, user_id) or Usage(0, 0, 0)
 
 
-def lock(connection: Connection, project_id: str) -> Used:
+def lock(connection: Connection, project_id: str) -> Usage:
     """Lock a project's usage row until the transaction ends, and return the usage."""
     usage = None
     # On MariaDB, waiting for a row that is just being inserted would deadlock if that transaction is rolled back.
@@ -63,38 +63,38 @@ def lock(connection: Connection, project_id: str) -> Used:
     return usage or _insert_and_lock(connection, project_id)
 
 
-def _insert_and_lock(connection: Connection, project_id: str) -> Used:
+def _insert_and_lock(connection: Connection, project_id: str) -> Usage:
     """Insert and lock the usage row of a project that never had a server; a missing row cannot be locked.
 
     These inserts are serialized by locking a row that always exists (the first cell mapping). On MariaDB, transactions
     that insert the same row deadlock if the first is rolled back, as happens when the request is over quota.
     """
     connection.execute(_FIRST_CELL_LOCKED)
-    _add(connection, [Difference(project_id, ALL_USERS, Used(0, 0, 0))])
+    _add(connection, [UsageDrift(project_id, ALL_USERS, Usage(0, 0, 0))])
     usage = _read(connection, _USED_LOCKED, project_id, ALL_USERS)
     assert usage is not None
     return usage
 
 
-def change(connection: Connection, project_id: str, user_id: str, delta: Used) -> None:
+def add(connection: Connection, project_id: str, user_id: str, delta: Usage) -> None:
     """Add `delta` to the usage of a user and of the project. Negative numbers subtract."""
-    _add(connection, [Difference(project_id, owner, delta) for owner in (ALL_USERS, user_id)])
+    _add(connection, [UsageDrift(project_id, owner, delta) for owner in (ALL_USERS, user_id)])
 
 
-def _read(connection: Connection, statement: sa.Select[Any], project_id: str, user_id: str) -> Used | None:
+def _read(connection: Connection, statement: sa.Select[Any], project_id: str, user_id: str) -> Usage | None:
     row = connection.execute(statement, {"b_project": project_id, "b_user": user_id}).first()
-    return None if row is None else Used(*row)
+    return None if row is None else Usage(*row)
 
 
-def _add(connection: Connection, rows: Sequence[Difference]) -> None:
+def _add(connection: Connection, rows: Sequence[UsageDrift]) -> None:
     values = [{"project_id": row.project_id, "user_id": row.user_id, **row.missing._asdict()} for row in rows]
-    connection.execute(_adding(connection.dialect.name), values)
+    connection.execute(_build_upsert(connection.dialect.name), values)
 
 
 @cache
-def _adding(dialect: str) -> sa.Insert:
+def _build_upsert(dialect: str) -> sa.Insert:
     """Build an upsert that adds to a usage row. With two statements, concurrent first requests could deadlock."""
-    names = Used._fields
+    names = Usage._fields
     if dialect in _MARIADB:
         new = mysql.insert(quota_usages)
         return new.on_duplicate_key_update({name: _U[name] + new.inserted[name] for name in names})
@@ -114,7 +114,7 @@ def _adding(dialect: str) -> sa.Insert:
 # -- verification against the instance mappings
 
 
-def _differences(project: sa.BindParameter[str] | None = None) -> sa.Select[Any]:
+def _build_drift_query(project: sa.BindParameter[str] | None = None) -> sa.Select[Any]:
     """Build the query for usage rows that differ from the mappings. One statement reads both consistently."""
     sums = {"instances": sa.func.count(), "cores": sa.func.sum(_M.vcpus), "ram": sa.func.sum(_M.memory_mb)}
     by_user = sa.select(_M.project_id, _M.user_id, *(total.label(name) for name, total in sums.items()))
@@ -125,28 +125,28 @@ def _differences(project: sa.BindParameter[str] | None = None) -> sa.Select[Any]
     counted = by_user.cte("counted").c
     of_projects = sa.select(counted.project_id, sa.literal(ALL_USERS), counted.instances, counted.cores, counted.ram)
     both = sa.union_all(sa.select(*counted), of_projects, recorded).subquery().c
-    owner, missing = (both.project_id, both.user_id), [sa.func.sum(both[name]) for name in Used._fields]
+    owner, missing = (both.project_id, both.user_id), [sa.func.sum(both[name]) for name in Usage._fields]
     return (
         sa.select(*owner, *missing).group_by(*owner).having(sa.or_(*(total != 0 for total in missing))).order_by(*owner)
     )
 
 
-_WRONG, _WRONG_OF_PROJECT = _differences(), _differences(_PROJECT)
+_DRIFT, _PROJECT_DRIFT = _build_drift_query(), _build_drift_query(_PROJECT)
 
 
-def differences(connection: Connection) -> list[Difference]:
+def find_drift(connection: Connection) -> list[UsageDrift]:
     """Return the usage rows of all projects that differ from the sums over their instance mappings."""
-    return [_difference(row) for row in connection.execute(_WRONG)]
+    return [_to_drift(row) for row in connection.execute(_DRIFT)]
 
 
-def correct(connection: Connection, project_id: str) -> list[Difference]:
+def repair(connection: Connection, project_id: str) -> list[UsageDrift]:
     """Recompute a project's usage from its instance mappings. Returns the corrections that were applied."""
     lock(connection, project_id)
-    drift = [_difference(row) for row in connection.execute(_WRONG_OF_PROJECT, {"b_project": project_id})]
+    drift = [_to_drift(row) for row in connection.execute(_PROJECT_DRIFT, {"b_project": project_id})]
     if drift:
         _add(connection, drift)
     return drift
 
 
-def _difference(row: Any) -> Difference:
-    return Difference(row[0], row[1], Used(*map(int, row[2:])))
+def _to_drift(row: Any) -> UsageDrift:
+    return UsageDrift(row[0], row[1], Usage(*map(int, row[2:])))

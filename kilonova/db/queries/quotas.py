@@ -27,7 +27,7 @@ _LOCK_ROW = {"project_id": sa.bindparam("b_project"), "taken": 1}
 
 
 @cache
-def _lock(dialect: str) -> sa.Executable | None:
+def _build_lock(dialect: str) -> sa.Executable | None:
     """Build an upsert that locks a `quota_locks` row. With two statements, first requests could deadlock.
 
     Returns None for SQLite, where the transaction has already locked the file.
@@ -45,28 +45,28 @@ def _lock(dialect: str) -> sa.Executable | None:
 
 def lock(connection: Connection, project_id: str) -> None:
     """Lock the quota of a project, or of a user if `project_id` is a user's id, until the transaction ends."""
-    statement = _lock(connection.dialect.name)
+    statement = _build_lock(connection.dialect.name)
     if statement is not None:
         connection.execute(statement, {"b_project": project_id})
 
 
-def limits(connection: Connection, project_id: str) -> dict[str, int]:
+def get_limits(connection: Connection, project_id: str) -> dict[str, int]:
     """Return the limits set for a project."""
-    return _by_resource(connection.execute(_LIMITS, {"b_project": project_id}))
+    return _to_dict(connection.execute(_LIMITS, {"b_project": project_id}))
 
 
-def user_limits(connection: Connection, project_id: str, user_id: str) -> dict[str, int]:
+def get_user_limits(connection: Connection, project_id: str, user_id: str) -> dict[str, int]:
     """Return the limits set for a user in a project."""
     rows = connection.execute(_USER_LIMITS, {"b_project": project_id, "b_user": user_id})
-    return _by_resource(rows)
+    return _to_dict(rows)
 
 
-def class_limits(connection: Connection, name: str) -> dict[str, int]:
+def get_class_limits(connection: Connection, name: str) -> dict[str, int]:
     """Return the limits of a quota class. The class `default` applies to projects without their own limits."""
-    return _by_resource(connection.execute(_CLASS_LIMITS, {"b_class": name}))
+    return _to_dict(connection.execute(_CLASS_LIMITS, {"b_class": name}))
 
 
-def _by_resource(rows: Any) -> dict[str, int]:
+def _to_dict(rows: Any) -> dict[str, int]:
     return {row[0]: int(row[1]) for row in rows}
 
 
@@ -126,12 +126,12 @@ def set_class_limits(connection: Connection, name: str, new_limits: Mapping[str,
             connection.execute(_ADD_CLASS, {"class_name": name, "resource": resource, "hard_limit": limit})
 
 
-def drop_limits(connection: Connection, project_id: str) -> None:
+def delete_limits(connection: Connection, project_id: str) -> None:
     """Delete the limits of a project and of its users, so that the defaults apply again."""
     connection.execute(_DROP, {"b_project": project_id})
     connection.execute(_DROP_USERS, {"b_project": project_id})
 
 
-def drop_user_limits(connection: Connection, project_id: str, user_id: str) -> None:
+def delete_user_limits(connection: Connection, project_id: str, user_id: str) -> None:
     """Delete the limits of a user in a project."""
     connection.execute(_DROP_USER, {"b_project": project_id, "b_user": user_id})

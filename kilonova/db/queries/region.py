@@ -17,7 +17,7 @@ _CHANGE = (
 )
 
 
-def transport_url(db: Database) -> str | None:
+def get_transport_url(db: Database) -> str | None:
     """Return the published transport URL, or None if no top-level service has started yet."""
     with db.read() as connection:
         url = connection.execute(_READ).scalar()
@@ -26,7 +26,7 @@ def transport_url(db: Database) -> str | None:
 
 def publish_transport_url(db: Database, url: str) -> None:
     """Store the top-level transport URL in the API database, unless it is unchanged."""
-    if transport_url(db) == url:
+    if get_transport_url(db) == url:
         return
     values = {"b_url": url, "b_now": clock.utcnow()}
     try:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import sqlalchemy as sa
 
 from kilonova.db import api_schema, cell_schema
-from kilonova.db.queries.leftovers import chunks
+from kilonova.db.queries.leftovers import split_chunks
 from kilonova.sql.connection import Connection
 
 _UUIDS: sa.BindParameter[str] = sa.bindparam("b_uuids", expanding=True)
@@ -43,36 +43,36 @@ class JournalEntry(NamedTuple):
     log: str
 
 
-def workflows_of(connection: Connection, server: str) -> list[JournalEntry]:
+def list_workflows(connection: Connection, server: str) -> list[JournalEntry]:
     """Return the workflows of a server that the journal still has, oldest first."""
     return [JournalEntry(*row) for row in connection.execute(_WORKFLOWS, {"b_uuid": server})]
 
 
-def hosts_of_last_migration(connection: Connection, server: str) -> tuple[str | None, ...]:
+def get_last_migration_hosts(connection: Connection, server: str) -> tuple[str | None, ...]:
     """Return the source and the destination of a server's last migration; empty if it has none."""
     return tuple(connection.execute(_LAST_MIGRATION, {"b_uuid": server}).first() or ())
 
 
-def migrations(connection: Connection, uuids: Sequence[str]) -> set[str]:
+def find_migrations(connection: Connection, uuids: Sequence[str]) -> set[str]:
     """Return the subset of `uuids` that identify migrations."""
-    return _matching(connection, _MIGRATIONS, uuids)
+    return _find_matching(connection, _MIGRATIONS, uuids)
 
 
-def archived(connection: Connection, uuids: Sequence[str]) -> set[str]:
+def find_archived(connection: Connection, uuids: Sequence[str]) -> set[str]:
     """Return the servers that are in the archive of deleted servers."""
-    return _matching(connection, _ARCHIVED, uuids)
+    return _find_matching(connection, _ARCHIVED, uuids)
 
 
-def queued_for_delete(connection: Connection, uuids: Sequence[str]) -> set[str]:
+def find_queued_for_delete(connection: Connection, uuids: Sequence[str]) -> set[str]:
     """Return the subset of servers whose instance mapping (API database) is queued for deletion."""
-    return _matching(connection, _QUEUED, uuids)
+    return _find_matching(connection, _QUEUED, uuids)
 
 
-def of_failed_boots(connection: Connection, uuids: Collection[str]) -> set[str]:
+def find_in_failed_boots(connection: Connection, uuids: Collection[str]) -> set[str]:
     """Return the subset of servers that appear in a failed or undone `boot` workflow in the API database."""
     rows = connection.execute(_FAILED_BOOTS).all()
     return {uuid for uuid in uuids if any(uuid == row.subject or uuid in row.log for row in rows)}
 
 
-def _matching(connection: Connection, query: sa.Select[tuple[str]], uuids: Sequence[str]) -> set[str]:
-    return {uuid for chunk in chunks(uuids) for uuid in connection.execute(query, {"b_uuids": chunk}).scalars()}
+def _find_matching(connection: Connection, query: sa.Select[tuple[str]], uuids: Sequence[str]) -> set[str]:
+    return {uuid for chunk in split_chunks(uuids) for uuid in connection.execute(query, {"b_uuids": chunk}).scalars()}

@@ -18,14 +18,14 @@ _images = sa.select(instances.c.host, instances.c.system_metadata).where(
 )
 
 
-def lowest_compute_version(cell: Database) -> int | None:
+def get_min_compute_version(cell: Database) -> int | None:
     """Return the lowest version of the cell's compute services; None if it has none."""
     with cell.read() as connection:
         version = connection.execute(_lowest).scalar()
     return None if version is None else int(version)
 
 
-def image_properties(cell: Database) -> dict[str, Counter[tuple[str, str]]]:
+def count_image_properties(cell: Database) -> dict[str, Counter[tuple[str, str]]]:
     """Count, for each host, how many of its servers have each image property (name, value)."""
     counts: dict[str, Counter[tuple[str, str]]] = {}
     with cell.read() as connection:

@@ -18,7 +18,7 @@ from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, Request
 from kilonova.core.server import BlockDevice, Server, ServerExtra, boots_from_volume
 from kilonova.db.api_schema import build_requests, instance_mappings, request_specs
 from kilonova.db.queries import quota_usage
-from kilonova.db.queries.quota_usage import Used
+from kilonova.db.queries.quota_usage import Usage
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
@@ -131,8 +131,8 @@ def insert(connection: Connection, requests: Sequence[BuildRequest], spec: Reque
 def _insert_mappings(connection: Connection, servers: Sequence[Server], cell: str | None) -> None:
     """Insert the mappings of servers of one user, and count them for quotas."""
     now, owner = clock.utcnow(), servers[0]
-    size = Used(len(servers), sum(server.vcpus for server in servers), sum(server.memory_mb for server in servers))
-    quota_usage.change(connection, owner.project_id, owner.user_id, size)
+    size = Usage(len(servers), sum(server.vcpus for server in servers), sum(server.memory_mb for server in servers))
+    quota_usage.add(connection, owner.project_id, owner.user_id, size)
     connection.execute(
         _INSERT_MAPPING,
         [
@@ -173,19 +173,19 @@ def restore_mapping(connection: Connection, server: Server, devices: Iterable[Bl
     )
 
 
-def mapping(database: Database, uuid: str) -> Mapping | None:
+def get_mapping(database: Database, uuid: str) -> Mapping | None:
     """Return the mapping of a server, or None."""
     with database.read() as connection:
         row = connection.execute(_MAPPING, {"b_uuid": uuid}).first()
-    return None if row is None else _mapping(row)
+    return None if row is None else _to_mapping(row)
 
 
-def mappings(connection: Connection, uuids: Sequence[str]) -> dict[str, Mapping]:
+def get_mappings(connection: Connection, uuids: Sequence[str]) -> dict[str, Mapping]:
     """Return the mappings of servers by uuid."""
-    return {row.instance_uuid: _mapping(row) for row in connection.execute(_MAPPINGS, {"b_uuids": list(uuids)})}
+    return {row.instance_uuid: _to_mapping(row) for row in connection.execute(_MAPPINGS, {"b_uuids": list(uuids)})}
 
 
-def mappings_of_cell(database: Database, cell: str, project_id: str | None, limit: int) -> list[Mapping]:
+def list_cell_mappings(database: Database, cell: str, project_id: str | None, limit: int) -> list[Mapping]:
     """Return up to `limit` instance mappings of a cell's non-deleted servers, newest first.
 
     project_id: None for all projects.
@@ -193,19 +193,19 @@ def mappings_of_cell(database: Database, cell: str, project_id: str | None, limi
     values = {"b_cell": cell, "b_limit": limit}
     with database.read() as connection:
         if project_id is None:
-            return [_mapping(row) for row in connection.execute(_OF_CELL, values)]
+            return [_to_mapping(row) for row in connection.execute(_OF_CELL, values)]
         rows = connection.execute(_OF_CELL_AND_PROJECT, values | {"b_project": project_id})
-        return [_mapping(row) for row in rows]
+        return [_to_mapping(row) for row in rows]
 
 
-def unwanted(database: Database, uuids: Sequence[str]) -> list[str]:
+def find_deleted(database: Database, uuids: Sequence[str]) -> list[str]:
     """Return the subset of `uuids` whose server does not exist or is queued for deletion."""
     with database.read() as connection:
         existing = {uuid for (uuid,) in connection.execute(_NOT_DELETED, {"b_uuids": list(uuids)})}
     return [uuid for uuid in uuids if uuid not in existing]
 
 
-def _mapping(row: Any) -> Mapping:
+def _to_mapping(row: Any) -> Mapping:
     owner, size = (row.project_id, row.user_id), (row.vcpus, row.memory_mb)
     return Mapping(
         row.instance_uuid, row.cell_uuid, *owner, bool(row.queued_for_delete), *size, row.created_at, row.updated_at
@@ -216,30 +216,32 @@ def get(database: Database, uuid: str) -> BuildRequest | None:
     """Return the build request of a server, or None."""
     with database.read() as connection:
         row = connection.execute(_REQUEST, {"b_uuid": uuid}).first()
-    return None if row is None else _request(row)
+    return None if row is None else _to_build_request(row)
 
 
-def several(database: Database, uuids: Sequence[str]) -> dict[str, BuildRequest]:
+def get_many(database: Database, uuids: Sequence[str]) -> dict[str, BuildRequest]:
     """Return the build requests of servers by uuid."""
     with database.read() as connection:
-        return {row.instance_uuid: _request(row) for row in connection.execute(_REQUESTS, {"b_uuids": list(uuids)})}
+        return {
+            row.instance_uuid: _to_build_request(row) for row in connection.execute(_REQUESTS, {"b_uuids": list(uuids)})
+        }
 
 
-def pending(database: Database, project_id: str | None) -> list[BuildRequest]:
+def list_pending(database: Database, project_id: str | None) -> list[BuildRequest]:
     """Return all build requests, or those of a project, newest first."""
     with database.read() as connection:
         if project_id is None:
-            return [_request(row) for row in connection.execute(_PENDING)]
-        return [_request(row) for row in connection.execute(_PENDING_OF, {"b_project": project_id})]
+            return [_to_build_request(row) for row in connection.execute(_PENDING)]
+        return [_to_build_request(row) for row in connection.execute(_PENDING_OF, {"b_project": project_id})]
 
 
-def _request(row: Any) -> BuildRequest:
+def _to_build_request(row: Any) -> BuildRequest:
     stored = msgspec.json.decode(row.instance, type=_StoredServer)
     devices = msgspec.json.decode(row.block_device_mappings, type=list[BlockDevice])
     return BuildRequest(stored.server, stored.extra, devices, msgspec.json.decode(row.tags, type=list[str]))
 
 
-def drop_request(connection: Connection, uuid: str) -> bool:
+def delete_request(connection: Connection, uuid: str) -> bool:
     """Delete a build request. Returns False if it is already deleted; the caller must then not proceed."""
     return connection.execute(_DROP_REQUEST, {"b_uuid": uuid}).rowcount == 1
 
@@ -252,7 +254,7 @@ def set_cell(connection: Connection, uuid: str, cell: str) -> bool:
 def change_cell(connection: Connection, expected: Mapping, cell: str) -> bool:
     """Remap a server to another cell. Returns False if its mapping no longer equals `expected`."""
     row = connection.execute(_MAPPING_LOCKED, {"b_uuid": expected.uuid}).first()
-    if row is None or _mapping(row) != expected:
+    if row is None or _to_mapping(row) != expected:
         return False
     connection.execute(_CHANGE_CELL, {"b_uuid": expected.uuid, "b_cell": cell, "b_now": clock.utcnow()})
     return True
@@ -263,9 +265,9 @@ def queue_delete(connection: Connection, uuid: str, *, queued: bool = True) -> N
     values = {"b_uuid": uuid, "b_queued": queued, "b_now": clock.utcnow()}
     if connection.execute(_QUEUE_DELETE, values).rowcount == 0:
         return  # the flag already has this value, so the usage is right
-    row = _mapping(connection.execute(_MAPPING, {"b_uuid": uuid}).one())
-    size = Used(-1, -row.vcpus, -row.memory_mb) if queued else Used(1, row.vcpus, row.memory_mb)
-    quota_usage.change(connection, row.project_id, row.user_id, size)
+    row = _to_mapping(connection.execute(_MAPPING, {"b_uuid": uuid}).one())
+    size = Usage(-1, -row.vcpus, -row.memory_mb) if queued else Usage(1, row.vcpus, row.memory_mb)
+    quota_usage.add(connection, row.project_id, row.user_id, size)
 
 
 def lock_mapping(connection: Connection, uuid: str) -> None:
@@ -278,15 +280,15 @@ def set_size(connection: Connection, uuid: str, vcpus: int, memory_mb: int) -> N
     locked_row = connection.execute(_MAPPING_LOCKED, {"b_uuid": uuid}).first()
     if locked_row is None:
         return
-    row = _mapping(locked_row)
+    row = _to_mapping(locked_row)
     values = {"b_uuid": uuid, "b_vcpus": vcpus, "b_memory": memory_mb, "b_now": clock.utcnow()}
     connection.execute(_SET_SIZE, values)
     if not row.queued_for_delete:
-        delta = Used(0, vcpus - row.vcpus, memory_mb - row.memory_mb)
-        quota_usage.change(connection, row.project_id, row.user_id, delta)
+        delta = Usage(0, vcpus - row.vcpus, memory_mb - row.memory_mb)
+        quota_usage.add(connection, row.project_id, row.user_id, delta)
 
 
-def forget(connection: Connection, uuid: str) -> None:
+def delete_unscheduled(connection: Connection, uuid: str) -> None:
     """Delete the mapping and request spec of a server that never got a cell."""
     queue_delete(connection, uuid)
     connection.execute(_DROP_MAPPING, {"b_uuid": uuid})
@@ -294,7 +296,7 @@ def forget(connection: Connection, uuid: str) -> None:
     connection.announce(uuid)
 
 
-def specs(database: Database, uuids: Sequence[str]) -> dict[str, RequestSpec]:
+def get_specs(database: Database, uuids: Sequence[str]) -> dict[str, RequestSpec]:
     """Return the request specs of servers by uuid."""
     with database.read() as connection:
         return {
@@ -309,7 +311,7 @@ def set_spec(connection: Connection, uuid: str, spec: RequestSpec) -> None:
     connection.execute(_SET_SPEC, values)
 
 
-def change_spec(connection: Connection, uuid: str, **fields: Any) -> None:
+def update_spec(connection: Connection, uuid: str, **fields: Any) -> None:
     """Update fields of a server's request spec, if it has one."""
     row = connection.execute(_SPECS, {"b_uuids": [uuid]}).first()
     if row is not None:

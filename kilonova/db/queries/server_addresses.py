@@ -14,11 +14,11 @@ _PAGE: Final = 1000
 _I, _A = instances.c, instance_addresses.c
 _DELETE = sa.delete(instance_addresses).where(_A.instance_uuid == sa.bindparam("b_uuid"))
 _INSERT = sa.insert(instance_addresses)
-_IS_LIVING = _I.deleted == sa.false()
-_LOCKED = sa.select(_I.network_info).where(_IS_LIVING, _I.uuid == sa.bindparam("b_uuid")).with_for_update()
+_NOT_DELETED = _I.deleted == sa.false()
+_LOCKED = sa.select(_I.network_info).where(_NOT_DELETED, _I.uuid == sa.bindparam("b_uuid")).with_for_update()
 _NEXT = (
     sa.select(_I.id, _I.uuid, _I.network_info)
-    .where(_IS_LIVING, _I.id > sa.bindparam("b_after"))
+    .where(_NOT_DELETED, _I.id > sa.bindparam("b_after"))
     .order_by(_I.id)
     .limit(_PAGE)
     .subquery()
@@ -26,13 +26,14 @@ _NEXT = (
 _NEXT_WITH_ADDRESSES = sa.select(*_NEXT.c, _A.address, _A.version).select_from(
     _NEXT.outerjoin(instance_addresses, _A.instance_uuid == _NEXT.c.uuid)
 )
-_ORPHANED = sa.select(_A.instance_uuid).distinct().where(~sa.exists().where(_I.uuid == _A.instance_uuid, _IS_LIVING))
+_ORPHANED = sa.select(_A.instance_uuid).distinct().where(~sa.exists().where(_I.uuid == _A.instance_uuid, _NOT_DELETED))
 
 
 def add(connection: Connection, uuid: str, vifs: Iterable[dict[str, Any]]) -> None:
     """Insert the fixed IP addresses of a server that has no rows in the table yet."""
     rows = [
-        {"instance_uuid": uuid, "address": address, "version": version} for address, version in _versions(vifs).items()
+        {"instance_uuid": uuid, "address": address, "version": version}
+        for address, version in _get_ip_versions(vifs).items()
     ]
     if rows:
         connection.execute(_INSERT, rows)
@@ -43,7 +44,7 @@ def remove(connection: Connection, uuid: str) -> None:
     connection.execute(_DELETE, {"b_uuid": uuid})
 
 
-def differences(connection: Connection) -> list[str]:
+def find_drift(connection: Connection) -> list[str]:
     """Return the servers whose address rows differ from their `network_info`.
 
     Both are read in one statement, so the comparison is consistent.
@@ -55,11 +56,11 @@ def differences(connection: Connection) -> list[str]:
         for row in rows:
             if row.address is not None:
                 stored[row.uuid][row.address] = row.version
-        drifted += {row.uuid for row in rows if stored[row.uuid] != _versions(row.network_info)}
+        drifted += {row.uuid for row in rows if stored[row.uuid] != _get_ip_versions(row.network_info)}
     return drifted
 
 
-def correct(connection: Connection, uuid: str) -> None:
+def repair(connection: Connection, uuid: str) -> None:
     """Lock a server and rewrite its address rows from its `network_info`."""
     server = connection.execute(_LOCKED, {"b_uuid": uuid}).first()
     remove(connection, uuid)
@@ -67,5 +68,5 @@ def correct(connection: Connection, uuid: str) -> None:
         add(connection, uuid, server.network_info)
 
 
-def _versions(vifs: Iterable[dict[str, Any]]) -> dict[str, int]:
+def _get_ip_versions(vifs: Iterable[dict[str, Any]]) -> dict[str, int]:
     return {fixed["address"]: fixed["version"] for vif in vifs for fixed in vif.get("fixed_ips", ())}

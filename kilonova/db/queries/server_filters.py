@@ -64,18 +64,18 @@ _VALUES: Final[dict[str, Sequence[Any]]] = {
 """Columns with few possible values. Patterns are matched against these in Python, and become IN conditions."""
 
 
-def terms(filters: ServerFilter) -> Terms:
+def to_terms(filters: ServerFilter) -> Terms:
     """Convert a ServerFilter to terms with their values. The `deleted` filter is not included."""
-    return dict(_terms(filters))
+    return dict(_iter_terms(filters))
 
 
-def _terms(filters: ServerFilter) -> Iterator[tuple[Term, tuple[Any, ...]]]:
+def _iter_terms(filters: ServerFilter) -> Iterator[tuple[Term, tuple[Any, ...]]]:
     for name, values in filters.exact.items():
-        yield _one_of(name, values)
+        yield _build_value_term(name, values)
     for name, pattern in filters.regex.items():
-        yield _matching(name, pattern)
+        yield _build_regex_term(name, pattern)
     for version, pattern in filters.addresses.items():
-        yield _address(version, pattern)
+        yield _build_address_term(version, pattern)
     if filters.deleted is False and not filters.soft_deleted:
         yield Term("is_not", "vm_state"), (states.SOFT_DELETED,)
     if filters.changed_since is not None:
@@ -95,13 +95,13 @@ def _terms(filters: ServerFilter) -> Iterator[tuple[Term, tuple[Any, ...]]]:
         yield Term("not_tagged", "any"), (list(filters.not_tags_any),)
 
 
-def _one_of(name: str, values: Sequence[Any]) -> tuple[Term, tuple[Any, ...]]:
+def _build_value_term(name: str, values: Sequence[Any]) -> tuple[Term, tuple[Any, ...]]:
     return (Term("is", name), (values[0],)) if len(values) == 1 else (Term("among", name), (list(values),))
 
 
-def _matching(name: str, pattern: str) -> tuple[Term, tuple[Any, ...]]:
+def _build_regex_term(name: str, pattern: str) -> tuple[Term, tuple[Any, ...]]:
     if name in _VALUES:
-        return _one_of(name, [value for value in _VALUES[name] if regex.holds(pattern, str(int(value)))])
+        return _build_value_term(name, [value for value in _VALUES[name] if regex.holds(pattern, str(int(value)))])
     plain = regex.plain(pattern)
     if plain is not None and plain.at_start and plain.at_end and isinstance(_I[name].type, sa.String):
         return Term("is", name), (plain.text,)
@@ -110,7 +110,7 @@ def _matching(name: str, pattern: str) -> tuple[Term, tuple[Any, ...]]:
     return Term("matches", name), (pattern,)
 
 
-def _address(version: int, pattern: str) -> tuple[Term, tuple[Any, ...]]:
+def _build_address_term(version: int, pattern: str) -> tuple[Term, tuple[Any, ...]]:
     """Build the term for an IP address filter.
 
     Digits and dots match literally. A complete IPv4 address also matches addresses that contain it as a substring.
@@ -122,11 +122,11 @@ def _address(version: int, pattern: str) -> tuple[Term, tuple[Any, ...]]:
     if plain.at_start:
         return Term("address_is", on), (version, [text])
     if version == 4 and text.count(".") == 3:
-        return Term("address_is", on), (version, _containing(*text.split(".")))
+        return Term("address_is", on), (version, _list_containing_addresses(*text.split(".")))
     return Term("address_contains", on), (version, text)
 
 
-def _containing(first: str, second: str, third: str, last: str) -> list[str]:
+def _list_containing_addresses(first: str, second: str, third: str, last: str) -> list[str]:
     """Return all IPv4 addresses that contain the given one as a substring: 110.0.0.12 contains 10.0.0.1."""
     numbers = [str(number) for number in range(256)]
     return [
@@ -139,82 +139,84 @@ def _containing(first: str, second: str, third: str, last: str) -> list[str]:
 # -- SQL -----------------------------------------------------------------------------------------------------------
 
 
-def parameters(conditions: Terms) -> dict[str, Any]:
+def to_parameters(conditions: Terms) -> dict[str, Any]:
     """Return the values of the terms, by bind parameter name."""
     return {
-        _name(term, position): value for term, values in conditions.items() for position, value in enumerate(values)
+        _format_parameter_name(term, position): value
+        for term, values in conditions.items()
+        for position, value in enumerate(values)
     }
 
 
-def _name(term: Term, position: int) -> str:
+def _format_parameter_name(term: Term, position: int) -> str:
     return f"{term.kind}_{term.on}_{position}"
 
 
-def _value(term: Term, position: int, type_: Any, *, several: bool = False) -> sa.BindParameter[Any]:
-    return sa.bindparam(_name(term, position), type_=type_, expanding=several)
+def _bind(term: Term, position: int, type_: Any, *, several: bool = False) -> sa.BindParameter[Any]:
+    return sa.bindparam(_format_parameter_name(term, position), type_=type_, expanding=several)
 
 
-def unindexed(dialect: str) -> Callable[[str], Any]:
+def get_unindexed_columns(dialect: str) -> Callable[[str], Any]:
     """Return a function that maps a column name of `instances` to an expression that bypasses its index.
 
     Only SQLite needs this, because it has no statistics; other dialects get the plain column.
     """
     if dialect == "sqlite":
-        return lambda name: paging.unindexed(_I[name])
+        return lambda name: paging.bypass_index(_I[name])
     return _I.__getitem__
 
 
-def condition(term: Term, column: Callable[[str], Any], dialect: str) -> Any:
+def build_condition(term: Term, column: Callable[[str], Any], dialect: str) -> Any:
     """Build the SQL condition for a term. column: maps a column name of `instances` to its expression."""
     if term.kind == "changed":
-        return in_time(term, sa.func.coalesce(column("updated_at"), column("created_at")))
+        return build_time_condition(term, sa.func.coalesce(column("updated_at"), column("created_at")))
     if term.on in _I:
-        return _on_column(term, column(term.on), dialect)
-    owner, row_condition = on_related(term, dialect)
+        return _build_column_condition(term, column(term.on), dialect)
+    owner, row_condition = build_related_condition(term, dialect)
     row_condition = sa.and_(owner == _I.uuid, row_condition)
     if term.kind == "not_all_tags":
-        return sa.select(sa.func.count()).where(row_condition).scalar_subquery() < _value(term, 1, sa.Integer())
+        return sa.select(sa.func.count()).where(row_condition).scalar_subquery() < _bind(term, 1, sa.Integer())
     exists = sa.exists(sa.select(1).where(row_condition))
     return sa.not_(exists) if term.kind == "not_tagged" else exists
 
 
-def in_time(term: Term, moment: Any) -> sa.ColumnElement[bool]:
+def build_time_condition(term: Term, moment: Any) -> sa.ColumnElement[bool]:
     """Build the SQL condition of a changes-since or changes-before term on the timestamp `moment`."""
-    value = _value(term, 0, _I.updated_at.type)
+    value = _bind(term, 0, _I.updated_at.type)
     clause: sa.ColumnElement[bool] = moment >= value if term.on == "since" else moment <= value
     return clause
 
 
-def _on_column(term: Term, column: Any, dialect: str) -> Any:
+def _build_column_condition(term: Term, column: Any, dialect: str) -> Any:
     match term.kind:
         case "is":
-            return column == _value(term, 0, column.type)
+            return column == _bind(term, 0, column.type)
         case "is_not":
-            return column != _value(term, 0, column.type)
+            return column != _bind(term, 0, column.type)
         case "among":
-            return column.in_(_value(term, 0, column.type, several=True))
+            return column.in_(_bind(term, 0, column.type, several=True))
         case "set":
             return column.is_not(None)
         case "unset":
             return column.is_(None)
     # Text columns are not cast, because in MariaDB a cast loses the column's collation.
     text = column if isinstance(column.type, sa.String) else sa.cast(column, sa.String)
-    return _found_in(text, _value(term, 0, sa.String()), term.kind, dialect)
+    return _build_text_search(text, _bind(term, 0, sa.String()), term.kind, dialect)
 
 
-def _found_in(text: Any, pattern: Any, kind: str, dialect: str) -> Any:
+def _build_text_search(text: Any, pattern: Any, kind: str, dialect: str) -> Any:
     if kind.endswith("matches"):
         return text.regexp_match(pattern)
     place = sa.func.strpos if dialect == "postgresql" else sa.func.instr
     return place(text, pattern) > 0
 
 
-def on_related(term: Term, dialect: str) -> tuple[sa.Column[str], Any]:
+def build_related_condition(term: Term, dialect: str) -> tuple[sa.Column[str], Any]:
     """Return (server uuid column, SQL condition) for a term on the tags table or the addresses table."""
     if not term.kind.startswith("address"):
-        return tags.c.resource_id, tags.c.tag.in_(_value(term, 0, tags.c.tag.type, several=True))
+        return tags.c.resource_id, tags.c.tag.in_(_bind(term, 0, tags.c.tag.type, several=True))
     if term.kind == "address_is":
-        row_condition = _A.address.in_(_value(term, 1, _A.address.type, several=True))
+        row_condition = _A.address.in_(_bind(term, 1, _A.address.type, several=True))
     else:
-        row_condition = _found_in(_A.address, _value(term, 1, _A.address.type), term.kind, dialect)
-    return _A.instance_uuid, sa.and_(_A.version == _value(term, 0, _A.version.type), row_condition)
+        row_condition = _build_text_search(_A.address, _bind(term, 1, _A.address.type), term.kind, dialect)
+    return _A.instance_uuid, sa.and_(_A.version == _bind(term, 0, _A.version.type), row_condition)

@@ -38,20 +38,20 @@ def get(database: Database, uuid: str) -> Any | None:
         return connection.execute(_ONE, {"b_uuid": uuid}).first()
 
 
-def members(database: Database, group_id: int) -> list[str]:
+def list_members(database: Database, group_id: int) -> list[str]:
     """Return the servers of a group, in the order in which they were added."""
     with database.read() as connection:
         return list(connection.execute(_MEMBERS, {"b_id": group_id}).scalars())
 
 
-def group_of(database: Database, server: str) -> str | None:
+def find_for_server(database: Database, server: str) -> str | None:
     """Return the uuid of a server's group, or None."""
     with database.read() as connection:
         group_uuid: str | None = connection.execute(_GROUP_OF, {"b_server": server}).scalar()
         return group_uuid
 
 
-def count(connection: Connection, uuid: str) -> int:
+def count_members(connection: Connection, uuid: str) -> int:
     """Return the number of a group's members, without servers that are being deleted."""
     return int(connection.execute(_COUNT, {"b_uuid": uuid}).scalar_one())
 
@@ -79,7 +79,7 @@ _INSERT_POLICY = sa.insert(instance_group_policy)
 _DELETE = sa.delete(instance_groups).where(_G.uuid == sa.bindparam("b_uuid"))
 
 
-def every(database: Database, project_id: str | None) -> list[Any]:
+def list_all(database: Database, project_id: str | None) -> list[Any]:
     """Return all groups, or those of a project, oldest first."""
     with database.read() as connection:
         if project_id is None:
@@ -87,7 +87,7 @@ def every(database: Database, project_id: str | None) -> list[Any]:
         return list(connection.execute(_PAGE_OF, {"b_project": project_id}))
 
 
-def members_of(database: Database, group_ids: Sequence[int]) -> dict[int, list[str]]:
+def get_members_by_group(database: Database, group_ids: Sequence[int]) -> dict[int, list[str]]:
     """Return the servers of several groups by group id, in the order in which they were added."""
     by_group: dict[int, list[str]] = {}
     with database.read() as connection:
@@ -96,7 +96,7 @@ def members_of(database: Database, group_ids: Sequence[int]) -> dict[int, list[s
     return by_group
 
 
-def count_of(connection: Connection, project_id: str) -> int:
+def count_for_project(connection: Connection, project_id: str) -> int:
     """Return the number of a project's groups."""
     return int(connection.execute(_COUNT_OF, {"b_project": project_id}).scalar_one())
 

@@ -23,12 +23,12 @@ _PENDING = sa.select(_B.instance_uuid, _B.instance)
 _PENDING_OF = _PENDING.where(_B.project_id == sa.bindparam("b_project"))
 
 
-class _Named(msgspec.Struct, frozen=True):
+class _ServerName(msgspec.Struct, frozen=True):
     display_name: str
 
 
-class _Stored(msgspec.Struct, frozen=True):
-    server: _Named
+class _StoredRequest(msgspec.Struct, frozen=True):
+    server: _ServerName
 
 
 def lock(connection: Connection, project_id: str | None) -> None:
@@ -42,11 +42,13 @@ def lock(connection: Connection, project_id: str | None) -> None:
         quota_usage.lock(connection, project_id)
 
 
-def waiting(connection: Connection, names: Collection[str], project_id: str | None) -> dict[str, str]:
+def find_in_build_requests(connection: Connection, names: Collection[str], project_id: str | None) -> dict[str, str]:
     """Return {uuid: name} of the not yet scheduled servers with one of these names. project_id: None for all."""
     lowered = {name.lower() for name in names}
     statement, values = (_PENDING, {}) if project_id is None else (_PENDING_OF, {"b_project": project_id})
-    stored = {uuid: msgspec.json.decode(text, type=_Stored) for uuid, text in connection.execute(statement, values)}
+    stored = {
+        uuid: msgspec.json.decode(text, type=_StoredRequest) for uuid, text in connection.execute(statement, values)
+    }
     return {
         uuid: request.server.display_name
         for uuid, request in stored.items()
@@ -55,7 +57,7 @@ def waiting(connection: Connection, names: Collection[str], project_id: str | No
 
 
 @cache
-def _named(count: int, of_project: bool) -> sa.Select[Any]:
+def _build_query(count: int, of_project: bool) -> sa.Select[Any]:
     """Build the query for servers with one of `count` names. Its subquery reads only the `display_name` index."""
     names = [sa.func.lower(sa.bindparam(f"b_name{number}", type_=sa.String)) for number in range(count)]
     matching_ids = sa.select(_I.id).where(_I.deleted == sa.false(), sa.func.lower(_I.display_name).in_(names))
@@ -64,10 +66,10 @@ def _named(count: int, of_project: bool) -> sa.Select[Any]:
     return sa.select(_I.uuid, _I.display_name).where(_I.id.in_(matching_ids))
 
 
-def in_cell(connection: Connection, names: Sequence[str], project_id: str | None) -> dict[str, str]:
+def find_in_cell(connection: Connection, names: Sequence[str], project_id: str | None) -> dict[str, str]:
     """Return {uuid: name} of the cell's servers with one of these names. project_id: None for all projects."""
     values = {f"b_name{number}": name for number, name in enumerate(names)}
     if project_id is not None:
         values["b_project"] = project_id
-    rows = connection.execute(_named(len(names), project_id is not None), values)
+    rows = connection.execute(_build_query(len(names), project_id is not None), values)
     return dict(rows)

@@ -8,13 +8,13 @@ import sqlalchemy as sa
 
 from kilonova.db import cell_schema
 from kilonova.db.cell_schema import instance_actions, instance_actions_events, instances
-from kilonova.db.queries.archive import DROPPED, OWNERS
+from kilonova.db.queries.archive import DROPPED, SERVER_UUID_COLUMNS
 from kilonova.sql.connection import Connection
 
 Rows = dict[sa.Table, list[dict[str, Any]]]
 
 _UUID: Final[sa.BindParameter[str]] = sa.bindparam("b_uuid")
-_OWNERS: Final = {table: table.c.instance_uuid for table in (*DROPPED, cell_schema.share_mapping)} | OWNERS
+_OWNERS: Final = {table: table.c.instance_uuid for table in (*DROPPED, cell_schema.share_mapping)} | SERVER_UUID_COLUMNS
 _ACTION_IDS = sa.select(instance_actions.c.id).where(instance_actions.c.instance_uuid == _UUID)
 _WHERE = {table: owner == _UUID for table, owner in _OWNERS.items()} | {
     instance_actions_events: instance_actions_events.c.action_id.in_(_ACTION_IDS)

@@ -14,22 +14,30 @@ import sqlalchemy as sa
 
 from kilonova.core.errors import Invalid
 from kilonova.db.cell_schema import instances
-from kilonova.db.cell_schema.server_indexes import INDEXED, OF_DELETED
-from kilonova.db.queries.server_filters import Term, Terms, condition, in_time, on_related, parameters, unindexed
+from kilonova.db.cell_schema.server_indexes import INDEXED, INDEXED_FOR_DELETED
+from kilonova.db.queries.server_filters import (
+    Term,
+    Terms,
+    build_condition,
+    build_related_condition,
+    build_time_condition,
+    get_unindexed_columns,
+    to_parameters,
+)
 from kilonova.sql.connection import Connection
 
-FEW: Final = 1000
+MAX_SORTED: Final = 1000
 """A filter's matches are read and sorted if there are at most this many, or at most five times the page size."""
-MOST_SEARCHED: Final = 250_000
+MAX_SEARCHED: Final = 250_000
 """The maximum number of servers against which a pattern is matched."""
-FOUND: Final = Term("among", "id")
+MATCHED_IDS: Final = Term("among", "id")
 """The term that replaces a pattern with the ids of the servers that match it."""
 
 _I = instances.c
-_LARGE: Final = ("vm_state", "project_id")
+_LOW_CARDINALITY: Final = ("vm_state", "project_id")
 """Columns whose values many servers share, the most common last."""
 _PATTERNS: Final = frozenset(("contains", "matches", "address_contains", "address_matches"))
-_INDEXED: Final = {False: frozenset(INDEXED), True: frozenset(OF_DELETED)}
+_INDEXED: Final = {False: frozenset(INDEXED), True: frozenset(INDEXED_FOR_DELETED)}
 
 
 class SearchTooWide(Invalid):
@@ -39,7 +47,7 @@ class SearchTooWide(Invalid):
     message = "A pattern is searched for among at most {most} servers. Add a filter that fewer servers match."
 
 
-class Start(NamedTuple):
+class ScanPlan(NamedTuple):
     """The plan for reading a server list.
 
     term: the filter whose index is scanned; None to scan the index of the sort key. few: read all servers that match
@@ -50,9 +58,9 @@ class Start(NamedTuple):
     few: bool = False
 
 
-def choose(
+def choose_plan(
     connection: Connection, conditions: Terms, *, deleted: bool, by_time: bool, limit: int
-) -> tuple[Start, Terms]:
+) -> tuple[ScanPlan, Terms]:
     """Return the scan plan for a server list, and its terms, in which matching ids may replace a pattern.
 
     by_time: the list is sorted by creation time. Raises SearchTooWide.
@@ -61,20 +69,20 @@ def choose(
     ranges = [term for term in options if by_time and term.kind in ("is", "unset")]
     patterns = [term for term in conditions if term.kind in _PATTERNS]
     if len(options) == len(ranges) < 2 and not patterns:
-        return Start(ranges[0] if ranges else None), conditions
-    threshold = max(FEW, 5 * limit)
+        return ScanPlan(ranges[0] if ranges else None), conditions
+    threshold = max(MAX_SORTED, 5 * limit)
     if options:
-        values = parameters(conditions) | {"most": threshold + 1}
-        counts = connection.execute(_counts(options, deleted, connection.dialect.name), values).one()
+        values = to_parameters(conditions) | {"most": threshold + 1}
+        counts = connection.execute(_select_counts(options, deleted, connection.dialect.name), values).one()
         count, term = min(zip(counts, options, strict=True))
         if count <= threshold:
-            return Start(term, few=term not in ranges), conditions
+            return ScanPlan(term, few=term not in ranges), conditions
     for term in patterns:
         matched_ids = _search(connection, term, conditions, deleted)
         if matched_ids is not None:
             rest = {other: values for other, values in conditions.items() if other != term}
-            return Start(FOUND, few=True), rest | {FOUND: (matched_ids,)}
-    return Start(min(ranges, key=_commonness) if ranges else None), conditions
+            return ScanPlan(MATCHED_IDS, few=True), rest | {MATCHED_IDS: (matched_ids,)}
+    return ScanPlan(min(ranges, key=_rank_by_frequency) if ranges else None), conditions
 
 
 def _has_index(term: Term, deleted: bool) -> bool:
@@ -84,42 +92,42 @@ def _has_index(term: Term, deleted: bool) -> bool:
     return term.kind in ("tagged", "address_is", "changed")
 
 
-def _commonness(term: Term) -> int:
-    return _LARGE.index(term.on) + 1 if term.on in _LARGE else 0
+def _rank_by_frequency(term: Term) -> int:
+    return _LOW_CARDINALITY.index(term.on) + 1 if term.on in _LOW_CARDINALITY else 0
 
 
 def _search(connection: Connection, term: Term, conditions: Terms, deleted: bool) -> list[int] | None:
     """Return the ids of the servers that match a pattern, or None if there are more than MAX_SORTED."""
-    project, dialect, values = Term("is", "project_id"), connection.dialect.name, parameters(conditions)
+    project, dialect, values = Term("is", "project_id"), connection.dialect.name, to_parameters(conditions)
     within = project if project in conditions else None
-    if (connection.execute(_NEWEST).scalar() or 0) > MOST_SEARCHED:  # or there cannot be too many
-        beyond = _beyond(within, deleted, dialect)
-        if connection.execute(beyond, values | {"most": MOST_SEARCHED}).first() is not None:
-            raise SearchTooWide(most=MOST_SEARCHED)
-    search = _matching(term, within, deleted, dialect)
-    matched_ids = list(connection.execute(search, values | {"most": FEW + 1}).scalars())
-    return matched_ids if len(matched_ids) <= FEW else None
+    if (connection.execute(_NEWEST).scalar() or 0) > MAX_SEARCHED:  # or there cannot be too many
+        beyond = _select_excess(within, deleted, dialect)
+        if connection.execute(beyond, values | {"most": MAX_SEARCHED}).first() is not None:
+            raise SearchTooWide(most=MAX_SEARCHED)
+    search = _select_matching(term, within, deleted, dialect)
+    matched_ids = list(connection.execute(search, values | {"most": MAX_SORTED + 1}).scalars())
+    return matched_ids if len(matched_ids) <= MAX_SORTED else None
 
 
 # -- SQL -----------------------------------------------------------------------------------------------------------
 
 
-def ids_of(term: Term, deleted: bool, dialect: str, *more: sa.ColumnElement[bool]) -> sa.Select[Any]:
+def select_ids(term: Term, deleted: bool, dialect: str, *more: sa.ColumnElement[bool]) -> sa.Select[Any]:
     """Build a SELECT of the ids of servers that match one term. more: further conditions that are cheaper."""
-    servers = sa.select(_I.id).where(is_deleted(deleted), *more)
+    servers = sa.select(_I.id).where(build_deleted_condition(deleted), *more)
     if term.kind == "changed":
-        changed = servers.where(in_time(term, _I.updated_at))
-        never_changed = servers.where(_I.updated_at.is_(None), in_time(term, _I.created_at))
+        changed = servers.where(build_time_condition(term, _I.updated_at))
+        never_changed = servers.where(_I.updated_at.is_(None), build_time_condition(term, _I.created_at))
         return sa.select(sa.union_all(changed, never_changed).subquery().c.id)
     if term.on in _I:
-        return servers.where(condition(term, _I.__getitem__, dialect))
+        return servers.where(build_condition(term, _I.__getitem__, dialect))
     # A join might read all servers, but a subquery looks each one up.
-    owner, row_condition = on_related(term, dialect)
+    owner, row_condition = build_related_condition(term, dialect)
     matches = sa.select(servers.where(_I.uuid == owner).scalar_subquery().label("id")).where(row_condition).subquery()
     return sa.select(matches.c.id).where(matches.c.id.is_not(None))
 
 
-def is_deleted(deleted: bool) -> sa.ColumnElement[bool]:
+def build_deleted_condition(deleted: bool) -> sa.ColumnElement[bool]:
     """Build the SQL condition that selects deleted servers if `deleted` is true, otherwise non-deleted ones."""
     return _I.deleted == (sa.true() if deleted else sa.false())
 
@@ -127,25 +135,29 @@ def is_deleted(deleted: bool) -> sa.ColumnElement[bool]:
 _NEWEST = sa.select(sa.func.max(_I.id))
 
 
-def _count(query: sa.Select[Any]) -> sa.Select[Any]:
+def _select_count(query: sa.Select[Any]) -> sa.Select[Any]:
     most = sa.bindparam("most", type_=sa.Integer)
     return sa.select(sa.func.count()).select_from(query.limit(most).subquery())
 
 
 @lru_cache(256)
-def _counts(terms: tuple[Term, ...], deleted: bool, dialect: str) -> sa.Select[Any]:
-    return sa.select(*[_count(ids_of(term, deleted, dialect)).scalar_subquery() for term in terms])
+def _select_counts(terms: tuple[Term, ...], deleted: bool, dialect: str) -> sa.Select[Any]:
+    return sa.select(*[_select_count(select_ids(term, deleted, dialect)).scalar_subquery() for term in terms])
 
 
 @lru_cache(16)
-def _beyond(within: Term | None, deleted: bool, dialect: str) -> sa.Select[Any]:
+def _select_excess(within: Term | None, deleted: bool, dialect: str) -> sa.Select[Any]:
     """Build a SELECT that returns a row only if there are more servers than the parameter `most`."""
-    servers = ids_of(within, deleted, dialect) if within else sa.select(_I.id).where(is_deleted(deleted))
+    servers = (
+        select_ids(within, deleted, dialect) if within else sa.select(_I.id).where(build_deleted_condition(deleted))
+    )
     return servers.limit(1).offset(sa.bindparam("most", type_=sa.Integer))
 
 
 @lru_cache(256)
-def _matching(term: Term, within: Term | None, deleted: bool, dialect: str) -> sa.Select[Any]:
+def _select_matching(term: Term, within: Term | None, deleted: bool, dialect: str) -> sa.Select[Any]:
     """Build a SELECT of the ids that match a pattern. It reads the column's index, which includes the project."""
-    query = ids_of(term, deleted, dialect, *([condition(within, unindexed(dialect), dialect)] if within else []))
+    query = select_ids(
+        term, deleted, dialect, *([build_condition(within, get_unindexed_columns(dialect), dialect)] if within else [])
+    )
     return query.limit(sa.bindparam("most", type_=sa.Integer))

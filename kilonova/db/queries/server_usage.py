@@ -16,7 +16,7 @@ _I = instances.c
 _ORDER: Final = (("created_at", False), ("uuid", False))
 
 
-class RanServer(NamedTuple):
+class LaunchedServer(NamedTuple):
     """A server in a usage report. Memory is in MiB, disks in GiB. terminated_at: None if it is not deleted."""
 
     uuid: str
@@ -43,7 +43,7 @@ class Marker(NamedTuple):
 _MARKER = sa.select(_I.created_at, _I.uuid, _I.project_id).where(_I.uuid == sa.bindparam("b_uuid"))
 
 
-def marker(connection: Connection, uuid: str, project: str | None) -> Marker | None:
+def find_marker(connection: Connection, uuid: str, project: str | None) -> Marker | None:
     """Return the pagination marker for a server, even a deleted one.
 
     Returns None if the server is not in this cell or, if `project` is given, not in that project.
@@ -53,7 +53,7 @@ def marker(connection: Connection, uuid: str, project: str | None) -> Marker | N
 
 
 @cache
-def _statement(of_project: bool, paged: bool) -> sa.Select[Any]:
+def _build_statement(of_project: bool, paged: bool) -> sa.Select[Any]:
     conditions = [
         _I.hidden == sa.false(),
         _I.launched_at < sa.bindparam("b_end"),
@@ -62,19 +62,21 @@ def _statement(of_project: bool, paged: bool) -> sa.Select[Any]:
     if of_project:
         conditions.append(_I.project_id == sa.bindparam("b_project"))
     if paged:
-        conditions.append(paging.after(_I, _ORDER, [sa.bindparam("b_created_at"), sa.bindparam("b_uuid")]))
-    chosen = sa.select(*[_I[name] for name in RanServer._fields]).where(*conditions)
-    return paging.ordered(chosen, _I, _ORDER).limit(sa.bindparam("b_limit"))
+        conditions.append(
+            paging.build_after_condition(_I, _ORDER, [sa.bindparam("b_created_at"), sa.bindparam("b_uuid")])
+        )
+    chosen = sa.select(*[_I[name] for name in LaunchedServer._fields]).where(*conditions)
+    return paging.add_order_by(chosen, _I, _ORDER).limit(sa.bindparam("b_limit"))
 
 
-def ran_between(
+def list_active_between(
     connection: Connection, start: datetime, end: datetime, project: str | None, after: Marker | None, limit: int
-) -> list[RanServer]:
+) -> list[LaunchedServer]:
     """Return up to `limit` servers that ran between `start` and `end`, oldest first. project: None for all."""
     values = {"b_start": start, "b_end": end, "b_limit": limit}
     if project is not None:
         values["b_project"] = project
     if after is not None:
         values |= {"b_created_at": after.created_at, "b_uuid": after.uuid}
-    rows = connection.execute(_statement(project is not None, after is not None), values)
-    return [RanServer(*row) for row in rows]
+    rows = connection.execute(_build_statement(project is not None, after is not None), values)
+    return [LaunchedServer(*row) for row in rows]

@@ -73,13 +73,13 @@ def lock(connection: Connection, uuid: str) -> None:
     connection.execute(_LOCK, {"b_uuid": uuid})
 
 
-def several(database: Database, uuids: Sequence[str]) -> list[Server]:
+def get_many(database: Database, uuids: Sequence[str]) -> list[Server]:
     """Return the servers with these uuids, including deleted ones, in no particular order."""
     with database.read() as connection:
         return [from_row(row) for row in connection.execute(_BY_UUIDS, {"b_uuids": list(uuids)})]
 
 
-def on_host(database: Database, host: str) -> list[Server]:
+def list_on_host(database: Database, host: str) -> list[Server]:
     """Return the servers on a host, without deleted ones."""
     with database.read() as connection:
         return [from_row(row) for row in connection.execute(_ON_HOST, {"b_host": host})]
@@ -94,9 +94,9 @@ def insert(connection: Connection, server: Server, extra: ServerExtra, server_ta
         {
             "instance_uuid": server.uuid,
             "user_data": extra.user_data,
-            "personality": _text(extra.personality),
-            "trusted_certs": _text(extra.trusted_certs),
-            "keypairs": _text(extra.keypairs),
+            "personality": _encode(extra.personality),
+            "trusted_certs": _encode(extra.trusted_certs),
+            "keypairs": _encode(extra.keypairs),
             "numa_topology": extra.numa_topology,
             "pci_requests": extra.pci_requests,
         },
@@ -107,17 +107,17 @@ def insert(connection: Connection, server: Server, extra: ServerExtra, server_ta
     server_addresses.add(connection, server.uuid, server.network_info)
 
 
-def taken(error: Exception) -> bool:
+def is_duplicate(error: Exception) -> bool:
     """Return whether an error of `insert` means that the cell has the server already."""
     return isinstance(error, sa.exc.IntegrityError)
 
 
-def _text(value: Any) -> str | None:
+def _encode(value: Any) -> str | None:
     return msgspec.json.encode(value).decode() if value else None
 
 
 @cache
-def _update(
+def _build_update(
     columns: tuple[str, ...],
     tasks: tuple[str | None, ...] | None,
     states: tuple[str, ...] | None,
@@ -149,7 +149,7 @@ def _update(
     )
 
 
-def change(
+def update(
     connection: Connection,
     uuid: str,
     values: dict[str, Any],
@@ -168,7 +168,7 @@ def change(
     """
     if tasks is None:
         not_tasks += (CHANGING_CELL,)
-    statement = _update(tuple(sorted(values)), tasks, states, not_tasks, version is not None, host is not None)
+    statement = _build_update(tuple(sorted(values)), tasks, states, not_tasks, version is not None, host is not None)
     parameters = {f"v_{name}": value for name, value in values.items()}
     parameters |= {"b_uuid": uuid, "v_now": clock.utcnow()}
     if host is not None:
@@ -187,7 +187,7 @@ def change(
     return True
 
 
-def extras(database: Database, uuids: Sequence[str]) -> dict[str, ServerExtra]:
+def get_extras(database: Database, uuids: Sequence[str]) -> dict[str, ServerExtra]:
     """Return the extra data of servers by uuid."""
     with database.read() as connection:
         rows = connection.execute(_EXTRA, {"b_uuids": list(uuids)})
@@ -224,14 +224,14 @@ _CHANGE_EXTRA = {
 }
 
 
-def change_extra(connection: Connection, uuid: str, values: Mapping[str, Any]) -> None:
+def update_extra(connection: Connection, uuid: str, values: Mapping[str, Any]) -> None:
     """Update a server's row in `instance_extra`. values: new values by field name of `ServerExtra`."""
     for name, value in values.items():
-        text = value if name in ("user_data", "pci_requests") else _text(value)
+        text = value if name in ("user_data", "pci_requests") else _encode(value)
         connection.execute(_CHANGE_EXTRA[name], {"b_uuid": uuid, "b_value": text, "b_now": clock.utcnow()})
 
 
-def tags_of(database: Database, uuids: Sequence[str]) -> dict[str, list[str]]:
+def get_tags(database: Database, uuids: Sequence[str]) -> dict[str, list[str]]:
     """Return the sorted tags of servers by uuid."""
     by_server: dict[str, list[str]] = {}
     with database.read() as connection:
@@ -240,7 +240,7 @@ def tags_of(database: Database, uuids: Sequence[str]) -> dict[str, list[str]]:
     return by_server
 
 
-def faults_of(database: Database, uuids: Sequence[str]) -> dict[str, Fault]:
+def get_faults(database: Database, uuids: Sequence[str]) -> dict[str, Fault]:
     """Return the latest fault of each server by uuid."""
     with database.read() as connection:
         rows = connection.execute(_FAULTS, {"b_uuids": list(uuids)})
@@ -290,7 +290,7 @@ _HOSTS = sa.select(I.uuid, I.host).where(
 )
 
 
-def hosts_of(database: Database, uuids: Sequence[str]) -> dict[str, str | None]:
+def get_hosts(database: Database, uuids: Sequence[str]) -> dict[str, str | None]:
     """Return the hosts of servers by uuid; None for servers without a host. Deleted servers are left out."""
     with database.read() as connection:
         return {row[0]: row[1] for row in connection.execute(_HOSTS, {"b_uuids": list(uuids)})}
@@ -302,7 +302,7 @@ def _check_not_frozen(connection: Connection, uuid: str) -> None:
         raise ChangingCell(server=uuid)
 
 
-def locked_tags(connection: Connection, uuid: str) -> list[str]:
+def read_tags_for_update(connection: Connection, uuid: str) -> list[str]:
     """Lock a server until the transaction ends, and read its tags. Raises ChangingCell."""
     _check_not_frozen(connection, uuid)
     return [row.tag for row in connection.execute(_TAGS, {"b_uuids": [uuid]})]

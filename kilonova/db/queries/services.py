@@ -44,7 +44,7 @@ class Service:
     created_at: datetime
     updated_at: datetime | None
 
-    def up(self, now: datetime, down_time: float) -> bool:
+    def is_up(self, now: datetime, down_time: float) -> bool:
         """Return whether the service is up. down_time: heartbeat timeout in seconds."""
         return liveness.is_up(self.last_seen_up, now, down_time, forced_down=self.forced_down)
 
@@ -88,22 +88,22 @@ def list_services(connection: Connection, *, host: str | None = None, binary: st
     """Return the services ordered by id, optionally filtered by host and binary."""
     statement = _LISTS[(host is not None, binary is not None)]
     values = {name: value for name, value in (("host", host), ("binary", binary)) if value is not None}
-    return [_service(row) for row in connection.execute(statement, values)]
+    return [_from_row(row) for row in connection.execute(statement, values)]
 
 
-def services_of(connection: Connection, hosts: Sequence[str], binary: str = "nova-compute") -> dict[str, Service]:
+def get_by_host(connection: Connection, hosts: Sequence[str], binary: str = "nova-compute") -> dict[str, Service]:
     """Return the services of a binary on these hosts, by host."""
     rows = connection.execute(_OF_HOSTS, {"hosts": list(hosts), "binary": binary})
-    return {row.host: _service(row) for row in rows}
+    return {row.host: _from_row(row) for row in rows}
 
 
 def get_service(connection: Connection, key: str | int) -> Service | None:
     """Return a service by uuid (str) or id (int), or None."""
     row = connection.execute(_BY_ID if isinstance(key, int) else _BY_UUID, {"key": key}).first()
-    return None if row is None else _service(row)
+    return None if row is None else _from_row(row)
 
 
-def show_service(connection: Connection, key: str | int) -> Service:
+def require_service(connection: Connection, key: str | int) -> Service:
     """Return a service by uuid (str) or id (int). Raises ServiceNotFound."""
     service = get_service(connection, key)
     if service is None:
@@ -116,10 +116,10 @@ def find_service(connection: Connection, host: str, binary: str) -> Service:
     row = connection.execute(_LISTS[(True, True)], {"host": host, "binary": binary}).first()
     if row is None:
         raise ServiceNotFound(service=f"{binary} on {host}")
-    return _service(row)
+    return _from_row(row)
 
 
-def _service(row: Any) -> Service:
+def _from_row(row: Any) -> Service:
     values = dict(row._mapping)
     times = [moment for moment in (values["last_seen_up"], values["updated_at"]) if moment is not None]
     values["updated_at"] = max(times, default=None)
@@ -149,28 +149,28 @@ _DELETE = (
 def set_disabled(connection: Connection, service: int, *, disabled: bool, reason: str | None = None) -> None:
     """Disable or enable a service. Enabling clears the reason. Raises ServiceNotFound."""
     values = {"row": service, "off": disabled, "reason": reason if disabled else None}
-    _changed(connection.execute(_ENABLE, values).rowcount, service)
+    _check_updated(connection.execute(_ENABLE, values).rowcount, service)
 
 
 def set_forced_down(connection: Connection, service: int, *, forced_down: bool) -> None:
     """Set or clear a service's `forced_down` flag, which overrides its heartbeats. Raises ServiceNotFound."""
-    _changed(connection.execute(_FORCE, {"row": service, "down": forced_down}).rowcount, service)
+    _check_updated(connection.execute(_FORCE, {"row": service, "down": forced_down}).rowcount, service)
 
 
 def delete_service(connection: Connection, service: Service) -> None:
     """Mark a service as deleted. Only the latest deleted row of a host and binary is kept. Raises ServiceNotFound."""
     connection.execute(_CLEAR_DELETED, {"host": service.host, "binary": service.binary})
-    _changed(connection.execute(_DELETE, {"row": service.id}).rowcount, service.id)
+    _check_updated(connection.execute(_DELETE, {"row": service.id}).rowcount, service.id)
 
 
-def _changed(rows: int, service: int) -> None:
+def _check_updated(rows: int, service: int) -> None:
     if not rows:
         raise ServiceNotFound(service=service)
 
 
 # -- services without an agent: this process's own rows
 
-_OWN_BEAT = (
+_OWN_HEARTBEAT = (
     services.update()
     .where(services.c.id.in_(sa.bindparam("rows", expanding=True)), services.c.deleted.is_(False))
     .values(last_seen_up=sa.bindparam("now"), report_count=services.c.report_count + 1)
@@ -187,14 +187,16 @@ def register_own(db: Database, host: str, binaries: Mapping[str, str], version: 
     for attempt in (1, 2):
         try:
             with db.write() as connection:
-                return tuple(_own(connection, host, binary, topic, version) for binary, topic in binaries.items())
+                return tuple(
+                    _upsert_own(connection, host, binary, topic, version) for binary, topic in binaries.items()
+                )
         except sa.exc.IntegrityError:  # another process on the same host has inserted the row
             if attempt == 2:
                 raise
     raise AssertionError("the second attempt returns or raises")
 
 
-def _own(connection: Connection, host: str, binary: str, topic: str, version: int) -> int:
+def _upsert_own(connection: Connection, host: str, binary: str, topic: str, version: int) -> int:
     now = clock.utcnow()
     row = connection.execute(_LISTS[(True, True)], {"host": host, "binary": binary}).first()
     if row is not None:
@@ -212,7 +214,7 @@ def _own(connection: Connection, host: str, binary: str, topic: str, version: in
     return int(key[0]) if key is not None else find_service(connection, host, binary).id
 
 
-def beat_own(db: Database, rows: Iterable[int]) -> int:
+def record_heartbeat(db: Database, rows: Iterable[int]) -> int:
     """Record a heartbeat of these services. Returns the number of rows that still exist."""
     with db.write() as connection:
-        return connection.execute(_OWN_BEAT, {"rows": list(rows), "now": clock.utcnow()}).rowcount
+        return connection.execute(_OWN_HEARTBEAT, {"rows": list(rows), "now": clock.utcnow()}).rowcount

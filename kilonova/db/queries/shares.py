@@ -44,7 +44,7 @@ def insert(connection: Connection, share: ServerShare) -> None:
     connection.execute(_INSERT, {name: getattr(share, name) for name in _FIELDS} | {"created_at": clock.utcnow()})
 
 
-def of(database: Database, server: str) -> list[ServerShare]:
+def list_for_server(database: Database, server: str) -> list[ServerShare]:
     """Return the shares of a server, in the order in which they were attached."""
     with database.read() as connection:
         return read(connection, server)
@@ -52,19 +52,19 @@ def of(database: Database, server: str) -> list[ServerShare]:
 
 def read(connection: Connection, server: str) -> list[ServerShare]:
     """Return the shares of a server in the order in which they were attached, on an open connection."""
-    return _shares(connection, _OF, {"b_server": server})
+    return _fetch(connection, _OF, {"b_server": server})
 
 
-def of_share(database: Database, share: str) -> list[ServerShare]:
+def list_for_share(database: Database, share: str) -> list[ServerShare]:
     """Return the share mappings of one share, one for each server to which it is attached."""
     with database.read() as connection:
-        return _shares(connection, _OF_SHARE, {"b_share": share})
+        return _fetch(connection, _OF_SHARE, {"b_share": share})
 
 
-def of_deleted(database: Database) -> list[ServerShare]:
+def list_for_deleted_servers(database: Database) -> list[ServerShare]:
     """Return the share mappings of deleted servers, whose access could not be revoked at deletion."""
     with database.read() as connection:
-        return _shares(connection, _OF_DELETED, {})
+        return _fetch(connection, _OF_DELETED, {})
 
 
 def set_access(connection: Connection, uuid: str, access_to: str | None) -> None:
@@ -86,5 +86,5 @@ def delete(connection: Connection, uuid: str) -> None:
     connection.execute(_DELETE, {"b_uuid": uuid})
 
 
-def _shares(connection: Connection, statement: Any, values: dict[str, Any]) -> list[ServerShare]:
+def _fetch(connection: Connection, statement: Any, values: dict[str, Any]) -> list[ServerShare]:
     return [ServerShare(*row) for row in connection.execute(statement, values).all()]

@@ -69,12 +69,12 @@ _SERVERS = (
 )
 
 
-def of_period(connection: Connection, start: datetime, end: datetime) -> list[UsageAudit]:
+def list_for_period(connection: Connection, start: datetime, end: datetime) -> list[UsageAudit]:
     """Return the audit records of all hosts for a period."""
     return [UsageAudit(*row) for row in connection.execute(_SELECT, {"b_start": start, "b_end": end})]
 
 
-def hosts(connection: Connection) -> list[str]:
+def list_hosts(connection: Connection) -> list[str]:
     """Return the hosts that have a compute service."""
     return [str(host) for host in connection.execute(_HOSTS).scalars()]
 
@@ -108,7 +108,7 @@ def delete_before(connection: Connection, moment: datetime) -> None:
     connection.execute(_DELETE_OLD, {"b_before": moment})
 
 
-def servers_on(
+def list_servers(
     connection: Connection, host: str, start: datetime, end: datetime, after: int, limit: int
 ) -> list[Server]:
     """Return up to `limit` servers that ran on a host in the period, even if deleted, with an id above `after`."""

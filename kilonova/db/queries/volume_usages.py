@@ -33,7 +33,7 @@ _WITH_VOLUMES = (
 )
 
 
-class VolumeUser(NamedTuple):
+class ServerWithVolumes(NamedTuple):
     """A running server that has volumes."""
 
     id: int
@@ -44,9 +44,9 @@ class VolumeUser(NamedTuple):
     availability_zone: str | None
 
 
-def servers(connection: Connection, after: int) -> list[VolumeUser]:
+def list_server_page(connection: Connection, after: int) -> list[ServerWithVolumes]:
     """Return the next page of running servers that have volumes and an id above `after`."""
-    return [VolumeUser(*row) for row in connection.execute(_WITH_VOLUMES, {"b_after": after})]
+    return [ServerWithVolumes(*row) for row in connection.execute(_WITH_VOLUMES, {"b_after": after})]
 
 
 def add(
@@ -60,7 +60,7 @@ def add(
     known: Any = next(iter(connection.execute(_KNOWN, key).mappings()), None)
     if known is not None and known["refreshed_at"] >= before:
         return None
-    sums = {name: _sum(known, name, counters[name]) for name in COUNTERS}
+    sums = {name: _accumulate(known, name, counters[name]) for name in COUNTERS}
     values = {"refreshed_at": now, **sums, **{f"guest_{name}": counters[name] for name in COUNTERS}}
     if known is None:
         connection.execute(_INSERT, {"instance_uuid": server, "volume_id": volume, **values})
@@ -69,7 +69,7 @@ def add(
     return sums
 
 
-def _sum(known: Any, name: str, counted: int) -> int:
+def _accumulate(known: Any, name: str, counted: int) -> int:
     if known is None:
         return counted
     last = int(known[f"guest_{name}"])

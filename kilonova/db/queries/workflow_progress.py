@@ -11,12 +11,12 @@ from kilonova.db.queries.journal import LIVE, JournalTables
 from kilonova.sql.engine import Database
 
 
-def unfinished(database: Database, tables: JournalTables) -> set[tuple[str, int]]:
+def get_current_steps(database: Database, tables: JournalTables) -> set[tuple[str, int]]:
     """Return the id of each unfinished workflow, with the number of its current step."""
     with database.read() as connection:
-        return {(row.id, row.step) for row in connection.execute(_unfinished(tables.workflows))}
+        return {(row.id, row.step) for row in connection.execute(_build_query(tables.workflows))}
 
 
 @cache
-def _unfinished(workflows: sa.Table) -> sa.Select[Any]:
+def _build_query(workflows: sa.Table) -> sa.Select[Any]:
     return sa.select(workflows.c.id, workflows.c.step).where(workflows.c.state.in_(LIVE))

@@ -15,13 +15,13 @@ _ZONES = (
 _ZONE_OF = _ZONES.where(aggregate_hosts.c.host == sa.bindparam("b_host"))
 
 
-def by_host(database: Database) -> dict[str, str]:
+def get_all_by_host(database: Database) -> dict[str, str]:
     """Return the availability zone of each host. Hosts without a zone are omitted."""
     with database.read() as connection:
         return {row[0]: row[1] for row in connection.execute(_ZONES)}
 
 
-def of_host(database: Database, host: str) -> str | None:
+def get_for_host(database: Database, host: str) -> str | None:
     """Return the availability zone of a host, or None."""
     with database.read() as connection:
         row = connection.execute(_ZONE_OF, {"b_host": host}).first()

@@ -20,33 +20,36 @@ class NotAuthorized(Forbidden):
     message = "You are not authorized to perform the requested action. It is for {who}."
 
 
-def _admin(ctx: Context, target: dict[str, Any]) -> bool:
+def _is_admin(ctx: Context, target: dict[str, Any]) -> bool:
     return "admin" in ctx.roles
 
 
-def _read(ctx: Context, target: dict[str, Any]) -> bool:
-    return _admin(ctx, target) or ("reader" in ctx.roles and ctx.system_scope == "all")
+def _can_read_all(ctx: Context, target: dict[str, Any]) -> bool:
+    return _is_admin(ctx, target) or ("reader" in ctx.roles and ctx.system_scope == "all")
 
 
-def _self(ctx: Context, target: dict[str, Any]) -> bool:
+def _is_owner(ctx: Context, target: dict[str, Any]) -> bool:
     return bool(ctx.user_id == target["user_id"])
 
 
-def _service(ctx: Context, target: dict[str, Any]) -> bool:
-    return _read(ctx, target) or "service" in ctx.roles
+def _is_service_or_reader(ctx: Context, target: dict[str, Any]) -> bool:
+    return _can_read_all(ctx, target) or "service" in ctx.roles
 
 
 _READERS = "the role admin, or reader of the system"
 RULES: dict[str, tuple[Callable[[Context, dict[str, Any]], bool], str]] = {
-    "admin_required": (_admin, "the role admin"),
-    "read": (_read, _READERS),
-    "service_or_read": (_service, f"{_READERS}, or service"),
-    "owner": (_self, "the user itself"),
+    "admin_required": (_is_admin, "the role admin"),
+    "read": (_can_read_all, _READERS),
+    "service_or_read": (_is_service_or_reader, f"{_READERS}, or service"),
+    "owner": (_is_owner, "the user itself"),
     "admin_or_owner": (
-        lambda ctx, target: _admin(ctx, target) or _self(ctx, target),
+        lambda ctx, target: _is_admin(ctx, target) or _is_owner(ctx, target),
         "the user itself or the role admin",
     ),
-    "read_or_owner": (lambda ctx, target: _read(ctx, target) or _self(ctx, target), f"the user itself, {_READERS}"),
+    "read_or_owner": (
+        lambda ctx, target: _can_read_all(ctx, target) or _is_owner(ctx, target),
+        f"the user itself, {_READERS}",
+    ),
 }
 """The check function of each rule, and a description of the permitted callers for error messages."""
 
@@ -62,12 +65,12 @@ class Policy:
             raise NotAuthorized(who=RULES[rule][1])
 
 
-def token_of(req: Request) -> Token:
+def get_caller_token(req: Request) -> Token:
     """Return the token that authenticated the request."""
     token: Token = req.environ[ENVIRON_TOKEN]
     return token
 
 
-def user_of_path(req: Request) -> dict[str, Any]:
+def get_user_target(req: Request) -> dict[str, Any]:
     """Return the policy target of a request under `/v3/users/{user_id}/…`, for the owner rules."""
     return {"user_id": req.path["user_id"]}

@@ -9,12 +9,12 @@ from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
 from kilonova.embedded.error_formats import IDENTITY
 from kilonova.embedded.identity import auth, catalogue, credentials, domains, limits, projects, roles, tokens, users
-from kilonova.embedded.identity.access import ENVIRON_TOKEN, Policy, user_of_path
-from kilonova.embedded.identity.conventions import listed
+from kilonova.embedded.identity.access import ENVIRON_TOKEN, Policy, get_user_target
+from kilonova.embedded.identity.conventions import render_list
 from kilonova.embedded.identity.model import Identity, IdentitySettings, Op, Request, Token
 from kilonova.embedded.identity.tables import metadata
 from kilonova.embedded.identity.throttle import LoginThrottle
-from kilonova.embedded.resource.absent import Absent, empty_lists, refused_creates
+from kilonova.embedded.resource.absent import UnimplementedApi, build_empty_list_ops, build_rejected_create_ops
 from kilonova.embedded.store import open_tables
 from kilonova.http.app import App, HttpService
 from kilonova.http.op import Answer
@@ -24,40 +24,40 @@ _VERSION, _UPDATED = "v3.14", "2020-04-07T00:00:00Z"
 _MEDIA = [{"base": "application/json", "type": "application/vnd.openstack.identity-v3+json"}]
 
 
-def _version(req: Request) -> dict[str, Any]:
+def _build_version(req: Request) -> dict[str, Any]:
     links = [{"rel": "self", "href": f"{req.base_url}/v3/"}]
     return {"id": _VERSION, "status": "stable", "updated": _UPDATED, "links": links, "media-types": _MEDIA}
 
 
-def _versions(req: Request) -> Answer:
-    return Answer({"versions": {"values": [_version(req)]}}, headers=(("Location", f"{req.base_url}/v3/"),))
+def _list_versions(req: Request) -> Answer:
+    return Answer({"versions": {"values": [_build_version(req)]}}, headers=(("Location", f"{req.base_url}/v3/"),))
 
 
-def _v3(req: Request) -> dict[str, Any]:
-    return {"version": _version(req)}
+def _show_v3(req: Request) -> dict[str, Any]:
+    return {"version": _build_version(req)}
 
 
 _NO_GROUPS = "roles are granted to users only"
-NOT_SERVED: tuple[Absent, ...] = (
-    Absent("/v3/groups", _NO_GROUPS, "groups", policy="read"),
-    Absent("/v3/credentials", "no second factors and no EC2 keys are kept", "credentials"),
-    Absent("/v3/users/{user_id}/credentials/OS-EC2", "no EC2 keys are kept", "credentials", policy="read_or_owner",
-           target=user_of_path),
-    Absent("/v3/policies", "policy is the services' own"),
-    Absent("/v3/role_inferences", "admin implies manager implies member implies reader, always"),
-    Absent("/v3/roles/{id}/implies", "admin implies manager implies member implies reader, always"),
-    Absent("/v3/domains/{id}/config", "there is one driver, the embedded database"),
-    Absent("/v3/domains/{id}/groups/{id}/roles", _NO_GROUPS),
-    Absent("/v3/projects/{id}/groups/{id}/roles", _NO_GROUPS),
-    Absent("/v3/system/groups/{id}/roles", _NO_GROUPS),
-    Absent("/v3/projects/{id}/tags", "tags are set with the project"),
-    Absent("/v3/users/{user_id}/groups", _NO_GROUPS, "groups", policy="read_or_owner", target=user_of_path),
-    Absent("/v3/users/{user_id}/access_rules", "application credentials have no access rules", "access_rules",
-           policy="read_or_owner", target=user_of_path),
-    Absent("POST /v3/services, /v3/endpoints, /v3/regions", "the catalogue is that of the deployment"),
-    Absent("/v3/OS-TRUST, /v3/OS-OAUTH1, /v3/OS-OAUTH2, /v3/OS-FEDERATION",
+NOT_SERVED: tuple[UnimplementedApi, ...] = (
+    UnimplementedApi("/v3/groups", _NO_GROUPS, "groups", policy="read"),
+    UnimplementedApi("/v3/credentials", "no second factors and no EC2 keys are kept", "credentials"),
+    UnimplementedApi("/v3/users/{user_id}/credentials/OS-EC2", "no EC2 keys are kept", "credentials", policy="read_or_owner",
+           target=get_user_target),
+    UnimplementedApi("/v3/policies", "policy is the services' own"),
+    UnimplementedApi("/v3/role_inferences", "admin implies manager implies member implies reader, always"),
+    UnimplementedApi("/v3/roles/{id}/implies", "admin implies manager implies member implies reader, always"),
+    UnimplementedApi("/v3/domains/{id}/config", "there is one driver, the embedded database"),
+    UnimplementedApi("/v3/domains/{id}/groups/{id}/roles", _NO_GROUPS),
+    UnimplementedApi("/v3/projects/{id}/groups/{id}/roles", _NO_GROUPS),
+    UnimplementedApi("/v3/system/groups/{id}/roles", _NO_GROUPS),
+    UnimplementedApi("/v3/projects/{id}/tags", "tags are set with the project"),
+    UnimplementedApi("/v3/users/{user_id}/groups", _NO_GROUPS, "groups", policy="read_or_owner", target=get_user_target),
+    UnimplementedApi("/v3/users/{user_id}/access_rules", "application credentials have no access rules", "access_rules",
+           policy="read_or_owner", target=get_user_target),
+    UnimplementedApi("POST /v3/services, /v3/endpoints, /v3/regions", "the catalogue is that of the deployment"),
+    UnimplementedApi("/v3/OS-TRUST, /v3/OS-OAUTH1, /v3/OS-OAUTH2, /v3/OS-FEDERATION",
            "tokens come from passwords or credentials"),
-    Absent("/v3/OS-EP-FILTER, /v3/OS-SIMPLE-CERT, /v3/OS-INHERIT, /v3/OS-REVOKE",
+    UnimplementedApi("/v3/OS-EP-FILTER, /v3/OS-SIMPLE-CERT, /v3/OS-INHERIT, /v3/OS-REVOKE",
            "extensions that compute does not use"),
 )  # fmt: skip
 """Unimplemented parts of Keystone's API. Some list requests return an empty list; all others return 404."""
@@ -68,10 +68,10 @@ class NotServed(NotFound):
 
 
 OPS: tuple[Op, ...] = (
-    Op("GET", "", _versions, ok=300, auth=False),
-    Op("GET", "/", _versions, ok=300, auth=False),
-    Op("GET", "/v3", _v3, auth=False),
-    Op("GET", "/v3/", _v3, auth=False),
+    Op("GET", "", _list_versions, ok=300, auth=False),
+    Op("GET", "/", _list_versions, ok=300, auth=False),
+    Op("GET", "/v3", _show_v3, auth=False),
+    Op("GET", "/v3/", _show_v3, auth=False),
     *auth.OPS,
     *domains.OPS,
     *projects.OPS,
@@ -80,9 +80,9 @@ OPS: tuple[Op, ...] = (
     *catalogue.OPS,
     *credentials.OPS,
     *limits.OPS,
-    *empty_lists(NOT_SERVED, lambda req, key: listed(req, key, [])),
+    *build_empty_list_ops(NOT_SERVED, lambda req, key: render_list(req, key, [])),
 )
-REFUSED = refused_creates(NOT_SERVED, NotServed)
+REFUSED = build_rejected_create_ops(NOT_SERVED, NotServed)
 
 Wsgi = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 
@@ -101,10 +101,10 @@ def make_app(identity: Identity, auth_uri: str = "") -> Wsgi:
     auth_uri: the authentication URL that 401 responses advertise.
     """
     service = HttpService("identity", (*OPS, *REFUSED), identity, IDENTITY, policy=Policy(), auth_uri=auth_uri)
-    return _Authenticated(identity, App(service))
+    return _AuthMiddleware(identity, App(service))
 
 
-class _Authenticated:
+class _AuthMiddleware:
     """WSGI middleware that adds the caller's token and request context to the environment."""
 
     def __init__(self, identity: Identity, app: App) -> None:
@@ -119,11 +119,11 @@ class _Authenticated:
         token = tokens.find(self._identity, secret) if secret else None
         if token is not None:
             environ[ENVIRON_TOKEN] = token
-            environ["kilonova.context"] = _context(token)
+            environ["kilonova.context"] = _build_context(token)
         return self._app(environ, start_response)
 
 
-def _context(token: Token) -> Context:
+def _build_context(token: Token) -> Context:
     return Context(
         user_id=token.user["id"],
         user_name=token.user["name"],

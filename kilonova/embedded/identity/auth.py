@@ -7,13 +7,13 @@ from typing import Any
 
 from kilonova.core.errors import Forbidden
 from kilonova.embedded.identity import grants, tokens
-from kilonova.embedded.identity.access import token_of
-from kilonova.embedded.identity.catalogue import catalogue
-from kilonova.embedded.identity.conventions import ANY_QUERY, listed
+from kilonova.embedded.identity.access import get_caller_token
+from kilonova.embedded.identity.catalogue import build_catalogue
+from kilonova.embedded.identity.conventions import ANY_QUERY, render_list
 from kilonova.embedded.identity.domains import DOMAIN
 from kilonova.embedded.identity.login import login
 from kilonova.embedded.identity.model import Op, Request, Token
-from kilonova.embedded.identity.projects import projects_of, usable_domains
+from kilonova.embedded.identity.projects import list_accessible_domains, list_user_projects
 from kilonova.embedded.resource import handlers
 from kilonova.embedded.store import Row
 from kilonova.http.client_address import client_address
@@ -34,53 +34,53 @@ class NoCatalogue(Forbidden):
     code, message = "no_catalogue", "An unscoped token has no catalogue."
 
 
-def _stamp(moment: datetime) -> str:
+def _format_timestamp(moment: datetime) -> str:
     return moment.isoformat(timespec="microseconds") + "Z"
 
 
-def _named(row: Row) -> dict[str, Any]:
+def _to_reference(row: Row) -> dict[str, Any]:
     return {"id": row["id"], "name": row["name"]}
 
 
-def token_view(req: Request, token: Token) -> dict[str, Any]:
+def render_token(req: Request, token: Token) -> dict[str, Any]:
     """Return the `token` object of a response.
 
     It includes the service catalogue unless the query has `nocatalog` or the token is unscoped.
     """
     document: dict[str, Any] = {
         "methods": list(token.methods),
-        "user": {**_named(token.user), "domain": _named(token.user_domain), "password_expires_at": None},
+        "user": {**_to_reference(token.user), "domain": _to_reference(token.user_domain), "password_expires_at": None},
         "audit_ids": [token.audit_id],
-        "issued_at": _stamp(token.issued_at),
-        "expires_at": _stamp(token.expires_at),
+        "issued_at": _format_timestamp(token.issued_at),
+        "expires_at": _format_timestamp(token.expires_at),
     }
     if token.project is not None and token.project_domain is not None:
-        document["project"] = {**_named(token.project), "domain": _named(token.project_domain)}
+        document["project"] = {**_to_reference(token.project), "domain": _to_reference(token.project_domain)}
         document["is_domain"] = False
     elif token.domain is not None:
-        document["domain"] = _named(token.domain)
+        document["domain"] = _to_reference(token.domain)
     elif token.system:
         document["system"] = {"all": True}
     else:
         return document
-    document["roles"] = [_named(role) for role in token.roles]
+    document["roles"] = [_to_reference(role) for role in token.roles]
     if token.credential is not None:
         document["application_credential"] = {
-            **_named(token.credential),
+            **_to_reference(token.credential),
             "restricted": not token.credential["unrestricted"],
         }
     if "nocatalog" not in req.query:
         with req.api.database.read() as connection:
-            document["catalog"] = catalogue(connection, token)
+            document["catalog"] = build_catalogue(connection, token)
     return document
 
 
 def _issue(req: Request) -> Answer:
     secret, token = login(req.api, req.body["auth"], client_address(req.environ))
-    return Answer({"token": token_view(req, token)}, headers=(("X-Subject-Token", secret), ("Vary", "X-Auth-Token")))
+    return Answer({"token": render_token(req, token)}, headers=(("X-Subject-Token", secret), ("Vary", "X-Auth-Token")))
 
 
-def _subject(req: Request, rule: str, *, expired: bool = False) -> tuple[str, Token]:
+def _get_subject_token(req: Request, rule: str, *, expired: bool = False) -> tuple[str, Token]:
     """Return the X-Subject-Token header and its token, after checking that the caller may access it.
 
     Users may access their own tokens; other users' tokens require `rule`. Raises NotAuthorized if the rule fails, even
@@ -95,45 +95,45 @@ def _subject(req: Request, rule: str, *, expired: bool = False) -> tuple[str, To
     return secret, token
 
 
-def _expired_too(req: Request) -> bool:
+def _allows_expired(req: Request) -> bool:
     return "allow_expired" in req.query and req.query["allow_expired"][-1].lower() in ("1", "true")
 
 
 def _validate(req: Request) -> Answer:
-    secret, token = _subject(req, "service_or_read", expired=_expired_too(req))
-    return Answer({"token": token_view(req, token)}, headers=(("X-Subject-Token", secret), ("Vary", "X-Auth-Token")))
+    secret, token = _get_subject_token(req, "service_or_read", expired=_allows_expired(req))
+    return Answer({"token": render_token(req, token)}, headers=(("X-Subject-Token", secret), ("Vary", "X-Auth-Token")))
 
 
 def _check(req: Request) -> Answer:
-    secret, _ = _subject(req, "read", expired=_expired_too(req))
+    secret, _ = _get_subject_token(req, "read", expired=_allows_expired(req))
     return Answer(headers=(("X-Subject-Token", secret), ("Vary", "X-Auth-Token")))
 
 
 def _revoke(req: Request) -> None:
-    secret, _ = _subject(req, "admin_required")
+    secret, _ = _get_subject_token(req, "admin_required")
     tokens.revoke(req.api, secret)
 
 
-def _catalogue(req: Request) -> dict[str, Any]:
-    token = token_of(req)
+def _show_catalogue(req: Request) -> dict[str, Any]:
+    token = get_caller_token(req)
     if not token.roles:
         raise NoCatalogue
     with req.api.database.read() as connection:
-        return listed(req, "catalog", catalogue(connection, token))
+        return render_list(req, "catalog", build_catalogue(connection, token))
 
 
-def _projects(req: Request) -> dict[str, Any]:
-    return projects_of(req, str(req.ctx.user_id))
+def _list_projects(req: Request) -> dict[str, Any]:
+    return list_user_projects(req, str(req.ctx.user_id))
 
 
-def _domains(req: Request) -> dict[str, Any]:
-    return listed(req, "domains", handlers.documents(req, DOMAIN, usable_domains(req)))
+def _list_domains(req: Request) -> dict[str, Any]:
+    return render_list(req, "domains", handlers.render_many(req, DOMAIN, list_accessible_domains(req)))
 
 
-def _system(req: Request) -> dict[str, Any]:
+def _list_system_scopes(req: Request) -> dict[str, Any]:
     with req.api.database.read() as connection:
-        targets = grants.targets(connection, str(req.ctx.user_id), "system")
-    return listed(req, "system", [{"all": True}] if targets else [])
+        targets = grants.list_target_ids(connection, str(req.ctx.user_id), "system")
+    return render_list(req, "system", [{"all": True}] if targets else [])
 
 
 _TOKENS = "/v3/auth/tokens"
@@ -142,8 +142,8 @@ OPS = (
     Op("GET", _TOKENS, _validate, query=ANY_QUERY),
     Op("HEAD", _TOKENS, _check, query=ANY_QUERY, ok=200),
     Op("DELETE", _TOKENS, _revoke, ok=204),
-    Op("GET", "/v3/auth/catalog", _catalogue),
-    Op("GET", "/v3/auth/projects", _projects, query=ANY_QUERY),
-    Op("GET", "/v3/auth/domains", _domains),
-    Op("GET", "/v3/auth/system", _system),
+    Op("GET", "/v3/auth/catalog", _show_catalogue),
+    Op("GET", "/v3/auth/projects", _list_projects, query=ANY_QUERY),
+    Op("GET", "/v3/auth/domains", _list_domains),
+    Op("GET", "/v3/auth/system", _list_system_scopes),
 )

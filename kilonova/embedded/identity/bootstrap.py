@@ -32,7 +32,7 @@ PROJECT_NAMES = ("admin", "demo", "alt_demo", "service")
 SERVICE_USERS = ("nova", "placement", "glance", "neutron", "cinder")
 
 # (user, role, kind of target, target)
-GIVEN = (
+DEFAULT_GRANTS = (
     ("admin", "admin", "project", "admin"),
     ("admin", "admin", "domain", DOMAIN),
     ("admin", "admin", "system", grants.SYSTEM),
@@ -90,64 +90,66 @@ def bootstrap(
     }
     enforced = {*SERVICE_USERS, *(("admin",) if reset_admin else ())}
     with identity.database.read() as connection:
-        stale = [name for name in passwords if _stale(identity, connection, name, passwords[name], name in enforced)]
+        stale = [
+            name for name in passwords if _needs_password(identity, connection, name, passwords[name], name in enforced)
+        ]
     # Hash before the transaction, once per distinct password: users who share a password share its salt.
     hashes = {password: identity.verifier.hash(password) for password in {passwords[name] for name in stale}}
     with identity.database.write() as connection:
-        _ensure(connection, DOMAINS, {"id": DOMAIN}, {"name": "Default", "description": "The default domain"})
+        _get_or_create(connection, DOMAINS, {"id": DOMAIN}, {"name": "Default", "description": "The default domain"})
         for name in ROLE_NAMES:
-            _ensure(connection, ROLES, {"name": name}, {"id": ids.new_hex()})
+            _get_or_create(connection, ROLES, {"name": name}, {"id": ids.new_hex()})
         for name in PROJECT_NAMES:
             where = {"name": name, "domain_id": DOMAIN}
-            _ensure(connection, PROJECTS, where, {"id": ids.new_hex(), "parent_id": DOMAIN})
+            _get_or_create(connection, PROJECTS, where, {"id": ids.new_hex(), "parent_id": DOMAIN})
         for name in stale:
-            user = _ensure(connection, USERS, {"name": name, "domain_id": DOMAIN}, {"id": ids.new_hex()})
+            user = _get_or_create(connection, USERS, {"name": name, "domain_id": DOMAIN}, {"id": ids.new_hex()})
             USERS.update(connection, user["id"], {"password_hash": hashes[passwords[name]]})
             revoke_all(connection, user_id=user["id"])
-        for grant in GIVEN:
-            _give(connection, *grant)
-        _catalogue(connection, base_url.rstrip("/"), region, urls or {})
+        for grant in DEFAULT_GRANTS:
+            _grant_role(connection, *grant)
+        _ensure_catalogue(connection, base_url.rstrip("/"), region, urls or {})
         for kind, numbers in (limits or {}).items():
-            _register(connection, kind, numbers)
-    identity.revoked(Revocation())
+            _register_limits(connection, kind, numbers)
+    identity.apply_revocation(Revocation())
 
 
-def _stale(identity: Identity, connection: Connection, name: str, password: str, enforced: bool) -> bool:
+def _needs_password(identity: Identity, connection: Connection, name: str, password: str, enforced: bool) -> bool:
     """Return whether the user is missing or, with `enforced`, has a password other than the configured one."""
     users = USERS.find(connection, {"domain_id": DOMAIN, "name": name})
     return not users or (enforced and not identity.verifier.matches(password, users[0]["password_hash"]))
 
 
-def _ensure(connection: Connection, rows: Rows, where: Row, values: Row) -> Row:
+def _get_or_create(connection: Connection, rows: Rows, where: Row, values: Row) -> Row:
     existing = rows.find(connection, where)
     if not existing:
         rows.insert(connection, where | values)
     return existing[0] if existing else where | values
 
 
-def _give(connection: Connection, user: str, role: str, kind: str, target: str) -> None:
+def _grant_role(connection: Connection, user: str, role: str, kind: str, target: str) -> None:
     user_id = USERS.find(connection, {"name": user, "domain_id": DOMAIN})[0]["id"]
     role_id = ROLES.find(connection, {"name": role})[0]["id"]
     if kind == "project":
         target = PROJECTS.find(connection, {"name": target, "domain_id": DOMAIN})[0]["id"]
-    _ensure(connection, GRANTS, grants.key(user_id, kind, target, role_id), {})
+    _get_or_create(connection, GRANTS, grants.build_key(user_id, kind, target, role_id), {})
 
 
-def _catalogue(connection: Connection, base_url: str, region: str, urls: Mapping[str, str]) -> None:
-    _ensure(connection, REGIONS, {"id": region}, {})
+def _ensure_catalogue(connection: Connection, base_url: str, region: str, urls: Mapping[str, str]) -> None:
+    _get_or_create(connection, REGIONS, {"id": region}, {})
     for kind, name, path in CATALOGUE:
-        service = _ensure(connection, SERVICES, {"type": kind}, {"id": ids.new_hex(), "name": name})
+        service = _get_or_create(connection, SERVICES, {"type": kind}, {"id": ids.new_hex(), "name": name})
         url = urls.get(kind, base_url + path)
         for interface in INTERFACES:
             where = {"service_id": service["id"], "interface": interface, "region_id": region}
-            endpoint = _ensure(connection, ENDPOINTS, where, {"id": ids.new_hex(), "url": url})
+            endpoint = _get_or_create(connection, ENDPOINTS, where, {"id": ids.new_hex(), "url": url})
             if endpoint["url"] != url:
                 ENDPOINTS.update(connection, endpoint["id"], {"url": url})
 
 
-def _register(connection: Connection, kind: str, limits: Mapping[str, int]) -> None:
+def _register_limits(connection: Connection, kind: str, limits: Mapping[str, int]) -> None:
     """Create a service's missing registered limits, valid in all regions."""
     service = SERVICES.find(connection, {"type": kind})[0]["id"]
     for name, number in limits.items():
         where = {"service_id": service, "region_id": None, "resource_name": name}
-        _ensure(connection, REGISTERED_LIMITS, where, {"id": ids.new_hex(), "default_limit": number})
+        _get_or_create(connection, REGISTERED_LIMITS, where, {"id": ids.new_hex(), "default_limit": number})

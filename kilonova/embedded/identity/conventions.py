@@ -11,7 +11,7 @@ import sqlalchemy as sa
 from kilonova.core import ids
 from kilonova.core.errors import NotFound
 from kilonova.embedded.identity.model import Op, Request
-from kilonova.embedded.list_queries import Conditions, Term, columns_are, condition
+from kilonova.embedded.list_queries import Conditions, Term, condition, match_columns
 from kilonova.embedded.resource import handlers
 from kilonova.embedded.resource.definition import (
     REQUIRED,
@@ -29,7 +29,7 @@ from kilonova.http.views import Getter
 from kilonova.sql.json_search import array_contains
 
 ANY_QUERY = Query(open=True)
-MOST_TAGS = 80
+MAX_TAGS = 80
 """Maximum number of tags on a project."""
 
 
@@ -37,18 +37,18 @@ class ResourceNotFound(NotFound):
     code, message = "not_found", "Could not find {name}: {id}."
 
 
-def missing(name: str) -> Callable[..., NotFound]:
+def not_found_factory(name: str) -> Callable[..., NotFound]:
     """Return a factory of ResourceNotFound errors for the resource type `name`."""
     return partial(ResourceNotFound, name=name)
 
 
-def accept(resource: Resource, caller: Caller, body: Any, when: When) -> Row:
+def parse_body(resource: Resource, caller: Caller, body: Any, when: When) -> Row:
     """Convert an already validated request body to column values.
 
     Read-only attributes are ignored. Unknown keys are stored in the `extra` column.
     """
     named = {name: resource.named[name] for name in body if name in resource.named}
-    values = {a.stored: body[name] for name, a in named.items() if a.settable(when) and a.stored in resource.columns}
+    values = {a.stored: body[name] for name, a in named.items() if a.is_settable(when) and a.stored in resource.columns}
     if "extra" in resource.columns:
         values["extra"] = {name: value for name, value in body.items() if name not in named}
         if values.get("description", "") is None:
@@ -56,15 +56,15 @@ def accept(resource: Resource, caller: Caller, body: Any, when: When) -> Row:
     return values
 
 
-def search(req: Request, caller: Caller, resource: Resource) -> Search:
+def build_search(req: Request, caller: Caller, resource: Resource) -> Search:
     """Build the search for a list request: every attribute is a filter, and unknown parameters are ignored."""
     filters = {name: values for name, values in req.query.items() if name in resource.named and name != "tags"}
     tags = {tag for text in req.query.get("tags", ()) for tag in text.split(",")}
-    return Search(columns_are(resource.rows.conditions(filters)) & _have_tags(resource, tags))
+    return Search(match_columns(resource.rows.parse_filters(filters)) & _build_tag_conditions(resource, tags))
 
 
-def _have_tags(resource: Resource, tags: set[str]) -> Conditions:
-    if len(tags) > (MOST_TAGS if "tags" in resource.columns else 0):
+def _build_tag_conditions(resource: Resource, tags: set[str]) -> Conditions:
+    if len(tags) > (MAX_TAGS if "tags" in resource.columns else 0):
         return condition("test", sa.false())
     terms = tuple(_has_tag(resource.rows.table.c.tags, index) for index in range(len(tags)))
     return Conditions(terms, {f"tag_{index}": tag for index, tag in enumerate(tags)})
@@ -75,22 +75,22 @@ def _has_tag(column: sa.Column[Any], index: int) -> Term:
     return Term("test", array_contains(column, sa.bindparam(f"tag_{index}", type_=sa.String)))
 
 
-def document(req: Request, resource: Resource, documents: list[Row], page: Page) -> Row:
+def render_page(req: Request, resource: Resource, documents: list[Row], page: Page) -> Row:
     """Return the response body for a list of resources."""
-    return listed(req, resource.plural, documents)
+    return render_list(req, resource.plural, documents)
 
 
-def listed(req: Request, plural: str, objects: list[Any]) -> Row:
+def render_list(req: Request, plural: str, objects: list[Any]) -> Row:
     """Return a Keystone list response body: the objects under the key `plural`, and the `links`."""
     here, query = f"{req.base_url}{req.path_info}", req.environ.get("QUERY_STRING")
     return {plural: objects, "links": {"next": None, "self": f"{here}?{query}" if query else here, "previous": None}}
 
 
-CONVENTIONS = Conventions(accept, search, document, new_id=ids.new_hex)
+CONVENTIONS = Conventions(parse_body, build_search, render_page, new_id=ids.new_hex)
 ENABLED = Attribute("enabled", Bool(strict=True), True)
 
 
-def named(max_length: int) -> tuple[Attribute, ...]:
+def common_attributes(max_length: int) -> tuple[Attribute, ...]:
     """Return the attributes common to all named resources; `max_length` limits the name."""
     return (
         Attribute("name", Str(1, max_length), REQUIRED),
@@ -118,19 +118,26 @@ def declare(
 
     all_attributes = (Attribute("id"), *attributes, Attribute("links", column="", get=links or build_links))
     return Resource(
-        name, f"{name}s", rows, missing(name.replace("_", " ")), conventions, all_attributes, owned=False, **rules
+        name,
+        f"{name}s",
+        rows,
+        not_found_factory(name.replace("_", " ")),
+        conventions,
+        all_attributes,
+        owned=False,
+        **rules,
     )
 
 
-def resource_ops(
-    resource: Resource, own: Callable[[Request], bool], given: handlers.Given = handlers.nothing
+def build_crud_ops(
+    resource: Resource, own: Callable[[Request], bool], given: handlers.ExtraValues = handlers.get_no_values
 ) -> tuple[Op, ...]:
     """Return the list, show, create, update and delete operations of an admin-managed resource.
 
     own: returns whether a caller without global read access may see the requested resource. given: computes extra
     column values from the request.
     """
-    show = handlers.showing(resource)
+    show = handlers.build_show_handler(resource)
 
     def show_if_allowed(req: Request) -> Any:
         if not own(req):
@@ -144,9 +151,24 @@ def resource_ops(
         resource.body("update", open=True),
     )
     return (
-        Op("GET", path, handlers.listing(resource), policy="read", query=ANY_QUERY),
+        Op("GET", path, handlers.build_list_handler(resource), policy="read", query=ANY_QUERY),
         Op("GET", item_path, show_if_allowed),
-        Op("POST", path, handlers.creating(resource, given), policy=admin, body=create_body, ok=201, errors=(409,)),
-        Op("PATCH", item_path, handlers.updating(resource, given), policy=admin, body=update_body, errors=(409,)),
-        Op("DELETE", item_path, handlers.deleting(resource), policy=admin, ok=204),
+        Op(
+            "POST",
+            path,
+            handlers.build_create_handler(resource, given),
+            policy=admin,
+            body=create_body,
+            ok=201,
+            errors=(409,),
+        ),
+        Op(
+            "PATCH",
+            item_path,
+            handlers.build_update_handler(resource, given),
+            policy=admin,
+            body=update_body,
+            errors=(409,),
+        ),
+        Op("DELETE", item_path, handlers.build_delete_handler(resource), policy=admin, ok=204),
     )

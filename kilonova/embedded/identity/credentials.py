@@ -10,12 +10,12 @@ import sqlalchemy as sa
 
 from kilonova.core import clock, ids
 from kilonova.core.errors import Conflict, Forbidden, Invalid, Unsupported
-from kilonova.embedded.identity.access import token_of, user_of_path
+from kilonova.embedded.identity.access import get_caller_token, get_user_target
 from kilonova.embedded.identity.conventions import ANY_QUERY, CONVENTIONS, declare
 from kilonova.embedded.identity.model import Op, Request, Revocation, Token
 from kilonova.embedded.identity.tables import CREDENTIALS, ROLES, USERS
 from kilonova.embedded.identity.tokens import revoke_all
-from kilonova.embedded.list_queries import columns_are
+from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource import handlers
 from kilonova.embedded.resource.definition import Attribute, Caller, Resource, Search
 from kilonova.embedded.store import Row
@@ -74,15 +74,15 @@ class AccessRulesUnsupported(Unsupported):
     code, message = "access_rules_unsupported", "Access rules are not served by the embedded identity service."
 
 
-def _unrestricted(req: Request) -> Token:
-    token = token_of(req)
+def _require_unrestricted_token(req: Request) -> Token:
+    token = get_caller_token(req)
     if token.credential is not None and not token.credential["unrestricted"]:
         raise CredentialRestricted
     return token
 
 
 def _create(req: Request) -> dict[str, Any]:
-    token, body = _unrestricted(req), req.body["application_credential"]
+    token, body = _require_unrestricted_token(req), req.body["application_credential"]
     if token.project is None:
         raise NeedsProject
     if body.get("access_rules"):
@@ -95,16 +95,16 @@ def _create(req: Request) -> dict[str, Any]:
         "user_id": token.user["id"],
         "project_id": token.project["id"],
         "secret_hash": req.api.verifier.hash(secret),
-        "role_ids": _roles(token, body.get("roles")),
+        "role_ids": _resolve_role_ids(token, body.get("roles")),
         "unrestricted": bool(body.get("unrestricted")),
-        "expires_at": _expiry(body.get("expires_at")),
+        "expires_at": _parse_expiry(body.get("expires_at")),
     }
     with req.api.database.write() as connection:
         _check_limit(connection, row["user_id"], req.api.settings.application_credentials)
         if CREDENTIALS.find(connection, {"user_id": row["user_id"], "name": row["name"]}):
             raise NameTaken(name=row["name"])
         CREDENTIALS.insert(connection, row)
-        _name_roles(connection, [row])
+        _add_roles(connection, [row])
     return {"application_credential": CREDENTIAL.view.one(row, req) | {"secret": secret}}
 
 
@@ -118,7 +118,7 @@ def _check_limit(connection: Connection, user_id: str, limit: int) -> None:
         raise TooManyCredentials(limit=limit)
 
 
-def _roles(token: Token, requested: list[dict[str, str]] | None) -> list[str]:
+def _resolve_role_ids(token: Token, requested: list[dict[str, str]] | None) -> list[str]:
     if not requested:
         return [role["id"] for role in token.roles]
     role_ids = []
@@ -137,7 +137,7 @@ def _roles(token: Token, requested: list[dict[str, str]] | None) -> list[str]:
     return list(dict.fromkeys(role_ids))
 
 
-def _expiry(text: str | None) -> datetime | None:
+def _parse_expiry(text: str | None) -> datetime | None:
     if text is None:
         return None
     try:
@@ -154,20 +154,20 @@ def _find(req: Request) -> Row:
         row = CREDENTIALS.get(connection, req.path["id"])
         if row is None or row["user_id"] != req.path["user_id"]:
             raise CREDENTIAL.missing(id=req.path["id"])
-        _name_roles(connection, [row])
+        _add_roles(connection, [row])
     return row
 
 
 def _delete(req: Request) -> None:
-    _unrestricted(req)
+    _require_unrestricted_token(req)
     row = _find(req)
     with req.api.database.write() as connection:
         CREDENTIALS.delete(connection, row["id"])
         revoke_all(connection, credential_id=row["id"])
-    req.api.revoked(Revocation(user_id=row["user_id"]))
+    req.api.apply_revocation(Revocation(user_id=row["user_id"]))
 
 
-def _name_roles(connection: Connection, rows: list[Row]) -> None:
+def _add_roles(connection: Connection, rows: list[Row]) -> None:
     """Add `roles` (id and name) to credential rows from their stored role ids, skipping deleted roles."""
     roles = {role["id"]: role for role in ROLES.find(connection)}
     for row in rows:
@@ -178,14 +178,14 @@ def _name_roles(connection: Connection, rows: list[Row]) -> None:
 def _search(req: Request, caller: Caller, resource: Resource) -> Search:
     """Build the search for the application credentials of the user in the URL path."""
     name = {"name": req.query["name"]} if "name" in req.query else {}
-    return Search(columns_are({"user_id": req.path["user_id"]} | name), (("name", False),))
+    return Search(match_columns({"user_id": req.path["user_id"]} | name), (("name", False),))
 
 
-def _links(row: Row, req: Request) -> Row:
+def _build_links(row: Row, req: Request) -> Row:
     return {"self": f"{req.base_url}/v3/users/{row['user_id']}/application_credentials/{row['id']}"}
 
 
-def _expires(row: Row, req: Request) -> str | None:
+def _format_expiry(row: Row, req: Request) -> str | None:
     return clock.raw(row["expires_at"])
 
 
@@ -196,17 +196,17 @@ CREDENTIAL = declare(
         *(Attribute(name) for name in ("name", "description", "user_id", "project_id", "unrestricted")),
         Attribute("roles", column=""),
         Attribute("system", column=""),
-        Attribute("expires_at", get=_expires),
+        Attribute("expires_at", get=_format_expiry),
     ),
     replace(CONVENTIONS, search=_search),
-    derive=_name_roles,
-    links=_links,
+    derive=_add_roles,
+    links=_build_links,
 )
 _PATH = "/v3/users/{user_id}/application_credentials"
 OPS = (
-    Op("GET", _PATH, handlers.listing(CREDENTIAL), policy="read_or_owner", target=user_of_path, query=ANY_QUERY),
-    Op("POST", _PATH, _create, policy="owner", target=user_of_path, body=_CREATE, ok=201, errors=(409,)),
-    Op("GET", f"{_PATH}/{{id}}", lambda req: handlers.shown(req, CREDENTIAL, _find(req)), policy="read_or_owner",
-       target=user_of_path),
-    Op("DELETE", f"{_PATH}/{{id}}", _delete, policy="admin_or_owner", target=user_of_path, ok=204),
+    Op("GET", _PATH, handlers.build_list_handler(CREDENTIAL), policy="read_or_owner", target=get_user_target, query=ANY_QUERY),
+    Op("POST", _PATH, _create, policy="owner", target=get_user_target, body=_CREATE, ok=201, errors=(409,)),
+    Op("GET", f"{_PATH}/{{id}}", lambda req: handlers.render_one(req, CREDENTIAL, _find(req)), policy="read_or_owner",
+       target=get_user_target),
+    Op("DELETE", f"{_PATH}/{{id}}", _delete, policy="admin_or_owner", target=get_user_target, ok=204),
 )  # fmt: skip

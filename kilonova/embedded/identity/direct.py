@@ -16,7 +16,7 @@ from kilonova.embedded.identity.bootstrap import DOMAIN
 from kilonova.embedded.identity.model import Identity, Scope, Token
 from kilonova.embedded.identity.tables import ENDPOINTS, PROJECTS, SERVICES, USERS
 from kilonova.http.auth import IDENTITY_HEADERS
-from kilonova.sql.transient_errors import shortage
+from kilonova.sql.transient_errors import to_try_again
 
 
 class DirectAuth:
@@ -40,15 +40,15 @@ class DirectAuth:
             service = tokens.find(self._identity, service_secret.strip())
             if service is None or not service.has_role("service"):
                 return
-            service_headers = _headers(service, "HTTP_X_SERVICE")
+            service_headers = _build_identity_headers(service, "HTTP_X_SERVICE")
         token = tokens.find(self._identity, secret.strip(), allow_expired=bool(service_headers))
         if token is not None:
-            environ.update(_headers(token, "HTTP_X"), **service_headers)
+            environ.update(_build_identity_headers(token, "HTTP_X"), **service_headers)
             if token.system:
                 environ["HTTP_OPENSTACK_SYSTEM_SCOPE"] = "all"
 
 
-def _headers(token: Token, prefix: str) -> dict[str, str]:
+def _build_identity_headers(token: Token, prefix: str) -> dict[str, str]:
     headers = {
         f"{prefix}_IDENTITY_STATUS": "Confirmed",
         f"{prefix}_ROLES": ",".join([role["name"] for role in token.roles]),
@@ -90,7 +90,7 @@ class DirectTokens:
                 try:
                     self._headers = {"X-Auth-Token": self._issue()}
                 except Exception as error:
-                    known = error if isinstance(error, tokens.BadCredentials) else shortage(error)
+                    known = error if isinstance(error, tokens.BadCredentials) else to_try_again(error)
                     if known is None:
                         raise
                     raise RemoteUnavailable(service="identity", reason=known.text) from error

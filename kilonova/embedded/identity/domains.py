@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kilonova.core.errors import Forbidden
-from kilonova.embedded.identity.conventions import ENABLED, declare, named, resource_ops
+from kilonova.embedded.identity.conventions import ENABLED, build_crud_ops, common_attributes, declare
 from kilonova.embedded.identity.model import Request, Revocation
 from kilonova.embedded.identity.projects import remove_project
 from kilonova.embedded.identity.tables import DOMAINS, GRANTS, PROJECTS, USERS
@@ -41,7 +41,7 @@ def _delete(c: Connection, caller: Caller, row: Row) -> None:
     caller.events.append(Revocation())
 
 
-def _own(req: Request) -> bool:
+def _is_own_domain(req: Request) -> bool:
     """Return whether the request is for the domain of the caller's user or project.
 
     Clients look that domain up at login.
@@ -49,6 +49,6 @@ def _own(req: Request) -> bool:
     return req.path["id"] in (req.ctx.user_domain_id, req.ctx.project_domain_id)
 
 
-_ATTRIBUTES = (*named(64), ENABLED, Attribute("tags", default=[], column=""))
+_ATTRIBUTES = (*common_attributes(64), ENABLED, Attribute("tags", default=[], column=""))
 DOMAIN = declare("domain", DOMAINS, _ATTRIBUTES, update=_update, delete=_delete)
-OPS = resource_ops(DOMAIN, _own)
+OPS = build_crud_ops(DOMAIN, _is_own_domain)

@@ -6,12 +6,12 @@ from dataclasses import replace
 from typing import Any
 
 from kilonova.core.errors import Conflict, Forbidden, Invalid
-from kilonova.embedded.identity.conventions import ANY_QUERY, CONVENTIONS, declare, listed, search
+from kilonova.embedded.identity.conventions import ANY_QUERY, CONVENTIONS, build_search, declare, render_list
 from kilonova.embedded.identity.model import Op, Request
 from kilonova.embedded.identity.tables import LIMITS, PROJECTS, REGIONS, REGISTERED_LIMITS, SERVICES
-from kilonova.embedded.list_queries import columns_are
+from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource import changes, handlers
-from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Handler, Resource, Search, caller_of
+from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Handler, Resource, Search, get_caller
 from kilonova.embedded.store import Duplicate, Row
 from kilonova.http.fields import Arr, Int, Str, wrap
 from kilonova.sql.connection import Connection
@@ -54,22 +54,22 @@ def _insert_new(c: Connection, resource: Resource, row: Row, unique: tuple[str, 
 
 def _register(c: Connection, caller: Caller, row: Row) -> None:
     _check_references(c, row)
-    _insert_new(c, REGISTERED, row, _PLACE)
+    _insert_new(c, REGISTERED, row, _KEY_COLUMNS)
 
 
 def _change_registered(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
-    if any(changes.get(name, row[name]) != row[name] for name in _PLACE):
+    if any(changes.get(name, row[name]) != row[name] for name in _KEY_COLUMNS):
         _check_references(c, changes)
-        _refuse_in_use(c, row)
+        _check_not_in_use(c, row)
 
 
 def _delete_registered(c: Connection, caller: Caller, row: Row) -> None:
-    _refuse_in_use(c, row)
+    _check_not_in_use(c, row)
     REGISTERED_LIMITS.delete(c, row["id"])
 
 
-def _refuse_in_use(c: Connection, row: Row) -> None:
-    if LIMITS.find(c, {name: row[name] for name in _PLACE}):
+def _check_not_in_use(c: Connection, row: Row) -> None:
+    if LIMITS.find(c, {name: row[name] for name in _KEY_COLUMNS}):
         raise LimitInUse
 
 
@@ -80,18 +80,18 @@ def _create(c: Connection, caller: Caller, row: Row) -> None:
     if (row["project_id"] is None) == (row["domain_id"] is None):
         raise UnknownReference(noun="project or domain", id="(exactly one is needed)")
     _check_references(c, row)
-    if not REGISTERED_LIMITS.find(c, {name: row[name] for name in _PLACE}):
+    if not REGISTERED_LIMITS.find(c, {name: row[name] for name in _KEY_COLUMNS}):
         raise NotRegistered(**row)
-    _insert_new(c, LIMIT, row, (*_PLACE, "project_id", "domain_id"))
+    _insert_new(c, LIMIT, row, (*_KEY_COLUMNS, "project_id", "domain_id"))
 
 
 def _search(req: Request, caller: Caller, resource: Resource) -> Search:
     """Build the search for limits: readers and services see all, other callers only their project's."""
-    base_search = search(req, caller, resource)
+    base_search = build_search(req, caller, resource)
     if req.allowed("service_or_read"):
         return base_search
     own = [] if caller.project_id is None else [caller.project_id]
-    return replace(base_search, conditions=base_search.conditions & columns_are({"project_id": own}, "own"))
+    return replace(base_search, conditions=base_search.conditions & match_columns({"project_id": own}, "own"))
 
 
 def _show(req: Request) -> Row:
@@ -101,12 +101,12 @@ def _show(req: Request) -> Row:
         own = project is not None and LIMITS.find(c, {"id": key, "project_id": project})
     if not own:
         req.authorize("read")
-    return handlers.shown(req, LIMIT, changes.show(caller_of(req), LIMIT, key))
+    return handlers.render_one(req, LIMIT, changes.show(get_caller(req), LIMIT, key))
 
 
 # -- declarations ------------------------------------------------------------------------------------------------
 
-_PLACE = ("service_id", "region_id", "resource_name")
+_KEY_COLUMNS = ("service_id", "region_id", "resource_name")
 _NUMBER = Int(-1, 2147483647, strict=True)
 REGISTERED = declare(
     "registered_limit",
@@ -139,26 +139,33 @@ LIMIT = declare(
 )
 
 
-def _ops(resource: Resource, show: Handler) -> tuple[Op, ...]:
+def _build_ops(resource: Resource, show: Handler) -> tuple[Op, ...]:
     """Return the API operations for registered limits or project limits, which are created in bulk."""
 
     def create(req: Request) -> Any:
-        rows = changes.create(caller_of(req), resource, req.body[resource.plural])
-        return listed(req, resource.plural, handlers.documents(req, resource, rows))
+        rows = changes.create(get_caller(req), resource, req.body[resource.plural])
+        return render_list(req, resource.plural, handlers.render_many(req, resource, rows))
 
     path, admin = f"/v3/{resource.plural}", "admin_required"
     item_path, body = path + "/{id}", wrap(resource.plural, Arr(resource.members("create"), min=1))
     return (
-        Op("GET", path, handlers.listing(resource), query=ANY_QUERY),
+        Op("GET", path, handlers.build_list_handler(resource), query=ANY_QUERY),
         Op("GET", item_path, show),
         Op("POST", path, create, policy=admin, body=body, ok=201, errors=(409,)),
-        Op("PATCH", item_path, handlers.updating(resource), policy=admin, body=resource.body("update"), errors=(409,)),
-        Op("DELETE", item_path, handlers.deleting(resource), policy=admin, ok=204, errors=(409,)),
+        Op(
+            "PATCH",
+            item_path,
+            handlers.build_update_handler(resource),
+            policy=admin,
+            body=resource.body("update"),
+            errors=(409,),
+        ),
+        Op("DELETE", item_path, handlers.build_delete_handler(resource), policy=admin, ok=204, errors=(409,)),
     )
 
 
 OPS = (
-    *_ops(REGISTERED, handlers.showing(REGISTERED)),
+    *_build_ops(REGISTERED, handlers.build_show_handler(REGISTERED)),
     Op("GET", "/v3/limits/model", lambda req: {"model": _MODEL}),
-    *_ops(LIMIT, _show),
+    *_build_ops(LIMIT, _show),
 )

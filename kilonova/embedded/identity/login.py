@@ -44,7 +44,7 @@ def login(identity: Identity, auth: dict[str, Any], client: str | None) -> tuple
     """
     with identity.database.read() as connection:
         subject = _authenticate(identity, connection, auth["identity"], client)
-        scope = _scope(connection, subject, auth.get("scope"))
+        scope = _select_scope(connection, subject, auth.get("scope"))
     return tokens.issue(
         identity, subject.user["id"], scope, subject.methods, until=subject.until, credential_id=subject.credential_id
     )
@@ -67,11 +67,13 @@ def _authenticate(identity: Identity, connection: Connection, payload: dict[str,
     return Subject(first.user, methods, first.bound, min(expiries, default=None), first.credential_id)
 
 
-def _password(identity: Identity, connection: Connection, payload: dict[str, Any], client: str | None) -> Subject:
+def _authenticate_password(
+    identity: Identity, connection: Connection, payload: dict[str, Any], client: str | None
+) -> Subject:
     reference = payload.get("user")
     if not isinstance(reference, dict) or not isinstance(reference.get("password"), str):
         raise LoginIncomplete(what="user and password")
-    user, account = _user(connection, reference)
+    user, account = _find_user(connection, reference)
     hashed = user["password_hash"] if user and _may_log_in(connection, user) else None
     is_valid = identity.throttle.check(
         client, account, lambda: identity.verifier.matches(reference["password"], hashed)
@@ -90,7 +92,9 @@ def _may_log_in(connection: Connection, user: Row) -> bool:
     return bool(user["enabled"] and domain and domain["enabled"])
 
 
-def _token(identity: Identity, connection: Connection, payload: dict[str, Any], _client: str | None) -> Subject:
+def _authenticate_token(
+    identity: Identity, connection: Connection, payload: dict[str, Any], _client: str | None
+) -> Subject:
     if not isinstance(payload.get("id"), str):
         raise LoginIncomplete(what="the id of the token")
     token = tokens.find(identity, payload["id"])
@@ -102,12 +106,12 @@ def _token(identity: Identity, connection: Connection, payload: dict[str, Any], 
     return Subject(token.user, methods, bound, token.expires_at, credential_id)
 
 
-def _application_credential(
+def _authenticate_credential(
     identity: Identity, connection: Connection, payload: dict[str, Any], client: str | None
 ) -> Subject:
     if not isinstance(payload.get("secret"), str):
         raise LoginIncomplete(what="the secret of the application credential")
-    credential, account = _credential(connection, payload)
+    credential, account = _find_credential(connection, payload)
     hashed = credential["secret_hash"] if credential else None
     is_valid = identity.throttle.check(client, account, lambda: identity.verifier.matches(payload["secret"], hashed))
     user = USERS.get(connection, credential["user_id"]) if credential else None
@@ -119,14 +123,14 @@ def _application_credential(
     return Subject(user, ("application_credential",), scope, credential["expires_at"], credential["id"])
 
 
-def _credential(connection: Connection, payload: dict[str, Any]) -> tuple[Row | None, Account]:
+def _find_credential(connection: Connection, payload: dict[str, Any]) -> tuple[Row | None, Account]:
     """Look up the application credential of a login request; return it (or None) and its throttle account."""
     if isinstance(payload.get("id"), str):
         credential = CREDENTIALS.get(connection, payload["id"])
         return credential, Account(("application credential", payload["id"]), known=credential is not None)
     if not isinstance(payload.get("name"), str) or not isinstance(payload.get("user"), dict):
         raise LoginIncomplete(what="the id, or the name and user, of the application credential")
-    owner, account = _user(connection, payload["user"])
+    owner, account = _find_user(connection, payload["user"])
     where = {"user_id": owner["id"] if owner else "", "name": payload["name"]}
     credential = next(iter(CREDENTIALS.find(connection, where)), None)
     if credential is None:
@@ -134,10 +138,14 @@ def _credential(connection: Connection, payload: dict[str, Any]) -> tuple[Row | 
     return credential, Account(("application credential", credential["id"]), known=True)
 
 
-_METHODS = {"password": _password, "token": _token, "application_credential": _application_credential}
+_METHODS = {
+    "password": _authenticate_password,
+    "token": _authenticate_token,
+    "application_credential": _authenticate_credential,
+}
 
 
-def _user(connection: Connection, reference: dict[str, Any]) -> tuple[Row | None, Account]:
+def _find_user(connection: Connection, reference: dict[str, Any]) -> tuple[Row | None, Account]:
     """Look up the user of a login request; return the user (or None) and the account to throttle.
 
     Wrong passwords are counted for unknown user names too.
@@ -147,7 +155,7 @@ def _user(connection: Connection, reference: dict[str, Any]) -> tuple[Row | None
         return user, user_account(reference["id"], known=user is not None)
     if not isinstance(reference.get("name"), str):
         raise LoginIncomplete(what="the id or name of the user")
-    domain = _domain(connection, reference.get("domain"), "the domain of the user")
+    domain = _find_domain(connection, reference.get("domain"), "the domain of the user")
     where = {"domain_id": domain["id"] if domain else "", "name": reference["name"]}
     user = next(iter(USERS.find(connection, where)), None)
     if user is None:
@@ -156,7 +164,7 @@ def _user(connection: Connection, reference: dict[str, Any]) -> tuple[Row | None
     return user, user_account(user["id"])
 
 
-def _domain(connection: Connection, reference: Any, what: str) -> Row | None:
+def _find_domain(connection: Connection, reference: Any, what: str) -> Row | None:
     if isinstance(reference, dict) and isinstance(reference.get("id"), str):
         return DOMAINS.get(connection, reference["id"])
     if isinstance(reference, dict) and isinstance(reference.get("name"), str):
@@ -164,8 +172,8 @@ def _domain(connection: Connection, reference: Any, what: str) -> Row | None:
     raise LoginIncomplete(what=what)
 
 
-def _scope(connection: Connection, subject: Subject, requested: Any) -> Scope:
-    scope = _wanted(connection, subject, requested)
+def _select_scope(connection: Connection, subject: Subject, requested: Any) -> Scope:
+    scope = _parse_scope(connection, subject, requested)
     if subject.bound is not None:
         if requested is not None and scope != subject.bound:
             raise BadCredentials
@@ -173,9 +181,9 @@ def _scope(connection: Connection, subject: Subject, requested: Any) -> Scope:
     return scope
 
 
-def _wanted(connection: Connection, subject: Subject, requested: Any) -> Scope:
+def _parse_scope(connection: Connection, subject: Subject, requested: Any) -> Scope:
     if requested is None:
-        return _default_scope(connection, subject.user)
+        return _get_default_scope(connection, subject.user)
     if requested == "unscoped":
         return Scope()
     if not isinstance(requested, dict) or len(requested) != 1:
@@ -187,21 +195,21 @@ def _wanted(connection: Connection, subject: Subject, requested: Any) -> Scope:
             raise LoginIncomplete(what="system: {all: true}")
         return Scope(system=True)
     if "domain" in requested:
-        domain = _domain(connection, requested["domain"], "the id or name of the domain")
+        domain = _find_domain(connection, requested["domain"], "the id or name of the domain")
         if domain is None:
             raise BadCredentials
         return Scope(domain_id=domain["id"])
     if "project" in requested:
-        return _project(connection, requested["project"])
+        return _parse_project_scope(connection, requested["project"])
     raise LoginIncomplete(what="project, domain or system")
 
 
-def _project(connection: Connection, reference: Any) -> Scope:
+def _parse_project_scope(connection: Connection, reference: Any) -> Scope:
     if isinstance(reference, dict) and isinstance(reference.get("id"), str):
         return Scope(project_id=reference["id"])
     if not isinstance(reference, dict) or not isinstance(reference.get("name"), str):
         raise LoginIncomplete(what="the id or name of the project")
-    domain = _domain(connection, reference.get("domain"), "the domain of the project")
+    domain = _find_domain(connection, reference.get("domain"), "the domain of the project")
     where = {"domain_id": domain["id"] if domain else "", "name": reference["name"]}
     project = next(iter(PROJECTS.find(connection, where)), None)
     if project is None:
@@ -209,13 +217,13 @@ def _project(connection: Connection, reference: Any) -> Scope:
     return Scope(project_id=project["id"])
 
 
-def _default_scope(connection: Connection, user: Row) -> Scope:
+def _get_default_scope(connection: Connection, user: Row) -> Scope:
     """Return the scope of the user's default project if it is enabled and the user has a role on it.
 
     Otherwise the token is unscoped.
     """
     project_id = user["default_project_id"]
-    if project_id and grants.effective(connection, user["id"], "project", project_id):
+    if project_id and grants.list_effective_roles(connection, user["id"], "project", project_id):
         project = PROJECTS.get(connection, project_id)
         if project is not None and project["enabled"]:
             return Scope(project_id=project_id)

@@ -144,9 +144,9 @@ class Identity:
     def emit(self, revocations: Sequence[Revocation]) -> None:
         """Evict the tokens covered by the revocations from all caches of this process."""
         for revocation in revocations:
-            self.revoked(revocation)
+            self.apply_revocation(revocation)
 
-    def revoked(self, revocation: Revocation) -> None:
+    def apply_revocation(self, revocation: Revocation) -> None:
         """Evict the revoked tokens from all caches of this process. Call it after the commit."""
         self.cache.drop(revocation)
         for hook in self._hooks:

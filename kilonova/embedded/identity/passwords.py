@@ -16,15 +16,15 @@ from kilonova.core import clock, ids
 # About 10 ms and 4 MiB a hash: slows down guessing, yet lets a test suite create thousands of accounts.
 _COST, _BLOCK, _PARALLEL = 4096, 8, 1
 _CHEAP_COST = 16
-_MEMORY_SECONDS = 300.0
-_MEMORY_SIZE = 4096
+_CACHE_SECONDS = 300.0
+_CACHE_SIZE = 4096
 
 
 def hash_secret(secret: str, cost: int = _COST) -> str:
     """Hash a secret with a fresh salt and return it as `scrypt$n$r$p$salt$hash`."""
     salt = ids.secret_bytes(16)
     digest = _scrypt(secret, salt, cost, _BLOCK, _PARALLEL)
-    return "$".join(("scrypt", str(cost), str(_BLOCK), str(_PARALLEL), _text(salt), _text(digest)))
+    return "$".join(("scrypt", str(cost), str(_BLOCK), str(_PARALLEL), _to_base64(salt), _to_base64(digest)))
 
 
 class Verifier:
@@ -34,14 +34,14 @@ class Verifier:
         """Create a verifier; `cheap` selects a minimal hashing cost, for throwaway test clouds."""
         self._cost = _CHEAP_COST if cheap else _COST
         self._key = ids.secret_bytes(32)
-        self._seen: OrderedDict[bytes, float] = OrderedDict()
+        self._verified: OrderedDict[bytes, float] = OrderedDict()
         self._lock = threading.Lock()
-        self._nobody: str | None = None
+        self._dummy_hash: str | None = None
 
     def hash(self, secret: str) -> str:
         """Hash a secret and cache it as verified, because a login usually follows the creation of an account."""
         hashed = hash_secret(secret, self._cost)
-        self._remember(self._mark(secret, hashed))
+        self._remember(self._build_cache_key(secret, hashed))
         return hashed
 
     def matches(self, secret: str, hashed: str | None) -> bool:
@@ -50,31 +50,31 @@ class Verifier:
         If `hashed` is None, checks a dummy hash and returns False, so that timing does not reveal unknown accounts.
         """
         if hashed is None:
-            _matches(secret, self._decoy())
+            _matches(secret, self._get_dummy_hash())
             return False
-        cache_key = self._mark(secret, hashed)
+        cache_key = self._build_cache_key(secret, hashed)
         with self._lock:
-            if self._seen.get(cache_key, 0.0) > clock.monotonic():
+            if self._verified.get(cache_key, 0.0) > clock.monotonic():
                 return True
         if not _matches(secret, hashed):
             return False
         self._remember(cache_key)
         return True
 
-    def _mark(self, secret: str, hashed: str) -> bytes:
+    def _build_cache_key(self, secret: str, hashed: str) -> bytes:
         return hmac.digest(self._key, f"{hashed}\0{secret}".encode("utf-8", "surrogatepass"), "sha256")
 
     def _remember(self, cache_key: bytes) -> None:
         with self._lock:
-            self._seen[cache_key] = clock.monotonic() + _MEMORY_SECONDS
-            self._seen.move_to_end(cache_key)
-            while len(self._seen) > _MEMORY_SIZE:
-                self._seen.popitem(last=False)
+            self._verified[cache_key] = clock.monotonic() + _CACHE_SECONDS
+            self._verified.move_to_end(cache_key)
+            while len(self._verified) > _CACHE_SIZE:
+                self._verified.popitem(last=False)
 
-    def _decoy(self) -> str:
-        if self._nobody is None:
-            self._nobody = hash_secret(ids.new_password(), self._cost)
-        return self._nobody
+    def _get_dummy_hash(self) -> str:
+        if self._dummy_hash is None:
+            self._dummy_hash = hash_secret(ids.new_password(), self._cost)
+        return self._dummy_hash
 
 
 def _matches(secret: str, hashed: str) -> bool:
@@ -88,5 +88,5 @@ def _scrypt(secret: str, salt: bytes, cost: int, block: int, parallel: int) -> b
     return hashlib.scrypt(data, salt=salt, n=cost, r=block, p=parallel, dklen=32, maxmem=64 * 1024 * 1024)
 
 
-def _text(data: bytes) -> str:
+def _to_base64(data: bytes) -> str:
     return base64.b64encode(data).decode()

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from kilonova.embedded.identity import grants
-from kilonova.embedded.identity.access import token_of, user_of_path
+from kilonova.embedded.identity.access import get_caller_token, get_user_target
 from kilonova.embedded.identity.conventions import (
     ANY_QUERY,
     ENABLED,
-    MOST_TAGS,
+    MAX_TAGS,
+    build_crud_ops,
+    common_attributes,
     declare,
-    listed,
-    missing,
-    named,
-    resource_ops,
+    not_found_factory,
+    render_list,
 )
 from kilonova.embedded.identity.model import Op, Request, Revocation
 from kilonova.embedded.identity.tables import CREDENTIALS, DOMAINS, GRANTS, LIMITS, PROJECTS, USERS
@@ -24,33 +24,35 @@ from kilonova.http.fields import Arr, Str
 from kilonova.sql.connection import Connection
 
 
-def own_domain(req: Request) -> str:
+def get_default_domain_id(req: Request) -> str:
     """Return the default domain id for new resources: the domain of the token's scope, or else of its user."""
-    token = token_of(req)
+    token = get_caller_token(req)
     if token.domain is not None:
         return str(token.domain["id"])
     return str(token.project["domain_id"] if token.project else token.user["domain_id"])
 
 
-def in_domain(req: Request, name: str) -> Row:
+def get_domain_values(req: Request, name: str) -> Row:
     """Return the `domain_id` value for a create request, or `{}` for an update, which cannot change it.
 
     name: the resource's key in the request body.
     """
-    return {"domain_id": req.body[name].get("domain_id") or own_domain(req)} if req.op.method == "POST" else {}
+    return (
+        {"domain_id": req.body[name].get("domain_id") or get_default_domain_id(req)} if req.op.method == "POST" else {}
+    )
 
 
 def check_domain(c: Connection, row: Row) -> None:
     """Raise ResourceNotFound if the row's `domain_id` does not exist."""
     if DOMAINS.get(c, row["domain_id"]) is None:
-        raise missing("domain")(id=row["domain_id"])
+        raise not_found_factory("domain")(id=row["domain_id"])
 
 
 def _create(c: Connection, caller: Caller, row: Row) -> None:
     check_domain(c, row)
     row["parent_id"] = row["parent_id"] or row["domain_id"]
     if row["parent_id"] != row["domain_id"] and PROJECTS.get(c, row["parent_id"]) is None:
-        raise missing("project")(id=row["parent_id"])
+        raise not_found_factory("project")(id=row["parent_id"])
     PROJECT.insert(c, row)
 
 
@@ -76,42 +78,42 @@ def remove_project(connection: Connection, project_id: str) -> None:
     PROJECTS.delete(connection, project_id)
 
 
-def _usable(connection: Connection, user_id: str, kind: str) -> list[Row]:
+def _list_accessible(connection: Connection, user_id: str, kind: str) -> list[Row]:
     """Return the enabled projects or domains on which the user has a role.
 
     They are sorted by name, because dashboards log in to the first project.
     """
     rows = {"project": PROJECTS, "domain": DOMAINS}[kind]
-    targets = rows.find(connection, {"id": grants.targets(connection, user_id, kind), "enabled": True})
+    targets = rows.find(connection, {"id": grants.list_target_ids(connection, user_id, kind), "enabled": True})
     return sorted(targets, key=lambda row: (row["name"], row["id"]))
 
 
-def projects_of(req: Request, user_id: str) -> Row:
+def list_user_projects(req: Request, user_id: str) -> Row:
     """Return the list response with the enabled projects on which a user has a role."""
     with req.api.database.read() as connection:
-        rows = _usable(connection, user_id, "project")
+        rows = _list_accessible(connection, user_id, "project")
     filters = {name: values for name, values in req.query.items() if name in ("name", "domain_id")}
     rows = [row for row in rows if all(row[name] in values for name, values in filters.items())]
-    return listed(req, "projects", handlers.documents(req, PROJECT, rows))
+    return render_list(req, "projects", handlers.render_many(req, PROJECT, rows))
 
 
-def usable_domains(req: Request) -> list[Row]:
+def list_accessible_domains(req: Request) -> list[Row]:
     """Return the enabled domains on which the caller has a role."""
     with req.api.database.read() as connection:
-        return _usable(connection, str(req.ctx.user_id), "domain")
+        return _list_accessible(connection, str(req.ctx.user_id), "domain")
 
 
 _ATTRIBUTES = (
-    *named(64),
+    *common_attributes(64),
     ENABLED,
     Attribute("domain_id", Str(max=64, null=True), set="create"),
     Attribute("parent_id", Str(max=64, null=True)),
-    Attribute("tags", Arr(Str(1, 255, pattern="^[^,/]*$"), max=MOST_TAGS, unique=True), []),
+    Attribute("tags", Arr(Str(1, 255, pattern="^[^,/]*$"), max=MAX_TAGS, unique=True), []),
     Attribute("is_domain", default=False, column=""),
 )
 PROJECT = declare("project", PROJECTS, _ATTRIBUTES, create=_create, update=_update, delete=_delete)
 OPS = (
-    *resource_ops(PROJECT, lambda req: req.ctx.project_id == req.path["id"], lambda req: in_domain(req, "project")),
-    Op("GET", "/v3/users/{user_id}/projects", lambda req: projects_of(req, req.path["user_id"]),
-       policy="read_or_owner", target=user_of_path, query=ANY_QUERY),
+    *build_crud_ops(PROJECT, lambda req: req.ctx.project_id == req.path["id"], lambda req: get_domain_values(req, "project")),
+    Op("GET", "/v3/users/{user_id}/projects", lambda req: list_user_projects(req, req.path["user_id"]),
+       policy="read_or_owner", target=get_user_target, query=ANY_QUERY),
 )  # fmt: skip

@@ -7,15 +7,22 @@ from typing import Any
 
 from kilonova.core.errors import NotFound
 from kilonova.embedded.identity import grants, tokens
-from kilonova.embedded.identity.conventions import ANY_QUERY, declare, listed, missing, named, resource_ops
+from kilonova.embedded.identity.conventions import (
+    ANY_QUERY,
+    build_crud_ops,
+    common_attributes,
+    declare,
+    not_found_factory,
+    render_list,
+)
 from kilonova.embedded.identity.model import Op, Request, Revocation
 from kilonova.embedded.identity.tables import CREDENTIALS, DOMAINS, GRANTS, PROJECTS, ROLES, USERS
 from kilonova.embedded.resource import handlers
 from kilonova.embedded.resource.definition import Attribute, Caller
-from kilonova.embedded.store import Row, page
+from kilonova.embedded.store import Row, paginate
 from kilonova.sql.connection import Connection
 
-_GIVEN_BY_MANAGERS = ("manager", "member", "reader")
+_MANAGER_ASSIGNABLE_ROLES = ("manager", "member", "reader")
 _TARGETS = {"project": PROJECTS, "domain": DOMAINS}
 
 
@@ -23,13 +30,13 @@ class GrantNotFound(NotFound):
     code, message = "grant_not_found", "Could not find role assignment with role: {role}, user: {user}."
 
 
-def _shown_to_managers(req: Request) -> bool:
+def _is_visible_to_manager(req: Request) -> bool:
     """Return whether the caller is a manager and the requested role is one that managers may assign."""
     if "manager" not in req.ctx.roles:
         return False
     with req.api.database.read() as connection:
         row = ROLES.get(connection, req.path["id"])
-    return row is None or row["name"] in _GIVEN_BY_MANAGERS
+    return row is None or row["name"] in _MANAGER_ASSIGNABLE_ROLES
 
 
 def _update(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
@@ -42,13 +49,15 @@ def _delete(c: Connection, caller: Caller, row: Row) -> None:
     caller.events.append(Revocation())
 
 
-ROLE = declare("role", ROLES, (*named(255), Attribute("domain_id", column="")), update=_update, delete=_delete)
+ROLE = declare(
+    "role", ROLES, (*common_attributes(255), Attribute("domain_id", column="")), update=_update, delete=_delete
+)
 
 
 # -- grants: the kind of target is the first segment of the path ---------------------------------------------------
 
 
-def _grant(req: Request, connection: Connection) -> Row:
+def _parse_grant(req: Request, connection: Connection) -> Row:
     """Return the role assignment that the URL path names.
 
     Raises ResourceNotFound if its user, role, project or domain does not exist.
@@ -58,63 +67,63 @@ def _grant(req: Request, connection: Connection) -> Row:
     target_id = path.get("target_id", grants.SYSTEM)
     rows = _TARGETS.get(kind)
     if rows is not None and rows.get(connection, target_id) is None:
-        raise missing(kind)(id=target_id)
+        raise not_found_factory(kind)(id=target_id)
     if USERS.get(connection, path["user_id"]) is None:
-        raise missing("user")(id=path["user_id"])
+        raise not_found_factory("user")(id=path["user_id"])
     if "role_id" in path and ROLES.get(connection, path["role_id"]) is None:
-        raise missing("role")(id=path["role_id"])
-    return grants.key(path["user_id"], kind, target_id, path.get("role_id", ""))
+        raise not_found_factory("role")(id=path["role_id"])
+    return grants.build_key(path["user_id"], kind, target_id, path.get("role_id", ""))
 
 
 def _add(req: Request) -> None:
     with req.api.database.write() as connection:
-        grant = _grant(req, connection)
+        grant = _parse_grant(req, connection)
         if not GRANTS.find(connection, grant):
             GRANTS.insert(connection, grant)
         has_tokens = tokens.has_any(connection, grant["user_id"])
     if has_tokens:  # existing tokens gain the role immediately
-        req.api.revoked(Revocation(user_id=grant["user_id"]))
+        req.api.apply_revocation(Revocation(user_id=grant["user_id"]))
 
 
 def _check(req: Request) -> None:
     with req.api.database.read() as connection:
-        grant = _grant(req, connection)
+        grant = _parse_grant(req, connection)
         if not GRANTS.find(connection, grant):
             raise GrantNotFound(role=grant["role_id"], user=grant["user_id"])
 
 
-def _take(req: Request) -> None:
+def _revoke(req: Request) -> None:
     with req.api.database.write() as connection:
-        grant = _grant(req, connection)
+        grant = _parse_grant(req, connection)
         if not GRANTS.delete(connection, grant):
             raise GrantNotFound(role=grant["role_id"], user=grant["user_id"])
         if grant["target_kind"] == "project":  # a credential may not outlive a role that it was made with
             CREDENTIALS.delete(connection, {"user_id": grant["user_id"], "project_id": grant["target_id"]})
-    req.api.revoked(Revocation(user_id=grant["user_id"]))
+    req.api.apply_revocation(Revocation(user_id=grant["user_id"]))
 
 
 def _list(req: Request) -> dict[str, Any]:
     with req.api.database.read() as connection:
-        grant = _grant(req, connection)
+        grant = _parse_grant(req, connection)
         del grant["role_id"]
         role_ids = [row["role_id"] for row in GRANTS.find(connection, grant)]
-        rows = page(ROLES.find(connection, {"id": role_ids}), sort=(("id", "asc"),))[0]
-    return listed(req, "roles", handlers.documents(req, ROLE, rows))
+        rows = paginate(ROLES.find(connection, {"id": role_ids}), sort=(("id", "asc"),))[0]
+    return render_list(req, "roles", handlers.render_many(req, ROLE, rows))
 
 
-def _grant_ops(path: str) -> Iterable[Op]:
+def _build_grant_ops(path: str) -> Iterable[Op]:
     item_path = f"{path}/{{role_id}}"
     yield Op("GET", path, _list, policy="read")
     yield Op("PUT", item_path, _add, policy="admin_required", ok=204, errors=(409,))
     yield Op("HEAD", item_path, _check, policy="read", ok=204)
     yield Op("GET", item_path, _check, policy="read", ok=204)
-    yield Op("DELETE", item_path, _take, policy="admin_required", ok=204)
+    yield Op("DELETE", item_path, _revoke, policy="admin_required", ok=204)
 
 
 # -- all assignments ----------------------------------------------------------------------------------------------
 
 
-def _asked(query: dict[str, list[str]]) -> Row:
+def _parse_filters(query: dict[str, list[str]]) -> Row:
     """Convert query parameters such as `user.id` and `scope.project.id` to a filter on role assignments."""
     where: Row = {}
     for name, column in (("user.id", "user_id"), ("role.id", "role_id")):
@@ -128,39 +137,39 @@ def _asked(query: dict[str, list[str]]) -> Row:
     return where
 
 
-def _true(query: dict[str, list[str]], name: str) -> bool:
+def _is_flag_set(query: dict[str, list[str]], name: str) -> bool:
     """Return whether a boolean query parameter is present and neither `0` nor `false`."""
     return name in query and query[name][-1].lower() not in ("0", "false")
 
 
-def _assignments(req: Request) -> dict[str, Any]:
-    where = _asked(req.query)
+def _list_assignments(req: Request) -> dict[str, Any]:
+    where = _parse_filters(req.query)
     role_filter = where.pop("role_id", None)
-    effective = _true(req.query, "effective")
+    effective = _is_flag_set(req.query, "effective")
     with req.api.database.read() as connection:
         assignments = GRANTS.find(connection, where)
         roles = ROLES.find(connection)
-        names = _names(connection, roles) if _true(req.query, "include_names") else None
+        names = _load_names(connection, roles) if _is_flag_set(req.query, "include_names") else None
     if effective:
-        assignments = _effective(assignments, roles)
+        assignments = _add_implied(assignments, roles)
     assignments = sorted(
         (row for row in assignments if role_filter is None or row["role_id"] in role_filter),
         key=lambda row: tuple(row.values()),
     )
-    return listed(req, "role_assignments", [_assignment(req, row, names) for row in assignments])
+    return render_list(req, "role_assignments", [_render_assignment(req, row, names) for row in assignments])
 
 
-def _effective(assignments: list[Row], roles: list[Row]) -> list[Row]:
+def _add_implied(assignments: list[Row], roles: list[Row]) -> list[Row]:
     return list(
         {
             (row["user_id"], row["target_kind"], row["target_id"], role["id"]): {**row, "role_id": role["id"]}
             for row in assignments
-            for role in grants.with_implied([row["role_id"]], roles)
+            for role in grants.expand_implied([row["role_id"]], roles)
         }.values()
     )
 
 
-def _names(connection: Connection, roles: list[Row]) -> dict[str, Row]:
+def _load_names(connection: Connection, roles: list[Row]) -> dict[str, Row]:
     """Return the names that `include_names` adds, by the id of user, role, project or domain."""
     domains = {row["id"]: {"id": row["id"], "name": row["name"]} for row in DOMAINS.find(connection)}
     named: dict[str, Row] = {row["id"]: {"name": row["name"]} for row in roles}
@@ -170,7 +179,7 @@ def _names(connection: Connection, roles: list[Row]) -> dict[str, Row]:
     return named
 
 
-def _assignment(req: Request, row: Row, names: dict[str, Row] | None) -> dict[str, Any]:
+def _render_assignment(req: Request, row: Row, names: dict[str, Row] | None) -> dict[str, Any]:
     def reference(key: str) -> dict[str, Any]:
         return {"id": key, **(names.get(key, {}) if names is not None else {})}
 
@@ -187,9 +196,9 @@ def _assignment(req: Request, row: Row, names: dict[str, Row] | None) -> dict[st
 
 
 OPS = (
-    *resource_ops(ROLE, _shown_to_managers),
-    *_grant_ops("/v3/projects/{target_id}/users/{user_id}/roles"),
-    *_grant_ops("/v3/domains/{target_id}/users/{user_id}/roles"),
-    *_grant_ops("/v3/system/users/{user_id}/roles"),
-    Op("GET", "/v3/role_assignments", _assignments, policy="read", query=ANY_QUERY),
+    *build_crud_ops(ROLE, _is_visible_to_manager),
+    *_build_grant_ops("/v3/projects/{target_id}/users/{user_id}/roles"),
+    *_build_grant_ops("/v3/domains/{target_id}/users/{user_id}/roles"),
+    *_build_grant_ops("/v3/system/users/{user_id}/roles"),
+    Op("GET", "/v3/role_assignments", _list_assignments, policy="read", query=ANY_QUERY),
 )

@@ -17,7 +17,7 @@ def _id() -> sa.Column[Any]:
     return sa.Column("id", sa.String(64), primary_key=True)
 
 
-def _open(name: str, *columns: Any) -> Rows:
+def _define_extensible_table(name: str, *columns: Any) -> Rows:
     """Define a resource table with an `extra` JSON column for arbitrary client-supplied attributes."""
     return Rows(
         sa.Table(
@@ -36,9 +36,11 @@ def _enabled() -> sa.Column[Any]:
     return sa.Column("enabled", sa.Boolean, nullable=False, default=True)
 
 
-DOMAINS = _open("identity_domains", _enabled(), sa.UniqueConstraint("name", name="identity_domain_name"))
+DOMAINS = _define_extensible_table(
+    "identity_domains", _enabled(), sa.UniqueConstraint("name", name="identity_domain_name")
+)
 
-PROJECTS = _open(
+PROJECTS = _define_extensible_table(
     "identity_projects",
     sa.Column("domain_id", sa.String(64), nullable=False),
     sa.Column("parent_id", sa.String(64)),
@@ -47,7 +49,7 @@ PROJECTS = _open(
     sa.UniqueConstraint("domain_id", "name", name="identity_project_name"),
 )
 
-USERS = _open(
+USERS = _define_extensible_table(
     "identity_users",
     sa.Column("domain_id", sa.String(64), nullable=False),
     sa.Column("default_project_id", sa.String(64)),
@@ -59,7 +61,7 @@ USERS = _open(
 for _accounts in (PROJECTS, USERS):
     index_for_lists(_accounts.table, "name")
 
-ROLES = _open("identity_roles", sa.UniqueConstraint("name", name="identity_role_name"))
+ROLES = _define_extensible_table("identity_roles", sa.UniqueConstraint("name", name="identity_role_name"))
 
 # target_kind is one of grants.KINDS; target_id is "all" where the kind is "system".
 GRANTS = Rows(
@@ -84,7 +86,7 @@ REGIONS = Rows(
     )
 )
 
-SERVICES = _open("identity_services", sa.Column("type", sa.String(255), nullable=False), _enabled())
+SERVICES = _define_extensible_table("identity_services", sa.Column("type", sa.String(255), nullable=False), _enabled())
 
 ENDPOINTS = Rows(
     sa.Table(

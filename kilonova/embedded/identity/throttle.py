@@ -19,7 +19,7 @@ from kilonova.core.errors import KilonovaError
 
 LOG = logging.getLogger(__name__)
 
-_MOST = 50_000
+_MAX_COUNTERS = 50_000
 """Maximum number of failure counters (about 15 MB). Evicting a counter takes this many failed logins to other accounts,
 each of which costs a hash; that takes longer than waiting for the lockout to end."""
 
@@ -64,7 +64,7 @@ class LoginThrottle:
     A successful login resets the counter, and so do `wait` seconds without a failure. `attempts=0` disables the limit.
     """
 
-    def __init__(self, attempts: int = 10, wait: float = 300.0, size: int = _MOST) -> None:
+    def __init__(self, attempts: int = 10, wait: float = 300.0, size: int = _MAX_COUNTERS) -> None:
         self._attempts, self._wait, self._size = attempts, wait, size
         self._lock = threading.Lock()
         self._failures: OrderedDict[bytes, _Failures] = OrderedDict()
@@ -79,24 +79,24 @@ class LoginThrottle:
             return matches()
         key = hashlib.blake2b(repr((address, account.key)).encode(), digest_size=16).digest()
         with self._lock:
-            self._refuse(key)
+            self._check_lockout(key)
         is_valid = matches()
         with self._lock:
-            self._refuse(key)  # guesses sent at the same time may have used up the attempts
+            self._check_lockout(key)  # guesses sent at the same time may have used up the attempts
             if is_valid:
                 self._failures.pop(key, None)
-            elif self._count(key) == self._attempts:
+            elif self._count_failure(key) == self._attempts:
                 who = account.key[-1] if account.known else "a user that does not exist"
                 LOG.warning("%d wrong passwords for %s came from %s; throttling it", self._attempts, who, address)
         return is_valid
 
-    def _refuse(self, key: bytes) -> None:
+    def _check_lockout(self, key: bytes) -> None:
         failures = self._failures.get(key)
         remaining = failures.until - clock.monotonic() if failures is not None else 0.0
         if failures is not None and failures.number >= self._attempts and remaining > 0:
             raise TooManyWrongPasswords(seconds=math.ceil(remaining))
 
-    def _count(self, key: bytes) -> int:
+    def _count_failure(self, key: bytes) -> int:
         now = clock.monotonic()
         failures = self._failures.pop(key, None)
         number = failures.number + 1 if failures is not None and failures.until > now else 1

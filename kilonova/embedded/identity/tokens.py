@@ -24,7 +24,9 @@ from kilonova.sql.engine import Database
 
 _SECRET_BYTES = 32
 _T = TOKENS.table.c
-_ENDED = sa.select(_T.id).where(_T.expires_at < sa.bindparam("before")).limit(sa.bindparam("most", type_=sa.Integer))
+_SELECT_EXPIRED = (
+    sa.select(_T.id).where(_T.expires_at < sa.bindparam("before")).limit(sa.bindparam("most", type_=sa.Integer))
+)
 _COUNT = sa.select(sa.func.count()).where(_T.user_id == sa.bindparam("user", type_=sa.String))
 _OLDEST = (
     sa.select(_T.id)
@@ -35,7 +37,7 @@ _OLDEST = (
 _UNEXPIRED = _T.expires_at > sa.bindparam("now")
 _DELETE_ALL = sa.delete(TOKENS.table)
 _PURGE_SECONDS = 300.0
-_AT_ONCE = 500  # maximum tokens that one login deletes, because it blocks other writers
+_DELETE_BATCH_SIZE = 500  # maximum tokens that one login deletes, because it blocks other writers
 
 
 class BadCredentials(Unauthenticated):
@@ -48,7 +50,7 @@ class TokenNotFound(NotFound):
     code, message = "token_not_found", "Could not find token."
 
 
-def token_id(secret: str) -> str:
+def compute_token_id(secret: str) -> str:
     """Return the id of a token: the SHA-256 of its text, in hex."""
     return hashlib.sha256(secret.encode("utf-8", "surrogatepass")).hexdigest()
 
@@ -71,7 +73,7 @@ def issue(
     now = clock.utcnow()
     expires = now + timedelta(seconds=identity.settings.token_expiration)
     row: Row = {
-        "id": token_id(secret),
+        "id": compute_token_id(secret),
         "user_id": user_id,
         "project_id": scope.project_id,
         "domain_id": scope.domain_id,
@@ -88,7 +90,7 @@ def issue(
         if token is None:
             raise BadCredentials
         _purge_expired(identity, connection, now)
-        _make_room(identity, connection, user_id)
+        _evict_oldest(identity, connection, user_id)
         TOKENS.insert(connection, row)
     identity.cache.put(token, generation)
     return secret, token
@@ -100,7 +102,7 @@ def find(identity: Identity, secret: str, *, allow_expired: bool = False) -> Tok
     allow_expired: also accept a token that expired within `allow_expired_window`, so that services can finish long
     operations.
     """
-    key = token_id(secret)
+    key = compute_token_id(secret)
     token = identity.cache.get(key)
     if token is None:
         generation = identity.cache.generation
@@ -124,11 +126,11 @@ def get(identity: Identity, secret: str, *, allow_expired: bool = False) -> Toke
 
 def revoke(identity: Identity, secret: str) -> None:
     """Revoke one token immediately. Raises TokenNotFound if it does not exist."""
-    key = token_id(secret)
+    key = compute_token_id(secret)
     with identity.database.write() as connection:
         if not TOKENS.delete(connection, key):
             raise TokenNotFound
-    identity.revoked(Revocation(token=key, secret=secret))
+    identity.apply_revocation(Revocation(token=key, secret=secret))
 
 
 def revoke_all(connection: Connection, **filters: Any) -> None:
@@ -152,7 +154,7 @@ def export(database: Database) -> list[Row]:
     return [{"token": row, "user": names[row["user_id"]]} for row in rows if row["user_id"] in names]
 
 
-def adopt(database: Database, exported: Iterable[Row]) -> None:
+def restore(database: Database, exported: Iterable[Row]) -> None:
     """Replace all tokens with those exported from another state of this cloud, skipping unknown users.
 
     So clients stay logged in when a snapshot is restored, and revoked tokens stay revoked. A user must have the same id
@@ -173,20 +175,22 @@ def _user_names(connection: Connection) -> dict[str, tuple[str, str]]:
 def _assemble(connection: Connection, row: Row) -> Token | None:
     """Build the Token for a row; return None if its user, scope or roles are deleted or disabled."""
     user = USERS.get(connection, row["user_id"])
-    user_domain = _live(DOMAINS.get(connection, user["domain_id"])) if _live(user) and user else None
+    user_domain = (
+        _keep_if_enabled(DOMAINS.get(connection, user["domain_id"])) if _keep_if_enabled(user) and user else None
+    )
     if user is None or user_domain is None:
         return None
     project = project_domain = domain = credential = None
     if row["project_id"]:
-        project = _live(PROJECTS.get(connection, row["project_id"]))
-        project_domain = _live(DOMAINS.get(connection, project["domain_id"])) if project else None
+        project = _keep_if_enabled(PROJECTS.get(connection, row["project_id"]))
+        project_domain = _keep_if_enabled(DOMAINS.get(connection, project["domain_id"])) if project else None
         if project_domain is None:
             return None
     if row["domain_id"]:
-        domain = _live(DOMAINS.get(connection, row["domain_id"]))
+        domain = _keep_if_enabled(DOMAINS.get(connection, row["domain_id"]))
         if domain is None:
             return None
-    roles = _roles(connection, row)
+    roles = _list_roles(connection, row)
     if row["credential_id"]:
         credential = CREDENTIALS.get(connection, row["credential_id"])
         if credential is None:
@@ -211,18 +215,18 @@ def _assemble(connection: Connection, row: Row) -> Token | None:
     )
 
 
-def _roles(connection: Connection, row: Row) -> list[Row]:
+def _list_roles(connection: Connection, row: Row) -> list[Row]:
     user_id = row["user_id"]
     if row["project_id"]:
-        return grants.effective(connection, user_id, "project", row["project_id"])
+        return grants.list_effective_roles(connection, user_id, "project", row["project_id"])
     if row["domain_id"]:
-        return grants.effective(connection, user_id, "domain", row["domain_id"])
+        return grants.list_effective_roles(connection, user_id, "domain", row["domain_id"])
     if row["is_system"]:
-        return grants.effective(connection, user_id, "system", grants.SYSTEM)
+        return grants.list_effective_roles(connection, user_id, "system", grants.SYSTEM)
     return []
 
 
-def _live(row: Row | None) -> Row | None:
+def _keep_if_enabled(row: Row | None) -> Row | None:
     return row if row is not None and row["enabled"] else None
 
 
@@ -231,14 +235,14 @@ def _purge_expired(identity: Identity, connection: Connection, now: datetime) ->
     if clock.monotonic() - identity.cache.purged_at < _PURGE_SECONDS:
         return
     before = now - timedelta(seconds=identity.settings.allow_expired_window)
-    expired_ids = connection.execute(_ENDED, {"before": before, "most": _AT_ONCE}).scalars()
+    expired_ids = connection.execute(_SELECT_EXPIRED, {"before": before, "most": _DELETE_BATCH_SIZE}).scalars()
     TOKENS.delete(connection, {"id": expired_ids})
-    if len(expired_ids) < _AT_ONCE:
+    if len(expired_ids) < _DELETE_BATCH_SIZE:
         identity.cache.purged_at = clock.monotonic()
 
 
-def _make_room(identity: Identity, connection: Connection, user_id: str) -> None:
+def _evict_oldest(identity: Identity, connection: Connection, user_id: str) -> None:
     """Delete a user's oldest tokens if the per-user limit is reached; their holders must log in again."""
     if connection.execute(_COUNT, {"user": user_id}).scalar_one() >= identity.settings.tokens:
-        batch_size = max(1, min(_AT_ONCE, identity.settings.tokens // 10))
+        batch_size = max(1, min(_DELETE_BATCH_SIZE, identity.settings.tokens // 10))
         TOKENS.delete(connection, {"id": connection.execute(_OLDEST, {"user": user_id, "most": batch_size}).scalars()})

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import Any
 
-from kilonova.embedded.identity.access import user_of_path
-from kilonova.embedded.identity.conventions import ENABLED, declare, named, resource_ops
+from kilonova.embedded.identity.access import get_user_target
+from kilonova.embedded.identity.conventions import ENABLED, build_crud_ops, common_attributes, declare
 from kilonova.embedded.identity.model import Op, Request, Revocation
-from kilonova.embedded.identity.projects import check_domain, in_domain
+from kilonova.embedded.identity.projects import check_domain, get_domain_values
 from kilonova.embedded.identity.tables import CREDENTIALS, GRANTS, USERS
 from kilonova.embedded.identity.throttle import user_account
 from kilonova.embedded.identity.tokens import BadCredentials, revoke_all
 from kilonova.embedded.resource import changes
-from kilonova.embedded.resource.definition import Attribute, Caller, caller_of
+from kilonova.embedded.resource.definition import Attribute, Caller, get_caller
 from kilonova.embedded.store import Row
 from kilonova.http.client_address import client_address
 from kilonova.http.fields import Field, Obj, Str, wrap
@@ -32,16 +32,16 @@ def remove_user(connection: Connection, user_id: str) -> None:
     USERS.delete(connection, user_id)
 
 
-def _given(req: Request) -> Row:
+def _compute_columns(req: Request) -> Row:
     """Return the computed columns of a user request: the domain of a new user and the password hash.
 
     This runs before the transaction, because hashing is slow.
     """
     body, verifier = req.body["user"], req.api.verifier
     if "password" not in body:
-        return in_domain(req, "user")
+        return get_domain_values(req, "user")
     password = body["password"]
-    return in_domain(req, "user") | {"password_hash": None if password is None else verifier.hash(password)}
+    return get_domain_values(req, "user") | {"password_hash": None if password is None else verifier.hash(password)}
 
 
 def _create(c: Connection, caller: Caller, row: Row) -> None:
@@ -62,7 +62,7 @@ def _delete(c: Connection, caller: Caller, row: Row) -> None:
 
 def _change_password(req: Request) -> None:
     body, api = req.body["user"], req.api
-    caller = caller_of(req)
+    caller = get_caller(req)
     row = changes.show(caller, USER, req.path["user_id"])
     is_valid = api.throttle.check(
         client_address(req.environ),
@@ -74,22 +74,22 @@ def _change_password(req: Request) -> None:
     changes.update(caller, USER, row["id"], {}, {"password_hash": api.verifier.hash(body["password"])})
 
 
-def _default_project(row: Row, req: Request) -> Any:
+def _get_default_project(row: Row, req: Request) -> Any:
     """Return the user's default project id, or ABSENT to omit the key if there is none, like Keystone."""
     return ABSENT if row["default_project_id"] is None else row["default_project_id"]
 
 
 _ATTRIBUTES = (
-    *named(255),
+    *common_attributes(255),
     ENABLED,
     Attribute("password", Str(1, 4096, null=True), column="", at={}),
     Attribute("domain_id", Str(max=64, null=True), set="create"),
-    Attribute("default_project_id", Str(max=64, null=True), get=_default_project),
+    Attribute("default_project_id", Str(max=64, null=True), get=_get_default_project),
     Attribute("password_expires_at", column=""),
 )
 USER = declare("user", USERS, _ATTRIBUTES, create=_create, update=_update, delete=_delete)
 OPS = (
-    *resource_ops(USER, lambda req: req.ctx.user_id == req.path["id"], _given),
-    Op("POST", "/v3/users/{user_id}/password", _change_password, policy="owner", target=user_of_path,
+    *build_crud_ops(USER, lambda req: req.ctx.user_id == req.path["id"], _compute_columns),
+    Op("POST", "/v3/users/{user_id}/password", _change_password, policy="owner", target=get_user_target,
        body=_PASSWORD, ok=204, errors=(429,)),
 )  # fmt: skip

@@ -49,7 +49,7 @@ def has_role(ctx: Context, role: str) -> bool:
     return role in (str(name).lower() for name in ctx.roles or ())
 
 
-def may(rule: str, ctx: Context, project_id: str | None = None) -> bool:
+def is_allowed(rule: str, ctx: Context, project_id: str | None = None) -> bool:
     """Return whether the policy rule allows the caller.
 
     project_id: the project in which owner and member rules require the role.
@@ -63,7 +63,7 @@ class Policy:
     """The policy enforcer for `RULES`, with the interface that `http.app` expects."""
 
     def allowed(self, rule: str, ctx: Context, target: dict[str, Any]) -> bool:
-        return may(rule, ctx, target["project_id"])
+        return is_allowed(rule, ctx, target["project_id"])
 
     def authorize(self, rule: str, ctx: Context, target: dict[str, Any]) -> None:
         if not self.allowed(rule, ctx, target):

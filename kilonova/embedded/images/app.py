@@ -13,7 +13,7 @@ from kilonova.embedded.images import data, definitions, members, quotas, schemas
 from kilonova.embedded.images.access import Policy
 from kilonova.embedded.images.files import ImageFiles
 from kilonova.embedded.images.listing import list_images
-from kilonova.embedded.images.patch import CHECKS, apply
+from kilonova.embedded.images.patch import VALIDATORS, apply
 from kilonova.embedded.images.records import (
     CREATE,
     DEFAULTS,
@@ -26,16 +26,16 @@ from kilonova.embedded.images.records import (
     Protected,
     ReadOnly,
     Request,
+    add_updated_at,
     check_allowed,
     check_bounds,
     check_property,
-    current,
-    image_of,
-    shown,
-    stamped,
+    load_target_image,
+    reload_image,
+    render_image,
 )
 from kilonova.embedded.images.tables import DELETED_IMAGES, IMAGES, MEMBERS, metadata
-from kilonova.embedded.resource.absent import Absent, empty_lists, refused_creates
+from kilonova.embedded.resource.absent import UnimplementedApi, build_empty_list_ops, build_rejected_create_ops
 from kilonova.embedded.store import Duplicate, Row, open_tables, transact
 from kilonova.http.app import App, HttpService
 from kilonova.http.fields import Query
@@ -46,7 +46,7 @@ from kilonova.sql.engine import Database
 _VERSIONS = ("v2.7", "v2.6", "v2.5", "v2.3", "v2.2", "v2.1", "v2.0")  # hidden images and SHA-512 came with 2.7
 
 
-class ChangedMeanwhile(Conflict):
+class ConcurrentUpdate(Conflict):
     code, message = "changed_meanwhile", "Image {id} was changed by another request; read it again."
 
 
@@ -54,11 +54,11 @@ class IdTaken(Conflict):
     code, message = "id_taken", "The id {id} is that of another image, or of one that was deleted."
 
 
-class NoSuchTag(NotFound):
+class TagNotFound(NotFound):
     code, message = "no_such_tag", "The image has no tag {tag!r}."
 
 
-def _versions(req: Request) -> dict[str, Any]:
+def _list_versions(req: Request) -> dict[str, Any]:
     links = [{"rel": "self", "href": f"{req.base_url}/v2/"}]
     return {
         "versions": [
@@ -69,10 +69,10 @@ def _versions(req: Request) -> dict[str, Any]:
 
 
 def _show(req: Request) -> dict[str, Any]:
-    return shown(req, req.target)
+    return render_image(req, req.target)
 
 
-def new_row(body: Row, owner: str | None) -> Row:
+def build_image_row(body: Row, owner: str | None) -> Row:
     """Build the row of a new, queued image from a create request body. Raises ReadOnly or BadProperty."""
     now = clock.utcnow()
     attributes = {name: value for name, value in body.items() if name in SETTABLE}
@@ -99,15 +99,15 @@ def new_row(body: Row, owner: str | None) -> Row:
 
 def _create(req: Request) -> Answer:
     check_allowed(req, req.body, {})
-    row = new_row(req.body, req.ctx.project_id)
-    quota = quotas.quota_of(req)
+    row = build_image_row(req.body, req.ctx.project_id)
+    quota = quotas.fetch_quota(req)
 
     def work(connection: Connection) -> None:
         quotas.check(connection, quota, {quotas.COUNT: 1})
         _insert(connection, row)
 
     transact(req.api.database, work)
-    return Answer(shown(req, row), headers=(("Location", f"{req.base_url}/v2/images/{row['id']}"),))
+    return Answer(render_image(req, row), headers=(("Location", f"{req.base_url}/v2/images/{row['id']}"),))
 
 
 def _insert(connection: Connection, row: Row) -> None:
@@ -123,19 +123,19 @@ def _insert(connection: Connection, row: Row) -> None:
 def _store(connection: Connection, row: Row, changes: Row) -> Row:
     """Update an image and return the new row. Raises ConcurrentUpdate if it changed since it was read."""
     check_bounds(changes)
-    changes = stamped(changes)
+    changes = add_updated_at(changes)
     if not IMAGES.update(connection, {"id": row["id"], "updated_at": row["updated_at"]}, changes):
-        raise ChangedMeanwhile(id=row["id"])
+        raise ConcurrentUpdate(id=row["id"])
     return {**row, **changes}
 
 
 def _update(req: Request) -> dict[str, Any]:
     media_type = (req.header("Content-Type") or "").partition(";")[0].strip().lower()
     with req.api.database.write() as connection:
-        row = current(connection, req)
+        row = reload_image(connection, req)
         changes = apply(row, media_type, req.body)
         check_allowed(req, changes, row)
-        return shown(req, _store(connection, row, changes))
+        return render_image(req, _store(connection, row, changes))
 
 
 def _delete(req: Request) -> None:
@@ -148,31 +148,31 @@ def _delete(req: Request) -> None:
     req.api.files.remove(image_id)
 
 
-def _tasks(req: Request) -> dict[str, Any]:
+def _list_tasks(req: Request) -> dict[str, Any]:
     """List an image's tasks. The list is always empty, because the service has no background tasks."""
     return {"tasks": []}
 
 
-def _tag(req: Request) -> None:
+def _update_tag(req: Request) -> None:
     tag = req.path["tag"]
     with req.api.database.write() as connection:
-        row = current(connection, req)
+        row = reload_image(connection, req)
         tags = [other for other in row["tags"] if other != tag]
         if req.op.method == "PUT":
             tags.append(tag)
         elif tags == row["tags"]:
-            raise NoSuchTag(tag=tag)
-        _store(connection, row, {"tags": CHECKS["tags"].read(tags)})
+            raise TagNotFound(tag=tag)
+        _store(connection, row, {"tags": VALIDATORS["tags"].read(tags)})
 
 
-NOT_SERVED: tuple[Absent, ...] = (
-    Absent("/v2/images/{id}/import, /stage, /v2/info/import", "bytes come by PUT …/file"),
-    Absent("/v2/tasks", "nothing is done in the background", "tasks", policy="tasks_api_access",
+NOT_SERVED: tuple[UnimplementedApi, ...] = (
+    UnimplementedApi("/v2/images/{id}/import, /stage, /v2/info/import", "bytes come by PUT …/file"),
+    UnimplementedApi("/v2/tasks", "nothing is done in the background", "tasks", policy="tasks_api_access",
            more={"first": "/v2/tasks", "schema": "/v2/schemas/tasks"}),
-    Absent("/v2/info/stores, /v2/stores", "there is one store"),
-    Absent("/v2/images/{id}/actions/deactivate, /reactivate", "an image is deleted or hidden instead"),
-    Absent("/v2/images/{id}/locations", "the store is not shown"),
-    Absent("/v2/cache, /v2/cached_images, /v2/queued_images", "there is no cache to steer"),
+    UnimplementedApi("/v2/info/stores, /v2/stores", "there is one store"),
+    UnimplementedApi("/v2/images/{id}/actions/deactivate, /reactivate", "an image is deleted or hidden instead"),
+    UnimplementedApi("/v2/images/{id}/locations", "the store is not shown"),
+    UnimplementedApi("/v2/cache, /v2/cached_images, /v2/queued_images", "there is no cache to steer"),
 )  # fmt: skip
 """Unimplemented parts of Glance's API. Some list requests return an empty list; all others return 404."""
 
@@ -184,26 +184,26 @@ class NotServed(NotFound):
 _IMAGE = "/v2/images/{id}"
 _TAG = f"{_IMAGE}/tags/{{tag}}"
 OPS: tuple[Op, ...] = (
-    Op("GET", "", _versions, ok=300, auth=False),
-    Op("GET", "/", _versions, ok=300, auth=False),
-    Op("GET", "/versions", _versions, auth=False),
+    Op("GET", "", _list_versions, ok=300, auth=False),
+    Op("GET", "/", _list_versions, ok=300, auth=False),
+    Op("GET", "/versions", _list_versions, auth=False),
     Op("GET", "/v2/images", list_images, policy="get_images", query=Query(open=True)),
     Op("POST", "/v2/images", _create, policy="add_image", also=("publicize_image",), body=CREATE, ok=201,
        errors=(409, 503)),
-    Op("GET", _IMAGE, _show, target=image_of, policy="get_image"),
-    Op("PATCH", _IMAGE, _update, target=image_of, policy="modify_image", also=("publicize_image",), errors=(409,)),
-    Op("DELETE", _IMAGE, _delete, target=image_of, policy="delete_image", ok=204),
-    Op("GET", f"{_IMAGE}/tasks", _tasks, target=image_of, policy="get_image"),
-    Op("PUT", _TAG, _tag, target=image_of, policy="modify_image", ok=204, errors=(409,)),
-    Op("DELETE", _TAG, _tag, target=image_of, policy="modify_image", ok=204, errors=(409,)),
+    Op("GET", _IMAGE, _show, target=load_target_image, policy="get_image"),
+    Op("PATCH", _IMAGE, _update, target=load_target_image, policy="modify_image", also=("publicize_image",), errors=(409,)),
+    Op("DELETE", _IMAGE, _delete, target=load_target_image, policy="delete_image", ok=204),
+    Op("GET", f"{_IMAGE}/tasks", _list_tasks, target=load_target_image, policy="get_image"),
+    Op("PUT", _TAG, _update_tag, target=load_target_image, policy="modify_image", ok=204, errors=(409,)),
+    Op("DELETE", _TAG, _update_tag, target=load_target_image, policy="modify_image", ok=204, errors=(409,)),
     *data.OPS,
     *definitions.OPS,
     *members.OPS,
     *quotas.OPS,
     *schemas.OPS,
-    *empty_lists(NOT_SERVED),
+    *build_empty_list_ops(NOT_SERVED),
 )  # fmt: skip
-REFUSED = refused_creates(NOT_SERVED, NotServed)
+REFUSED = build_rejected_create_ops(NOT_SERVED, NotServed)
 
 
 def make_context(database: Database, data_dir: Path, limits: Limits = lambda project: {}) -> ImageContext:
@@ -216,11 +216,11 @@ def make_context(database: Database, data_dir: Path, limits: Limits = lambda pro
     with database.write() as connection:
         IMAGES.update(connection, {"status": "saving"}, {"status": "queued", "size": None})
     with database.read() as connection:
-        api.files.sweep(lambda image_ids: _deleted(connection, image_ids))
+        api.files.sweep(lambda image_ids: _filter_deleted(connection, image_ids))
     return api
 
 
-def _deleted(connection: Connection, image_ids: Sequence[str]) -> list[str]:
+def _filter_deleted(connection: Connection, image_ids: Sequence[str]) -> list[str]:
     """Return the subset of the image ids that belong to deleted images."""
     return [
         row["id"]

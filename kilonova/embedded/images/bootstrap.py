@@ -5,21 +5,21 @@ from __future__ import annotations
 import io
 import struct
 
-from kilonova.embedded.images.app import new_row
+from kilonova.embedded.images.app import build_image_row
 from kilonova.embedded.images.records import ImageContext
 from kilonova.embedded.images.tables import IMAGES
-from kilonova.embedded.images.uploads import fill
+from kilonova.embedded.images.uploads import store_image_data
 
 _DESCRIPTION = "A placeholder: an empty disk of {size} MiB without an operating system"
 _CLUSTER_BITS = 12
 
 # (name, MiB). Client suites look for a small qcow2 image named cirros-…-disk, and for a second one.
-STARTERS = (("cirros-0.6.3-x86_64-disk", 112), ("blank-x86_64-disk", 16))
+DEFAULT_IMAGES = (("cirros-0.6.3-x86_64-disk", 112), ("blank-x86_64-disk", 16))
 
 
 def bootstrap(api: ImageContext, *, owner: str) -> None:
     """Create any missing default images as public, active images of the project `owner`."""
-    for name, size in STARTERS:
+    for name, size in DEFAULT_IMAGES:
         with api.database.write() as connection:
             row = next(iter(IMAGES.find(connection, {"name": name, "owner": owner})), None)
             if row is None:
@@ -31,15 +31,15 @@ def bootstrap(api: ImageContext, *, owner: str) -> None:
                     "description": _DESCRIPTION.format(size=size),
                     "architecture": "x86_64",
                 }
-                row = new_row(body, owner)
+                row = build_image_row(body, owner)
                 IMAGES.insert(connection, row)
             # The image is also queued if an earlier start was interrupted before the upload.
             empty = IMAGES.update(connection, {"id": row["id"], "status": "queued"}, {"status": "saving"})
         if empty:
-            fill(api, row, io.BytesIO(empty_qcow2(size * 1024 * 1024)))
+            store_image_data(api, row, io.BytesIO(build_empty_qcow2(size * 1024 * 1024)))
 
 
-def empty_qcow2(size: int) -> bytes:
+def build_empty_qcow2(size: int) -> bytes:
     """Return the bytes of an empty qcow2 (version 2) image: header, refcount table and block, L1 table.
 
     size: virtual size in bytes, at most 1 GiB, because the L1 table is a single cluster.

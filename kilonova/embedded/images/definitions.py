@@ -25,7 +25,7 @@ class Key:
     description: str
     values: tuple[str, ...] = ()
 
-    def shown(self) -> dict[str, Any]:
+    def to_property(self) -> dict[str, Any]:
         """Return the key as a property in Glance's metadefs format."""
         allowed = {"enum": list(self.values)} if self.values else {}
         return {"title": self.title, "description": self.description, "type": "string", **allowed}
@@ -86,17 +86,17 @@ NAMESPACES: Final = (
 )
 
 
-class NoSuchNamespace(NotFound):
+class NamespaceNotFound(NotFound):
     code, message = "no_such_namespace", "There is no namespace {name} of metadata definitions."
 
 
-def _association(kind: str, prefix: str) -> dict[str, str]:
+def _render_association(kind: str, prefix: str) -> dict[str, str]:
     """Return a namespace's resource type association; for servers it targets metadata, not scheduler hints."""
     association = {"name": kind, "prefix": prefix, "properties_target": "metadata" if kind == SERVER else ""}
     return {name: value for name, value in association.items() if value}
 
 
-def _view(namespace: Namespace) -> dict[str, Any]:
+def _render(namespace: Namespace) -> dict[str, Any]:
     return {
         "namespace": namespace.name,
         "display_name": namespace.title,
@@ -104,7 +104,7 @@ def _view(namespace: Namespace) -> dict[str, Any]:
         "visibility": "public",
         "protected": True,
         "owner": "admin",
-        "resource_type_associations": [_association(*item) for item in namespace.types.items()],
+        "resource_type_associations": [_render_association(*item) for item in namespace.types.items()],
         "self": f"{PATH}/{namespace.name}",
         "schema": "/v2/schemas/metadefs/namespace",
     }
@@ -115,7 +115,7 @@ def _list(req: Request) -> dict[str, Any]:
     resource_types = {name for value in req.query.get("resource_types", ()) for name in value.split(",")}
     order = req.query.get("sort_dir", ["asc"])[-1]
     rows = [
-        _view(namespace) for namespace in NAMESPACES if not resource_types or resource_types & namespace.types.keys()
+        _render(namespace) for namespace in NAMESPACES if not resource_types or resource_types & namespace.types.keys()
     ]
     return {
         "namespaces": rows[::-1] if order == "desc" else rows,
@@ -128,12 +128,14 @@ def _show(req: Request) -> dict[str, Any]:
     """Show a metadefs namespace with its properties, prefixed for `resource_type` if the query has one."""
     namespace = next((candidate for candidate in NAMESPACES if candidate.name == req.path["name"]), None)
     if namespace is None:
-        raise NoSuchNamespace(name=req.path["name"])
+        raise NamespaceNotFound(name=req.path["name"])
     prefix = namespace.types.get(req.query.get("resource_type", [""])[-1], "")
-    return _view(namespace) | {"properties": {prefix + name: key.shown() for name, key in namespace.keys.items()}}
+    return _render(namespace) | {
+        "properties": {prefix + name: key.to_property() for name, key in namespace.keys.items()}
+    }
 
 
-def _types(req: Request) -> dict[str, Any]:
+def _list_resource_types(req: Request) -> dict[str, Any]:
     return {
         "resource_types": [
             {"name": name} for name in sorted({name for namespace in NAMESPACES for name in namespace.types})
@@ -144,5 +146,5 @@ def _types(req: Request) -> dict[str, Any]:
 OPS: tuple[Op, ...] = (
     Op("GET", PATH, _list, policy="get_metadef_namespaces", query=Query(open=True)),
     Op("GET", f"{PATH}/{{name}}", _show, policy="get_metadef_namespace", query=Query(open=True)),
-    Op("GET", "/v2/metadefs/resource_types", _types, policy="list_metadef_resource_types"),
+    Op("GET", "/v2/metadefs/resource_types", _list_resource_types, policy="list_metadef_resource_types"),
 )

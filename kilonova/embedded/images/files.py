@@ -20,7 +20,7 @@ LOG = logging.getLogger(__name__)
 
 _CHUNK = 1024 * 1024
 _ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.ASCII)
-_FULL = (errno.ENOSPC, errno.EDQUOT)
+_DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT)
 
 
 class StorageFull(KilonovaError):
@@ -35,7 +35,7 @@ class Source(Protocol):
 
 
 @dataclass(frozen=True)
-class Stored:
+class ReceivedFile:
     """A received upload in its temporary file: path, first bytes, size, and hex MD5 and SHA-512."""
 
     part: Path
@@ -58,7 +58,7 @@ class ImageFiles:
             raise ValueError(image_id)
         return self._directory / image_id
 
-    def receive(self, image_id: str, source: Source) -> Stored:
+    def receive(self, image_id: str, source: Source) -> ReceivedFile:
         """Write an upload to a temporary file next to the final one; call `commit` or `discard` afterwards.
 
         Raises StorageFull if the disk is full. After any error the temporary file is removed.
@@ -79,17 +79,17 @@ class ImageFiles:
                 os.fsync(out.fileno())  # an active image's data must survive a power failure
         except BaseException as error:
             part.unlink(missing_ok=True)
-            if isinstance(error, OSError) and error.errno in _FULL:
+            if isinstance(error, OSError) and error.errno in _DISK_FULL_ERRNOS:
                 LOG.error("The storage of images is full: %s", error)
                 raise StorageFull(id=image_id) from error
             raise
-        return Stored(part, head, size, md5.hexdigest(), sha512.hexdigest())
+        return ReceivedFile(part, head, size, md5.hexdigest(), sha512.hexdigest())
 
-    def keep(self, image_id: str, stored: Stored) -> None:
+    def commit(self, image_id: str, stored: ReceivedFile) -> None:
         """Rename the temporary file to the image's file. Raises FileNotFoundError if a reset has removed it."""
         stored.part.replace(self.path(image_id))
 
-    def discard(self, stored: Stored) -> None:
+    def discard(self, stored: ReceivedFile) -> None:
         """Delete the temporary file."""
         stored.part.unlink(missing_ok=True)
 
@@ -97,7 +97,7 @@ class ImageFiles:
         """Delete an image's file if it exists."""
         self.path(image_id).unlink(missing_ok=True)
 
-    def pieces(self, image_id: str) -> Iterator[bytes]:
+    def read_chunks(self, image_id: str) -> Iterator[bytes]:
         """Return an iterator over an image's data in chunks. Raises OSError if the file is missing.
 
         Opens the file at once, so that a concurrent delete does not break the read.

@@ -26,14 +26,14 @@ class TooManyFilters(Invalid):
     code, message = "too_many_filters", f"A list takes at most {_MAX_CONDITIONS} filters and {_MAX_VALUES} values."
 
 
-def conditions(query: Query) -> tuple[Condition, ...]:
+def parse_conditions(query: Query) -> tuple[Condition, ...]:
     """Convert the query parameters of an image list to search conditions.
 
     Hidden images are excluded unless the query has `os_hidden=true`. Raises BadQuery or TooManyFilters.
     """
-    parsed = [_flag("os_hidden", query.get("os_hidden", ["false"])[-1])]
+    parsed = [_parse_flag("os_hidden", query.get("os_hidden", ["false"])[-1])]
     parsed += [
-        _FILTERS.get(name, _property)(name, text)
+        _FILTERS.get(name, _parse_property)(name, text)
         for name, values in query.items()
         if name not in _NOT_FILTERS
         for text in values
@@ -44,40 +44,40 @@ def conditions(query: Query) -> tuple[Condition, ...]:
     return tuple(parsed)
 
 
-def _same(name: str, text: str) -> Condition:
+def _parse_exact(name: str, text: str) -> Condition:
     return Condition(name, "eq", (text,))
 
 
-def _property(name: str, text: str) -> Condition:
+def _parse_property(name: str, text: str) -> Condition:
     return Condition("properties", "holds_entry", (name, text))
 
 
-def _tag(name: str, text: str) -> Condition:
+def _parse_tag(name: str, text: str) -> Condition:
     return Condition("tags", "holds", (text,))
 
 
-def _flag(name: str, text: str) -> Condition:
+def _parse_flag(name: str, text: str) -> Condition:
     if text.lower() not in ("true", "false"):
         raise BadQuery(name=name, value=text)
     return Condition(name, "eq", (text.lower() == "true",))
 
 
-def whole(name: str, text: str) -> int:
+def parse_uint(name: str, text: str) -> int:
     """Parse a non-negative integer that fits in 64 bits. Raises BadQuery otherwise."""
     if not (text.isascii() and text.isdigit() and len(text) < 19):
         raise BadQuery(name=name, value=text)
     return int(text)
 
 
-def _number(name: str, text: str) -> Condition:
+def _parse_number(name: str, text: str) -> Condition:
     """Parse a numeric filter such as `size`, or its inclusive bounds `size_min` and `size_max`."""
-    column, value = name.removesuffix("_min").removesuffix("_max"), whole(name, text)
+    column, value = name.removesuffix("_min").removesuffix("_max"), parse_uint(name, text)
     if name.endswith("_max"):
         return Condition(column, "lt", (value + 1,))
     return Condition(column, "gte" if name.endswith("_min") else "eq", (value,))
 
 
-def _text(name: str, text: str) -> Condition:
+def _parse_text(name: str, text: str) -> Condition:
     """Parse a text filter of the form `x`, `eq:x` or `in:x,"y, z"`."""
     word, colon, rest = text.partition(":")
     if colon and word == "in":
@@ -88,10 +88,10 @@ def _text(name: str, text: str) -> Condition:
         return Condition(name, "in", (values,))
     if colon and word in ("neq", "gt", "gte", "lt", "lte"):
         raise BadQuery(name=name, value=text)
-    return _same(name, rest if colon and word == "eq" else text)
+    return _parse_exact(name, rest if colon and word == "eq" else text)
 
 
-def _time(name: str, text: str) -> Condition:
+def _parse_time(name: str, text: str) -> Condition:
     """Parse a time filter such as `gt:2026-01-31T12:00:00Z`.
 
     It compares whole seconds, because the API shows no fractions.
@@ -115,9 +115,9 @@ _TIMES: dict[str, tuple[str, tuple[int, ...]]] = {
 }  # fmt: skip
 _NUMBERS = ("size", "virtual_size", "min_disk", "min_ram")
 _FILTERS: dict[str, Callable[[str, str], Condition]] = {
-    "tag": _tag, "protected": _flag, "created_at": _time, "updated_at": _time,
-    **dict.fromkeys(("id", "name", "status", "container_format", "disk_format"), _text),
-    **dict.fromkeys(("owner", "checksum", "os_hash_algo", "os_hash_value"), _same),
-    **{name + suffix: _number for name in _NUMBERS for suffix in ("", "_min", "_max")},
+    "tag": _parse_tag, "protected": _parse_flag, "created_at": _parse_time, "updated_at": _parse_time,
+    **dict.fromkeys(("id", "name", "status", "container_format", "disk_format"), _parse_text),
+    **dict.fromkeys(("owner", "checksum", "os_hash_algo", "os_hash_value"), _parse_exact),
+    **{name + suffix: _parse_number for name in _NUMBERS for suffix in ("", "_min", "_max")},
 }  # fmt: skip
 """The parser of each filter; any other parameter filters on a custom image property."""

@@ -6,9 +6,9 @@ from typing import Any
 from urllib.parse import urlencode
 
 from kilonova.embedded.images.access import is_admin
-from kilonova.embedded.images.filters import BadQuery, Query, conditions, whole
-from kilonova.embedded.images.records import VISIBILITIES, ImageNotFound, Request, find, shown
-from kilonova.embedded.images.search import Search, Source, Whose, page
+from kilonova.embedded.images.filters import BadQuery, Query, parse_conditions, parse_uint
+from kilonova.embedded.images.records import VISIBILITIES, ImageNotFound, Request, find, render_image
+from kilonova.embedded.images.search import OwnerFilter, Search, Source, fetch_page
 from kilonova.embedded.store import MarkerNotFound, Row
 from kilonova.sql.connection import Connection
 
@@ -23,37 +23,37 @@ _STATUSES = ("accepted", "pending", "rejected")
 def list_images(req: Request) -> dict[str, Any]:
     """List one page of the images that are visible to the caller and match the query."""
     query = req.query
-    limit, visibility = _limit(query), _one_of(query, "visibility", (*VISIBILITIES, "all"))
-    status = _one_of(query, "member_status", (*_STATUSES, "all")) or "accepted"
+    limit, visibility = _parse_limit(query), _parse_choice(query, "visibility", (*VISIBILITIES, "all"))
+    status = _parse_choice(query, "member_status", (*_STATUSES, "all")) or "accepted"
     with req.api.database.read() as connection:
-        rows = page(
+        rows = fetch_page(
             connection,
             Search(
                 project=req.ctx.project_id,
-                sources=_sources(req, visibility),
-                conditions=conditions(query),
-                order=_order(query),
+                sources=_select_sources(req, visibility),
+                conditions=parse_conditions(query),
+                order=_parse_order(query),
                 limit=limit + 1,
                 member_statuses=_STATUSES if status == "all" else (status,),
-                marker=_marker(connection, req),
+                marker=_find_marker(connection, req),
             ),
         )
     link_params = [(name, value) for name, values in query.items() if name != "marker" for value in values]
     response = {
-        "images": [shown(req, row) for row in rows[:limit]],
-        "first": _link(link_params),
+        "images": [render_image(req, row) for row in rows[:limit]],
+        "first": _build_link(link_params),
         "schema": "/v2/schemas/images",
     }
     if limit and len(rows) > limit:
-        response["next"] = _link([*link_params, ("marker", rows[limit - 1]["id"])])
+        response["next"] = _build_link([*link_params, ("marker", rows[limit - 1]["id"])])
     return response
 
 
-def _link(query: list[tuple[str, str]]) -> str:
+def _build_link(query: list[tuple[str, str]]) -> str:
     return "/v2/images" + (f"?{urlencode(query)}" if query else "")
 
 
-def _one_of(query: Query, name: str, allowed: tuple[str, ...]) -> str | None:
+def _parse_choice(query: Query, name: str, allowed: tuple[str, ...]) -> str | None:
     """Return a query parameter's last value, or None if it is absent. Raises BadQuery if it is not allowed."""
     if name not in query:
         return None
@@ -63,12 +63,12 @@ def _one_of(query: Query, name: str, allowed: tuple[str, ...]) -> str | None:
     return value
 
 
-def _limit(query: Query) -> int:
+def _parse_limit(query: Query) -> int:
     text = query.get("limit", [str(_DEFAULT_LIMIT)])[-1]
-    return min(whole("limit", text), _MAX_LIMIT)
+    return min(parse_uint("limit", text), _MAX_LIMIT)
 
 
-def _marker(connection: Connection, req: Request) -> Row | None:
+def _find_marker(connection: Connection, req: Request) -> Row | None:
     if "marker" not in req.query:
         return None
     marker = req.query["marker"][-1]
@@ -78,7 +78,7 @@ def _marker(connection: Connection, req: Request) -> Row | None:
         raise MarkerNotFound(marker=marker) from None
 
 
-def _order(query: Query) -> tuple[tuple[str, bool], ...]:
+def _parse_order(query: Query) -> tuple[tuple[str, bool], ...]:
     """Return the sort keys as (column, descending): the requested keys, then `created_at` and `id`.
 
     The two added keys take the direction of the first key.
@@ -103,7 +103,7 @@ def _order(query: Query) -> tuple[tuple[str, bool], ...]:
     return tuple(order.items())
 
 
-def _sources(req: Request, requested: str | None) -> tuple[Source, ...]:
+def _select_sources(req: Request, requested: str | None) -> tuple[Source, ...]:
     """Return the (visibility, owner filter) groups that the caller may list for the requested visibility.
 
     Community images of other projects are included only on explicit request.
@@ -112,9 +112,9 @@ def _sources(req: Request, requested: str | None) -> tuple[Source, ...]:
     for visibility in VISIBILITIES if requested in (None, "all") else (requested,):
         open_to_all = visibility == "public" or (visibility == "community" and requested is not None)
         if open_to_all or (is_admin(req.ctx) and visibility != "community"):
-            sources.append((visibility, Whose.ALL))
+            sources.append((visibility, OwnerFilter.ALL))
         elif req.ctx.project_id is not None:
-            sources.append((visibility, Whose.OWN))
+            sources.append((visibility, OwnerFilter.OWN))
             if visibility == "shared":
-                sources.append((visibility, Whose.SHARED_WITH))
+                sources.append((visibility, OwnerFilter.SHARED_WITH))
     return tuple(sources)

@@ -6,9 +6,17 @@ from typing import Any
 
 from kilonova.core import clock
 from kilonova.core.errors import Forbidden, NotFound
-from kilonova.embedded.images.records import MAX_MEMBERS, Op, Request, TooMany, image_of, owns, stamped
+from kilonova.embedded.images.records import (
+    MAX_MEMBERS,
+    LimitExceeded,
+    Op,
+    Request,
+    add_updated_at,
+    load_target_image,
+    owns,
+)
 from kilonova.embedded.images.tables import IMAGES, MEMBERS
-from kilonova.embedded.store import Row, page
+from kilonova.embedded.store import Row, paginate
 from kilonova.http.fields import Enum, Field, Obj, Str
 
 
@@ -20,7 +28,7 @@ class MemberNotFound(NotFound):
     code, message = "member_not_found", "{member} is not a member of image {image}."
 
 
-def _view(row: Row) -> dict[str, Any]:
+def _render(row: Row) -> dict[str, Any]:
     return {
         "image_id": row["image_id"],
         "member_id": row["member_id"],
@@ -31,13 +39,13 @@ def _view(row: Row) -> dict[str, Any]:
     }
 
 
-def _key(req: Request) -> Row:
+def _build_key(req: Request) -> Row:
     return {"image_id": req.path["id"], "member_id": req.path["member"]}
 
 
-def _membership_of(req: Request) -> Row:
+def _get_member_target(req: Request) -> Row:
     """Return the policy target of a membership: the member project, which alone may accept or reject the image."""
-    image_of(req)
+    load_target_image(req)
     return {"project_id": req.path["member"]}
 
 
@@ -49,8 +57,8 @@ def _list(req: Request) -> dict[str, Any]:
         rows = MEMBERS.find(connection, {"image_id": image["id"]})
     if not owns(req.ctx, image):
         rows = [row for row in rows if row["member_id"] == req.ctx.project_id]
-    rows = page(rows, sort=(("created_at", "asc"), ("member_id", "asc")), key="member_id")[0]
-    return {"members": [_view(row) for row in rows], "schema": "/v2/schemas/members"}
+    rows = paginate(rows, sort=(("created_at", "asc"), ("member_id", "asc")), key="member_id")[0]
+    return {"members": [_render(row) for row in rows], "schema": "/v2/schemas/members"}
 
 
 def _show(req: Request) -> dict[str, Any]:
@@ -77,33 +85,33 @@ def _add(req: Request) -> dict[str, Any]:
         MEMBERS.insert(connection, row)
         count = len(MEMBERS.find(connection, {"image_id": image_id}))
         if count > MAX_MEMBERS:
-            raise TooMany(what="members", count=count, limit=MAX_MEMBERS)
-    return _view(row)
+            raise LimitExceeded(what="members", count=count, limit=MAX_MEMBERS)
+    return _render(row)
 
 
 def _update(req: Request) -> dict[str, Any]:
     with req.api.database.write() as connection:
-        members = MEMBERS.find(connection, _key(req))
+        members = MEMBERS.find(connection, _build_key(req))
         if not members:
             raise MemberNotFound(member=req.path["member"], image=req.path["id"])
-        changes = stamped({"status": req.body["status"]})
-        MEMBERS.update(connection, _key(req), changes)
-    return _view({**members[0], **changes})
+        changes = add_updated_at({"status": req.body["status"]})
+        MEMBERS.update(connection, _build_key(req), changes)
+    return _render({**members[0], **changes})
 
 
 def _remove(req: Request) -> None:
     with req.api.database.write() as connection:
-        if not MEMBERS.delete(connection, _key(req)):
+        if not MEMBERS.delete(connection, _build_key(req)):
             raise MemberNotFound(member=req.path["member"], image=req.path["id"])
 
 
 _PATH = "/v2/images/{id}/members"
 OPS = (
-    Op("GET", _PATH, _list, target=image_of, policy="get_members"),
-    Op("POST", _PATH, _add, target=image_of, policy="add_member",
+    Op("GET", _PATH, _list, target=load_target_image, policy="get_members"),
+    Op("POST", _PATH, _add, target=load_target_image, policy="add_member",
        body=Obj(Field("member", Str(1, 255), required=True)), errors=(409,)),
-    Op("GET", f"{_PATH}/{{member}}", _show, target=image_of, policy="get_member"),
-    Op("PUT", f"{_PATH}/{{member}}", _update, target=_membership_of, policy="modify_member", body=Obj(
+    Op("GET", f"{_PATH}/{{member}}", _show, target=load_target_image, policy="get_member"),
+    Op("PUT", f"{_PATH}/{{member}}", _update, target=_get_member_target, policy="modify_member", body=Obj(
         Field("status", Enum("pending", "accepted", "rejected"), required=True), open=True)),
-    Op("DELETE", f"{_PATH}/{{member}}", _remove, target=image_of, policy="delete_member", ok=204),
+    Op("DELETE", f"{_PATH}/{{member}}", _remove, target=load_target_image, policy="delete_member", ok=204),
 )  # fmt: skip

@@ -12,7 +12,7 @@ from kilonova.http.validate import Body
 
 V20, V21 = "application/openstack-images-v2.0-json-patch", "application/openstack-images-v2.1-json-patch"
 _OPERATIONS = ("add", "replace", "remove")
-CHECKS = {name: Body(kind, None) for name, kind in SETTABLE.items()}
+VALIDATORS = {name: Body(kind, None) for name, kind in SETTABLE.items()}
 """The validator of each settable image attribute."""
 
 
@@ -20,12 +20,12 @@ class BadPatch(Invalid):
     code, message = "bad_patch", "The patch is not valid: {why}."
 
 
-class PatchType(KilonovaError):
+class PatchMediaTypeUnsupported(KilonovaError):
     status, code = 415, "patch_type"
     message = f"A change of an image must be sent as {V21} or {V20}."
 
 
-class NoSuchProperty(Conflict):
+class PropertyNotFound(Conflict):
     code, message = "no_such_property", "Property {name} does not exist."
 
 
@@ -33,7 +33,7 @@ class NotRemovable(Forbidden):
     code, message = "not_removable", "Property {name} may not be removed."
 
 
-class FormatFixed(Forbidden):
+class FormatImmutable(Forbidden):
     code, message = "format_fixed", "Attribute '{name}' can only be changed while the image is queued."
 
 
@@ -44,7 +44,7 @@ def apply(row: Row, media_type: str, patch: Any) -> Row:
     operation fails.
     """
     changes: Row = {"properties": dict(row["properties"])}
-    for operation, name, value in _entries(media_type, patch):
+    for operation, name, value in _parse_operations(media_type, patch):
         if name in READ_ONLY:
             raise ReadOnly(name=name)
         if name in SETTABLE:
@@ -54,15 +54,15 @@ def apply(row: Row, media_type: str, patch: Any) -> Row:
     return changes
 
 
-def _entries(media_type: str, patch: Any) -> list[tuple[str, str, Any]]:
+def _parse_operations(media_type: str, patch: Any) -> list[tuple[str, str, Any]]:
     if media_type not in (V20, V21):
-        raise PatchType
+        raise PatchMediaTypeUnsupported
     if not isinstance(patch, list):
         raise BadPatch(why="it must be a list of operations")
-    return [_entry(media_type, entry) for entry in patch]
+    return [_parse_operation(media_type, entry) for entry in patch]
 
 
-def _entry(media_type: str, entry: Any) -> tuple[str, str, Any]:
+def _parse_operation(media_type: str, entry: Any) -> tuple[str, str, Any]:
     if not isinstance(entry, dict):
         raise BadPatch(why="an operation must be an object")
     if media_type == V21:
@@ -76,10 +76,10 @@ def _entry(media_type: str, entry: Any) -> tuple[str, str, Any]:
         raise BadPatch(why=f"{operation!r} is not one of add, replace and remove")
     if operation != "remove" and "value" not in entry:
         raise BadPatch(why=f"{operation} needs a value")
-    return operation, _name(path), entry.get("value")
+    return operation, _parse_pointer(path), entry.get("value")
 
 
-def _name(path: Any) -> str:
+def _parse_pointer(path: Any) -> str:
     if not isinstance(path, str) or not re.fullmatch(r"/(?:[^/~]|~[01])+", path, re.DOTALL):
         raise BadPatch(why=f"{path!r} does not point to an attribute of the image")
     return path[1:].replace("~1", "/").replace("~0", "~")
@@ -89,14 +89,14 @@ def _set_attribute(changes: Row, row: Row, operation: str, name: str, value: Any
     if operation == "remove":
         raise NotRemovable(name=name)
     if name in ("disk_format", "container_format") and row["status"] != "queued":
-        raise FormatFixed(name=name)
-    value = CHECKS[name].read(value)
+        raise FormatImmutable(name=name)
+    value = VALIDATORS[name].read(value)
     changes[name] = list(dict.fromkeys(value)) if name == "tags" else value
 
 
 def _set_property(properties: dict[str, str], operation: str, name: str, value: Any) -> None:
     if operation != "add" and name not in properties:
-        raise NoSuchProperty(name=name)
+        raise PropertyNotFound(name=name)
     if operation == "remove":
         del properties[name]
     else:

@@ -19,7 +19,7 @@ from kilonova.embedded.images.tables import IMAGES, PROJECTS
 from kilonova.sql.connection import Connection
 
 UNLIMITED = -1
-_ANY_NUMBER = 2**63 - 1  # the largest size that a record can have
+_MAX_SIZE = 2**63 - 1  # the largest size that a record can have
 COUNT, SIZE, UPLOADING = "image_count_total", "image_size_total", "image_count_uploading"
 _MIB = 1024 * 1024
 # name: (default limit, size of the limit's unit, unit name for error messages)
@@ -56,7 +56,7 @@ class Quota:
     limits: Mapping[str, int]
 
 
-def quota_of(req: Request) -> Quota:
+def fetch_quota(req: Request) -> Quota:
     """Fetch the limits of the caller's project, which apply regardless of the image's owner, as in Glance.
 
     This calls the identity service, so never use it in a transaction. Raises Unavailable if that service is
@@ -67,7 +67,7 @@ def quota_of(req: Request) -> Quota:
     return Quota(project, {name: limits.get(name, default) for name, default in DEFAULTS.items()})
 
 
-def _used(connection: Connection, project: str | None) -> dict[str, int]:
+def _count_usage(connection: Connection, project: str | None) -> dict[str, int]:
     numbers = connection.execute(_USED, {"project": project}).one()
     return {name: int(number) for name, number in zip((COUNT, SIZE, UPLOADING), numbers, strict=True)}
 
@@ -77,18 +77,18 @@ def _lock(connection: Connection, project: str) -> None:
         PROJECTS.insert(connection, {"id": project})
 
 
-def left(connection: Connection, quota: Quota) -> dict[str, int]:
+def lock_remaining(connection: Connection, quota: Quota) -> dict[str, int]:
     """Lock the project's quota and return its remaining images, bytes and uploads.
 
     The lock is held until the transaction ends. Raises Duplicate if a concurrent request created the project's lock row
     first; `store.transact` then retries.
     """
     if quota.project is None:
-        return dict.fromkeys(DEFAULTS, _ANY_NUMBER)
+        return dict.fromkeys(DEFAULTS, _MAX_SIZE)
     _lock(connection, quota.project)
-    used = _used(connection, quota.project)
+    used = _count_usage(connection, quota.project)
     return {
-        name: _ANY_NUMBER if quota.limits[name] == UNLIMITED else max(0, quota.limits[name] * unit - used[name])
+        name: _MAX_SIZE if quota.limits[name] == UNLIMITED else max(0, quota.limits[name] * unit - used[name])
         for name, (_, unit, _) in _NAMES.items()
     }
 
@@ -98,23 +98,23 @@ def check(connection: Connection, quota: Quota, requested: Mapping[str, int]) ->
 
     Raises Duplicate if a concurrent request created the project's lock row first.
     """
-    free = left(connection, quota)
+    free = lock_remaining(connection, quota)
     for name, amount in requested.items():
         if amount > free[name]:
-            raise exceeded(connection, quota, name)
+            raise build_over_limit(connection, quota, name)
 
 
-def exceeded(connection: Connection, quota: Quota, name: str) -> OverLimit:
+def build_over_limit(connection: Connection, quota: Quota, name: str) -> OverLimit:
     """Build the OverLimit error for the limit `name`, with the project's current usage."""
     _, unit, what = _NAMES[name]
-    used = _used(connection, quota.project)[name] // unit
+    used = _count_usage(connection, quota.project)[name] // unit
     return OverLimit(name=name, what=what, project=quota.project, limit=quota.limits[name], used=used)
 
 
-def _usage(req: Request) -> dict[str, Any]:
-    quota = quota_of(req)
+def _show_usage(req: Request) -> dict[str, Any]:
+    quota = fetch_quota(req)
     with req.api.database.read() as connection:
-        used = _used(connection, quota.project)
+        used = _count_usage(connection, quota.project)
     return {
         "usage": {
             name: {"limit": quota.limits[name], "usage": used[name] // unit} for name, (_, unit, _) in _NAMES.items()
@@ -122,4 +122,4 @@ def _usage(req: Request) -> dict[str, Any]:
     }
 
 
-OPS = (Op("GET", "/v2/info/usage", _usage, errors=(503,)),)
+OPS = (Op("GET", "/v2/info/usage", _show_usage, errors=(503,)),)

@@ -9,7 +9,7 @@ from typing import Any
 from kilonova.core import clock
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid, KilonovaError, NotFound
-from kilonova.embedded.images.access import is_admin, may
+from kilonova.embedded.images.access import is_admin, is_allowed
 from kilonova.embedded.images.files import ImageFiles
 from kilonova.embedded.images.tables import IMAGES, MEMBERS
 from kilonova.embedded.resource.definition import Attribute
@@ -32,11 +32,11 @@ _SIZE = Int(0, 2147483647, strict=True)
 _NO_NULL = r"^[^\x00]*$"
 
 
-def _moment(name: str) -> Getter:
+def _build_time_getter(name: str) -> Getter:
     return lambda row, req: clock.iso_z(row[name])
 
 
-def _path(end: str) -> Getter:
+def _build_path_getter(end: str) -> Getter:
     """Return a getter for an image's URL path plus `end`, relative to the service's prefix as in Glance."""
     return lambda row, req: f"/v2/images/{row['id']}{end}"
 
@@ -59,10 +59,10 @@ ATTRIBUTES = (
     Attribute("os_hidden", Bool(strict=True), False),
     Attribute("protected", Bool(strict=True), False),
     Attribute("tags", Arr(Str(max=255, pattern=_NO_NULL)), []),
-    Attribute("created_at", get=_moment("created_at")),
-    Attribute("updated_at", get=_moment("updated_at")),
-    Attribute("self", column="", get=_path("")),
-    Attribute("file", column="", get=_path("/file")),
+    Attribute("created_at", get=_build_time_getter("created_at")),
+    Attribute("updated_at", get=_build_time_getter("updated_at")),
+    Attribute("self", column="", get=_build_path_getter("")),
+    Attribute("file", column="", get=_build_path_getter("/file")),
     Attribute("schema", column="", default="/v2/schemas/image"),
     *(Attribute(name, column="", at={}) for name in ("direct_url", "locations", "stores")),
 )
@@ -71,7 +71,7 @@ SETTABLE = {attribute.name: attribute.type for attribute in ATTRIBUTES if attrib
 READ_ONLY = tuple(attribute.name for attribute in ATTRIBUTES if attribute.type is None)
 DEFAULTS: Row = {attribute.stored: attribute.default for attribute in ATTRIBUTES if attribute.stored}
 CREATE = Obj(Field("id", Str(format="uuid")), *(Field(name, kind) for name, kind in SETTABLE.items()), open=True)
-VIEW = View("image", *(attribute.out() for attribute in ATTRIBUTES))
+VIEW = View("image", *(attribute.to_output() for attribute in ATTRIBUTES))
 
 
 class ImageNotFound(NotFound):
@@ -82,7 +82,7 @@ class ReadOnly(Forbidden):
     code, message = "read_only", "Attribute '{name}' is read-only."
 
 
-class NotYours(Forbidden):
+class OwnerChangeForbidden(Forbidden):
     code, message = "not_yours", "You are not permitted to {what} this image."
 
 
@@ -95,7 +95,7 @@ class BadProperty(Invalid):
     message = "Property {name!r} must have a name of 1 to 255 characters and text without null characters as its value."
 
 
-class TooMany(KilonovaError):
+class LimitExceeded(KilonovaError):
     status, code, message = 413, "too_many", "An image can have at most {limit} {what}; this would make {count}."
 
 
@@ -124,20 +124,20 @@ def owns(ctx: Context, row: Row) -> bool:
 
 def find(connection: Connection, ctx: Context, image_id: str) -> Row:
     """Return an image's row. Raises ImageNotFound if it does not exist or the caller may not see it."""
-    row = IMAGES.get(connection, image_id) if may("get_image", ctx) else None
-    if row is None or not (owns(ctx, row) or _shown_to(connection, ctx.project_id, row)):
+    row = IMAGES.get(connection, image_id) if is_allowed("get_image", ctx) else None
+    if row is None or not (owns(ctx, row) or _is_visible_to(connection, ctx.project_id, row)):
         raise ImageNotFound(id=image_id)
     return row
 
 
-def _shown_to(connection: Connection, project: str | None, row: Row) -> bool:
+def _is_visible_to(connection: Connection, project: str | None, row: Row) -> bool:
     """Return whether a project other than the owner can see the image, regardless of its member status."""
     if row["visibility"] == "shared" and project is not None:
         return bool(MEMBERS.find(connection, {"image_id": row["id"], "member_id": project}))
     return row["visibility"] in ("public", "community")
 
 
-def image_of(req: Request) -> Row:
+def load_target_image(req: Request) -> Row:
     """Load the image in the URL path as a policy target, with its owner as `project_id`.
 
     Raises ImageNotFound if it does not exist or the caller may not see it.
@@ -147,7 +147,7 @@ def image_of(req: Request) -> Row:
     return {**row, "project_id": row["owner"]}
 
 
-def current(connection: Connection, req: Request) -> Row:
+def reload_image(connection: Connection, req: Request) -> Row:
     """Reload the request's image in this transaction. Raises ImageNotFound if it has been deleted."""
     row = IMAGES.get(connection, req.target["id"])
     if row is None:
@@ -160,7 +160,7 @@ def check_allowed(req: Request, changes: Mapping[str, Any], row: Mapping[str, An
     if changes.get("visibility") == "public" and row.get("visibility") != "public":
         req.authorize("publicize_image")
     if not is_admin(req.ctx) and "owner" in changes and changes["owner"] != row.get("owner", req.ctx.project_id):
-        raise NotYours(what="give away")
+        raise OwnerChangeForbidden(what="give away")
 
 
 def check_bounds(values: Row) -> None:
@@ -173,7 +173,7 @@ def check_bounds(values: Row) -> None:
         ("characters in its properties", text, MAX_PROPERTY_TEXT),
     ):
         if count > limit:
-            raise TooMany(what=what, count=count, limit=limit)
+            raise LimitExceeded(what=what, count=count, limit=limit)
 
 
 def check_property(name: str, value: Any) -> None:
@@ -184,11 +184,11 @@ def check_property(name: str, value: Any) -> None:
         raise BadProperty(name=name)
 
 
-def stamped(changes: Row) -> Row:
+def add_updated_at(changes: Row) -> Row:
     """Return a copy of the changes with `updated_at` set to now."""
     return {**changes, "updated_at": clock.utcnow()}
 
 
-def shown(req: Request, row: Row) -> Row:
+def render_image(req: Request, row: Row) -> Row:
     """Return an image's API representation, with its custom properties as top-level keys."""
     return {**row["properties"], **VIEW.one(row, req)}

@@ -11,17 +11,17 @@ from kilonova.embedded.images.records import READ_ONLY, SETTABLE, VIEW, Op, Requ
 
 _INTEGERS = ("size", "virtual_size")
 _SHOWN = {key for key, _, _ in VIEW.plan(None, "show")}
-_ANSWERED = tuple(name for name in READ_ONLY if name in _SHOWN)
+_SHOWN_READ_ONLY = tuple(name for name in READ_ONLY if name in _SHOWN)
 
 
-def _read_only(name: str) -> dict[str, Any]:
+def _build_read_only_schema(name: str) -> dict[str, Any]:
     return {"type": ["null", "integer" if name in _INTEGERS else "string"], "readOnly": True}
 
 
 IMAGE: dict[str, Any] = {
     "name": "image",
     "properties": {
-        **{name: _read_only(name) for name in _ANSWERED},
+        **{name: _build_read_only_schema(name) for name in _SHOWN_READ_ONLY},
         **{name: kind.schema(None) for name, kind in SETTABLE.items()},
     },
     "additionalProperties": {"type": "string"},
@@ -49,7 +49,7 @@ NAMESPACE: dict[str, Any] = {
 }
 
 
-def _plural(item: dict[str, Any]) -> dict[str, Any]:
+def _build_list_schema(item: dict[str, Any]) -> dict[str, Any]:
     name = item["name"] + "s"
     links = {} if name == "members" else {"first": {"type": "string"}, "next": {"type": "string"}}
     return {
@@ -61,16 +61,16 @@ def _plural(item: dict[str, Any]) -> dict[str, Any]:
 
 DOCUMENTS = {
     "/v2/schemas/image": IMAGE,
-    "/v2/schemas/images": _plural(IMAGE),
+    "/v2/schemas/images": _build_list_schema(IMAGE),
     "/v2/schemas/member": MEMBER,
-    "/v2/schemas/members": _plural(MEMBER),
+    "/v2/schemas/members": _build_list_schema(MEMBER),
     "/v2/schemas/metadefs/namespace": NAMESPACE,
-    "/v2/schemas/metadefs/namespaces": _plural(NAMESPACE),
+    "/v2/schemas/metadefs/namespaces": _build_list_schema(NAMESPACE),
 }
 
 
-def _schema(req: Request) -> dict[str, Any]:
+def _show_schema(req: Request) -> dict[str, Any]:
     return DOCUMENTS[req.path_info]
 
 
-OPS = tuple(Op("GET", path, _schema) for path in DOCUMENTS)
+OPS = tuple(Op("GET", path, _show_schema) for path in DOCUMENTS)

@@ -46,7 +46,7 @@ class Condition:
     operands: tuple[Any, ...]
 
 
-class Whose(Enum):
+class OwnerFilter(Enum):
     """A filter on image ownership, relative to the requesting project."""
 
     ALL = "all"
@@ -54,7 +54,7 @@ class Whose(Enum):
     SHARED_WITH = "those of others of which the project is a member"
 
 
-Source = tuple[str, Whose]
+Source = tuple[str, OwnerFilter]
 """A group of images that one index range holds: a visibility and an owner filter."""
 
 
@@ -75,7 +75,7 @@ class Search:
     marker: Row | None = None
 
 
-def page(connection: Connection, search: Search) -> list[Row]:
+def fetch_page(connection: Connection, search: Search) -> list[Row]:
     """Return one page of the images that match the search, in sort order."""
     if not search.sources:
         return []
@@ -92,34 +92,34 @@ def page(connection: Connection, search: Search) -> list[Row]:
         nulls = tuple(value is None for value in values)
         params |= {f"marker_{index}": value for index, value in enumerate(values) if value is not None}
     shape = tuple((condition.column, condition.compare, len(condition.operands)) for condition in search.conditions)
-    statement = _statement(search.sources, shape, search.order, nulls)
+    statement = _build_statement(search.sources, shape, search.order, nulls)
     return [dict(row) for row in connection.execute(statement, params).mappings()]
 
 
 @lru_cache(512)
-def _statement(
+def _build_statement(
     sources: tuple[Source, ...],
     conditions: tuple[tuple[str, str, int], ...],
     order: paging.Keys,
     nulls: tuple[bool, ...] | None,
 ) -> sa.Select[Any]:
-    where = [_condition(index, *condition) for index, condition in enumerate(conditions)]
+    where = [_build_condition(index, *condition) for index, condition in enumerate(conditions)]
     if nulls is not None:
-        where.append(paging.after(_images.c, order, _marker(order, nulls)))
-    parts = [_first(_range(*source).where(*where), _images.c, order) for source in sources]
+        where.append(paging.build_after_condition(_images.c, order, _build_marker_params(order, nulls)))
+    parts = [_order_and_limit(_select_source(*source).where(*where), _images.c, order) for source in sources]
     if len(parts) == 1:
         return parts[0]
     merged = sa.union_all(*(sa.select(part.subquery()) for part in parts)).subquery()
-    return _first(sa.select(merged), merged.c, order)
+    return _order_and_limit(sa.select(merged), merged.c, order)
 
 
-def _first(statement: sa.Select[Any], columns: Any, order: paging.Keys) -> sa.Select[Any]:
-    return paging.ordered(statement, columns, order).limit(sa.bindparam("limit", type_=sa.Integer))
+def _order_and_limit(statement: sa.Select[Any], columns: Any, order: paging.Keys) -> sa.Select[Any]:
+    return paging.add_order_by(statement, columns, order).limit(sa.bindparam("limit", type_=sa.Integer))
 
 
-def _range(visibility: str, owner_filter: Whose) -> sa.Select[Any]:
+def _select_source(visibility: str, owner_filter: OwnerFilter) -> sa.Select[Any]:
     images = sa.select(_images)
-    if owner_filter is Whose.SHARED_WITH:
+    if owner_filter is OwnerFilter.SHARED_WITH:
         statuses = sa.bindparam("member_statuses", type_=sa.String, expanding=True)
         return images.join(_members, _members.c.image_id == _images.c.id).where(
             _members.c.member_id == _project,
@@ -129,10 +129,10 @@ def _range(visibility: str, owner_filter: Whose) -> sa.Select[Any]:
             sa.func.coalesce(_images.c.visibility, "") == visibility,
         )
     images = images.where(_images.c.visibility == visibility)
-    return images.where(_images.c.owner == _project) if owner_filter is Whose.OWN else images
+    return images.where(_images.c.owner == _project) if owner_filter is OwnerFilter.OWN else images
 
 
-def _condition(index: int, column: str, compare: str, operands: int) -> sa.ColumnElement[bool]:
+def _build_condition(index: int, column: str, compare: str, operands: int) -> sa.ColumnElement[bool]:
     kind: Any = sa.String() if compare.startswith("holds") else _images.c[column].type
     if isinstance(kind, sa.Integer):
         kind = sa.BigInteger()  # a number may be larger than the column holds
@@ -144,7 +144,7 @@ def _condition(index: int, column: str, compare: str, operands: int) -> sa.Colum
     return clause
 
 
-def _marker(order: paging.Keys, nulls: Sequence[bool]) -> list[Any]:
+def _build_marker_params(order: paging.Keys, nulls: Sequence[bool]) -> list[Any]:
     return [
         None if null else sa.bindparam(f"marker_{index}", type_=_images.c[name].type)
         for index, ((name, _), null) in enumerate(zip(order, nulls, strict=True))

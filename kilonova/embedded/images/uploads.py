@@ -9,9 +9,9 @@ from __future__ import annotations
 from kilonova.core.errors import Conflict, Gone, Invalid, KilonovaError
 from kilonova.disk_images import checks
 from kilonova.embedded.images import quotas
-from kilonova.embedded.images.files import Source, Stored
+from kilonova.embedded.images.files import ReceivedFile, Source
 from kilonova.embedded.images.quotas import Quota
-from kilonova.embedded.images.records import ImageContext, ImageNotFound, stamped
+from kilonova.embedded.images.records import ImageContext, ImageNotFound, add_updated_at
 from kilonova.embedded.images.tables import IMAGES
 from kilonova.embedded.store import Row, transact
 from kilonova.sql.connection import Connection
@@ -41,7 +41,7 @@ class FormatMismatch(KilonovaError):
     message = "The disk_format of the image is {declared}, but its data are {found}."
 
 
-class DeletedMeanwhile(Gone):
+class DeletedDuringUpload(Gone):
     code, message = "deleted_meanwhile", "Image {id} was deleted while its data arrived."
 
 
@@ -55,7 +55,7 @@ class Upload:
     def __init__(self, api: ImageContext, quota: Quota, image_id: str, source: Source, expected: int | None) -> None:
         self.expected = expected
         self._api, self._quota, self._id, self._source = api, quota, image_id, source
-        self._taken = self._claimed = 0
+        self._bytes_read = self._claimed = 0
 
     def begin(self) -> Row:
         """Set the image to `saving`, claim quota for its size if known, and return its row.
@@ -73,37 +73,37 @@ class Upload:
         size = self.expected or 0
         if row["status"] == "queued":
             quotas.check(connection, self._quota, {quotas.UPLOADING: 1, quotas.SIZE: size})
-        saving = stamped({"status": "saving", "size": size})
+        saving = add_updated_at({"status": "saving", "size": size})
         if not IMAGES.update(connection, {"id": self._id, "status": "queued"}, saving):
             raise NotQueued(**row)
         return row
 
     def read(self, size: int, /) -> bytes:
         """Read up to `size` bytes. Raises OverLimit if they exceed the quota, or DeletedDuringUpload."""
-        if self._taken == self.expected:
+        if self._bytes_read == self.expected:
             return b""
-        if self._taken == self._claimed:
+        if self._bytes_read == self._claimed:
             self._claimed += transact(self._api.database, self._claim)
-        chunk = self._source.read(min(size, self._claimed - self._taken) or 1)
-        self._taken += len(chunk)
-        if self._taken > self._claimed:
+        chunk = self._source.read(min(size, self._claimed - self._bytes_read) or 1)
+        self._bytes_read += len(chunk)
+        if self._bytes_read > self._claimed:
             with self._api.database.read() as connection:
-                raise quotas.exceeded(connection, self._quota, quotas.SIZE)
+                raise quotas.build_over_limit(connection, self._quota, quotas.SIZE)
         return chunk
 
     def _claim(self, connection: Connection) -> int:
         """Claim more quota and return the number of bytes that may be read next; 0 if the quota is used up."""
         row = IMAGES.get(connection, self._id)
         if row is None or row["status"] != "saving":
-            raise DeletedMeanwhile(id=self._id)
+            raise DeletedDuringUpload(id=self._id)
         if self.expected is not None:
-            return min(_CLAIM, self.expected - self._taken)
-        more = min(_CLAIM, quotas.left(connection, self._quota)[quotas.SIZE])
-        IMAGES.update(connection, self._id, {"size": self._taken + more})
+            return min(_CLAIM, self.expected - self._bytes_read)
+        more = min(_CLAIM, quotas.lock_remaining(connection, self._quota)[quotas.SIZE])
+        IMAGES.update(connection, self._id, {"size": self._bytes_read + more})
         return more
 
 
-def fill(api: ImageContext, row: Row, source: Source, expected: int | None = None) -> None:
+def store_image_data(api: ImageContext, row: Row, source: Source, expected: int | None = None) -> None:
     """Store the data of a `saving` image and set it to `active`; on failure, reset it to `queued`.
 
     Raises Truncated, FormatMismatch, DeletedDuringUpload, StorageFull, or any error from reading `source`.
@@ -121,27 +121,27 @@ def fill(api: ImageContext, row: Row, source: Source, expected: int | None = Non
             IMAGES.update(connection, {"id": image_id, "status": "saving"}, {"status": "queued", "size": None})
         raise
     try:
-        api.files.keep(image_id, stored)
+        api.files.commit(image_id, stored)
     except FileNotFoundError as error:
-        raise DeletedMeanwhile(id=image_id) from error
-    values = stamped(
+        raise DeletedDuringUpload(id=image_id) from error
+    values = add_updated_at(
         {
             "status": "active",
             "size": stored.size,
             "checksum": stored.md5,
             "os_hash_algo": "sha512",
             "os_hash_value": stored.sha512,
-            "virtual_size": _virtual_size(row["disk_format"], stored.head, stored.size),
+            "virtual_size": _get_virtual_size(row["disk_format"], stored.head, stored.size),
         }
     )
     with api.database.write() as connection:
         done = IMAGES.update(connection, {"id": image_id, "status": "saving"}, values)
     if not done:
         api.files.remove(image_id)
-        raise DeletedMeanwhile(id=image_id)
+        raise DeletedDuringUpload(id=image_id)
 
 
-def _check(row: Row, stored: Stored, expected: int | None) -> None:
+def _check(row: Row, stored: ReceivedFile, expected: int | None) -> None:
     """Raise Truncated or FormatMismatch unless the upload has the expected size and declared disk format.
 
     As in Glance, a raw image may hold anything, and the content of a container is not inspected.
@@ -155,7 +155,7 @@ def _check(row: Row, stored: Stored, expected: int | None) -> None:
             raise FormatMismatch(declared=declared, found=detected)
 
 
-def _virtual_size(disk_format: str, head: bytes, size: int) -> int | None:
+def _get_virtual_size(disk_format: str, head: bytes, size: int) -> int | None:
     """Return the image's virtual disk size, or None if unknown. A qcow2 header has it in bytes 24 to 31."""
     if disk_format == "qcow2" and head[:4] == b"QFI\xfb" and len(head) >= 32:
         return int.from_bytes(head[24:32]) & (2**63 - 1)

@@ -39,13 +39,13 @@ _TAKEN = (
 _LOCK_SUBNETS_OF = _SUBNETS_OF.with_for_update()
 
 
-def key_of(address: str | Address | int) -> str:
+def to_sort_key(address: str | Address | int) -> str:
     """Return the address as 32 hex digits, so that text order is numeric order for both families."""
     number = address if isinstance(address, int) else int(ipaddress.ip_address(address))
     return f"{number:032x}"
 
 
-def usable(network: Network) -> tuple[int, int]:
+def get_host_range(network: Network) -> tuple[int, int]:
     """Return a CIDR's first and last host address as integers.
 
     This excludes the network address and, for IPv4, the broadcast address.
@@ -56,10 +56,10 @@ def usable(network: Network) -> tuple[int, int]:
     return first + 1, last - (1 if network.version == 4 else 0)
 
 
-def default_pools(network: Network, gateway: str | None) -> list[dict[str, str]]:
+def build_default_pools(network: Network, gateway: str | None) -> list[dict[str, str]]:
     """Return a subnet's default allocation pools: its whole host range except the gateway."""
     kind = ipaddress.ip_address
-    low, high = usable(network)
+    low, high = get_host_range(network)
     cut = int(kind(gateway)) if gateway else None
     parts = [(low, high)] if cut is None or not low <= cut <= high else [(low, cut - 1), (cut + 1, high)]
     whole = type(network.network_address)
@@ -71,9 +71,9 @@ def check_pools(network: Network, pools: Sequence[dict[str, str]], gateway: str 
 
     Raises GatewayConflictWithAllocationPools if a pool contains the gateway.
     """
-    low, high = usable(network)
-    spans = sorted(_spans(pools))
-    for pool, (start, end) in zip(pools, _spans(pools), strict=True):
+    low, high = get_host_range(network)
+    spans = sorted(_to_ranges(pools))
+    for pool, (start, end) in zip(pools, _to_ranges(pools), strict=True):
         same = all(ipaddress.ip_address(pool[side]).version == network.version for side in ("start", "end"))
         if not same or not low <= start <= end <= high:
             raise errors.InvalidAllocationPool(**pool, reason=f"it must lie in {network}, start before end")
@@ -84,11 +84,11 @@ def check_pools(network: Network, pools: Sequence[dict[str, str]], gateway: str 
             raise errors.InvalidAllocationPool(start=pools[0]["start"], end=pools[-1]["end"], reason="pools overlap")
 
 
-def _spans(pools: Iterable[dict[str, str]]) -> list[tuple[int, int]]:
+def _to_ranges(pools: Iterable[dict[str, str]]) -> list[tuple[int, int]]:
     return [(int(ipaddress.ip_address(p["start"])), int(ipaddress.ip_address(p["end"]))) for p in pools]
 
 
-def subnets_of(c: Connection, network_id: str, *, lock: bool = False) -> list[Row]:
+def list_subnets(c: Connection, network_id: str, *, lock: bool = False) -> list[Row]:
     """Return the subnets of a network, oldest first."""
     result = c.execute(_LOCK_SUBNETS_OF if lock else _SUBNETS_OF, {"network": network_id})
     return [dict(row) for row in result.mappings()]
@@ -107,14 +107,16 @@ def choose(
     held: the port's current addresses, which may be requested again. Writes only the subnets' search cursors. Raises
     IpAddressInUse, IpAddressGenerationFailure, InvalidIpForNetwork, InvalidIpForSubnet or SubnetNotFound.
     """
-    network_subnets = subnets_of(c, network_id, lock=True)
+    network_subnets = list_subnets(c, network_id, lock=True)
     if requested is None:
-        return _one_of_each(c, network_id, [row for row in network_subnets if row["ip_version"] in versions], mac)
+        return _choose_per_version(
+            c, network_id, [row for row in network_subnets if row["ip_version"] in versions], mac
+        )
     chosen: list[FixedIp] = []
     free = [fixed for fixed in held if fixed not in requested]
     for requested_ip in requested:
         if "ip_address" in requested_ip:
-            chosen.append(_exact(c, network_id, network_subnets, requested_ip, held))
+            chosen.append(_check_requested_ip(c, network_id, network_subnets, requested_ip, held))
             continue
         subnet = next((row for row in network_subnets if row["id"] == requested_ip.get("subnet_id")), None)
         if subnet is None:
@@ -122,21 +124,21 @@ def choose(
         reused = next((fixed for fixed in free if fixed["subnet_id"] == subnet["id"]), None)
         if reused is not None:
             free.remove(reused)
-        chosen.append(reused or _some(c, network_id, [subnet], mac))
+        chosen.append(reused or _choose_free_ip(c, network_id, [subnet], mac))
     return chosen
 
 
-def _one_of_each(c: Connection, network_id: str, network_subnets: list[Row], mac: str) -> list[FixedIp]:
+def _choose_per_version(c: Connection, network_id: str, network_subnets: list[Row], mac: str) -> list[FixedIp]:
     managed = [row for row in network_subnets if row["ipv6_address_mode"] not in AUTOMATIC_MODES]
     chosen = []
     for version in (4, 6):
         family = [row for row in managed if row["ip_version"] == version]
         if family:
-            chosen.append(_some(c, network_id, family, mac))
-    return chosen + [_some(c, network_id, [row], mac) for row in network_subnets if row not in managed]
+            chosen.append(_choose_free_ip(c, network_id, family, mac))
+    return chosen + [_choose_free_ip(c, network_id, [row], mac) for row in network_subnets if row not in managed]
 
 
-def _exact(
+def _check_requested_ip(
     c: Connection, network_id: str, network_subnets: list[Row], requested_ip: FixedIp, held: Sequence[FixedIp]
 ) -> FixedIp:
     address = ipaddress.ip_address(requested_ip["ip_address"])
@@ -148,43 +150,43 @@ def _exact(
         if not named:
             raise errors.SubnetNotFound(id=requested_ip["subnet_id"])
         raise errors.InvalidIpForSubnet(ip=str(address), subnet=requested_ip["subnet_id"])
-    low, high = usable(ipaddress.ip_network(subnet["cidr"]))
+    low, high = get_host_range(ipaddress.ip_network(subnet["cidr"]))
     if not low <= int(address) <= high:
         raise errors.InvalidIpForSubnet(ip=str(address), subnet=subnet["id"])
     fixed_ip = {"subnet_id": subnet["id"], "ip_address": str(address)}
-    if fixed_ip not in held and allocations.find(c, {"subnet_id": subnet["id"], "key": key_of(address)}):
+    if fixed_ip not in held and allocations.find(c, {"subnet_id": subnet["id"], "key": to_sort_key(address)}):
         raise errors.IpAddressInUse(ip=str(address), network=network_id)
     return fixed_ip
 
 
-def _some(c: Connection, network_id: str, family: list[Row], mac: str) -> FixedIp:
+def _choose_free_ip(c: Connection, network_id: str, family: list[Row], mac: str) -> FixedIp:
     for subnet in family:
         if subnet["ipv6_address_mode"] in AUTOMATIC_MODES:
-            return {"subnet_id": subnet["id"], "ip_address": str(from_mac(subnet["cidr"], mac))}
-        number = _next_free(c, subnet)
+            return {"subnet_id": subnet["id"], "ip_address": str(derive_eui64_address(subnet["cidr"], mac))}
+        number = _find_next_free(c, subnet)
         if number is not None:
-            subnet["next_key"] = key_of(number + 1)
+            subnet["next_key"] = to_sort_key(number + 1)
             subnets.update(c, subnet["id"], {"next_key": subnet["next_key"]})
             kind: Any = ipaddress.IPv4Address if subnet["ip_version"] == 4 else ipaddress.IPv6Address
             return {"subnet_id": subnet["id"], "ip_address": str(kind(number))}
     raise errors.IpAddressGenerationFailure(network=network_id)
 
 
-def _next_free(c: Connection, subnet: Row) -> int | None:
-    spans = _spans(subnet["allocation_pools"])
+def _find_next_free(c: Connection, subnet: Row) -> int | None:
+    spans = _to_ranges(subnet["allocation_pools"])
     cursor = int(subnet["next_key"], 16) if subnet["next_key"] else 0
     ahead = [(max(low, cursor), high) for low, high in spans if high >= cursor]
     behind = [(low, min(high, cursor - 1)) for low, high in spans if low < cursor]
     for low, high in ahead + behind:
-        free = _gap(c, subnet["id"], low, high)
+        free = _find_gap(c, subnet["id"], low, high)
         if free is not None:
             return free
     return None
 
 
-def _gap(c: Connection, subnet_id: str, low: int, high: int) -> int | None:
+def _find_gap(c: Connection, subnet_id: str, low: int, high: int) -> int | None:
     while low <= high:
-        taken = c.execute(_TAKEN, {"subnet": subnet_id, "low": key_of(low), "high": key_of(high)}).scalars()
+        taken = c.execute(_TAKEN, {"subnet": subnet_id, "low": to_sort_key(low), "high": to_sort_key(high)}).scalars()
         for key in taken:
             if int(key, 16) > low:
                 return low
@@ -194,7 +196,7 @@ def _gap(c: Connection, subnet_id: str, low: int, high: int) -> int | None:
     return None
 
 
-def from_mac(cidr: str, mac: str) -> ipaddress.IPv6Address:
+def derive_eui64_address(cidr: str, mac: str) -> ipaddress.IPv6Address:
     """Return the SLAAC address for a MAC address in an IPv6 prefix (modified EUI-64, RFC 4291 appendix A)."""
     octets = [int(part, 16) for part in mac.split(":")]
     octets[0] ^= 2
@@ -209,7 +211,7 @@ def assign(c: Connection, port_id: str, fixed: Sequence[FixedIp]) -> None:
             c,
             {
                 "subnet_id": fixed_ip["subnet_id"],
-                "key": key_of(fixed_ip["ip_address"]),
+                "key": to_sort_key(fixed_ip["ip_address"]),
                 "ip_address": fixed_ip["ip_address"],
                 "port_id": port_id,
             },
@@ -220,5 +222,5 @@ def release(c: Connection, port_id: str, fixed: Sequence[FixedIp]) -> None:
     """Delete the given IP allocations of a port."""
     for fixed_ip in fixed:
         allocations.delete(
-            c, {"subnet_id": fixed_ip["subnet_id"], "key": key_of(fixed_ip["ip_address"]), "port_id": port_id}
+            c, {"subnet_id": fixed_ip["subnet_id"], "key": to_sort_key(fixed_ip["ip_address"]), "port_id": port_id}
         )

@@ -14,15 +14,15 @@ from kilonova.embedded.network.conventions import POLICY, NetworkContext, Op, Re
 from kilonova.embedded.network.floating import FLOATING_IP
 from kilonova.embedded.network.groups import GROUP, RULE
 from kilonova.embedded.network.networks import NETWORK, SUBNET
-from kilonova.embedded.network.plugged_ports import recently_plugged
+from kilonova.embedded.network.plugged_ports import list_recent_plug_events
 from kilonova.embedded.network.ports import PORT
 from kilonova.embedded.network.qos import QOS_POLICY
 from kilonova.embedded.network.rbac import RBAC_POLICY
 from kilonova.embedded.network.routers import ROUTER
 from kilonova.embedded.network.tables import METADATA
 from kilonova.embedded.resource import changes, handlers
-from kilonova.embedded.resource.absent import Absent, empty_lists, refused_creates
-from kilonova.embedded.resource.definition import Handler, Resource, caller_of
+from kilonova.embedded.resource.absent import UnimplementedApi, build_empty_list_ops, build_rejected_create_ops
+from kilonova.embedded.resource.definition import Handler, Resource, get_caller
 from kilonova.embedded.store import Row, open_tables
 from kilonova.http.app import App, HttpService
 from kilonova.http.fields import Any_, Field, Obj, Query
@@ -75,24 +75,24 @@ EXTENSIONS: dict[str, str] = {
 }
 
 _NO_AGENTS = "the network of simulated guests has no agents"
-NOT_SERVED: tuple[Absent, ...] = (
-    Absent("/v2.0/agents", _NO_AGENTS, "agents"),
-    Absent("/v2.0/routers/{id}/l3-agents", _NO_AGENTS, "agents", policy="get_l3-agents"),
-    Absent("/v2.0/networks/{id}/dhcp-agents", _NO_AGENTS, "agents", policy="get_dhcp-agents"),
-    Absent("/v2.0/availability_zones", "networks are not placed in zones", "availability_zones"),
-    Absent("/v2.0/trunks", "no trunk ports: the alias trunk is not listed", "trunks"),
-    Absent("/v2.0/subnetpools", "ranges are given with the subnet", "subnetpools"),
-    Absent("/v2.0/address-scopes", "no subnet pools, so no scopes of them", "address_scopes"),
-    Absent("/v2.0/address-groups", "rules name a range or a group", "address_groups"),
-    Absent("/v2.0/segments", "a network has one segment"),
-    Absent("/v2.0/network-ip-availabilities", "use is seen by listing ports"),
-    Absent("/v2.0/service-providers", "there is one implementation of everything", "service_providers"),
-    Absent("/v2.0/flavors", "there is one implementation of everything", "flavors"),
-    Absent("/v2.0/service_profiles", "there is one implementation of everything", "service_profiles"),
-    Absent("/v2.0/metering, /v2.0/vpn, /v2.0/bgp-speakers, /v2.0/fwaas, /v2.0/log", "outside what compute uses"),
-    Absent("/v2.0/floatingips/{id}/port_forwardings", "a floating IP leads to one address as a whole",
-           "port_forwardings", target=handlers.showing(FLOATING_IP)),
-    Absent("/v2.0/default-security-group-rules", "the default group begins with Neutron's four rules"),
+NOT_SERVED: tuple[UnimplementedApi, ...] = (
+    UnimplementedApi("/v2.0/agents", _NO_AGENTS, "agents"),
+    UnimplementedApi("/v2.0/routers/{id}/l3-agents", _NO_AGENTS, "agents", policy="get_l3-agents"),
+    UnimplementedApi("/v2.0/networks/{id}/dhcp-agents", _NO_AGENTS, "agents", policy="get_dhcp-agents"),
+    UnimplementedApi("/v2.0/availability_zones", "networks are not placed in zones", "availability_zones"),
+    UnimplementedApi("/v2.0/trunks", "no trunk ports: the alias trunk is not listed", "trunks"),
+    UnimplementedApi("/v2.0/subnetpools", "ranges are given with the subnet", "subnetpools"),
+    UnimplementedApi("/v2.0/address-scopes", "no subnet pools, so no scopes of them", "address_scopes"),
+    UnimplementedApi("/v2.0/address-groups", "rules name a range or a group", "address_groups"),
+    UnimplementedApi("/v2.0/segments", "a network has one segment"),
+    UnimplementedApi("/v2.0/network-ip-availabilities", "use is seen by listing ports"),
+    UnimplementedApi("/v2.0/service-providers", "there is one implementation of everything", "service_providers"),
+    UnimplementedApi("/v2.0/flavors", "there is one implementation of everything", "flavors"),
+    UnimplementedApi("/v2.0/service_profiles", "there is one implementation of everything", "service_profiles"),
+    UnimplementedApi("/v2.0/metering, /v2.0/vpn, /v2.0/bgp-speakers, /v2.0/fwaas, /v2.0/log", "outside what compute uses"),
+    UnimplementedApi("/v2.0/floatingips/{id}/port_forwardings", "a floating IP leads to one address as a whole",
+           "port_forwardings", target=handlers.build_show_handler(FLOATING_IP)),
+    UnimplementedApi("/v2.0/default-security-group-rules", "the default group begins with Neutron's four rules"),
 )  # fmt: skip
 """Unimplemented parts of Neutron's API. Some list requests return an empty list; all others return 404."""
 
@@ -105,20 +105,20 @@ def _with_default_group(handler: Handler) -> Handler:
 
     def wrapper(req: Request) -> Any:
         project_ids = [*req.query.get("project_id", ()), *req.query.get("tenant_id", ())]
-        groups.ensure_default(caller_of(req), project_ids[0] if len(project_ids) == 1 else None)
+        groups.ensure_default(get_caller(req), project_ids[0] if len(project_ids) == 1 else None)
         return handler(req)
 
     return wrapper
 
 
-def _create(resource: Resource) -> Handler:
+def _build_create_handler(resource: Resource) -> Handler:
     """Return the POST handler of a resource; a bulk request (`{"networks": […]}`) is atomic."""
-    create_one = handlers.creating(resource)
+    create_one = handlers.build_create_handler(resource)
 
     def handler(req: Request) -> Any:
         bodies = req.body.get(resource.plural)
         if isinstance(bodies, list):
-            rows = changes.create(caller_of(req), resource, bodies)
+            rows = changes.create(get_caller(req), resource, bodies)
             return {resource.plural: resource.view.many(rows, req, "create")}
         if resource.name not in req.body:
             raise errors.HTTPBadRequest(f"The body must have the key '{resource.name}'.")
@@ -131,47 +131,47 @@ _QUERY = Query(open=True)
 _OPEN = Obj(open=True)
 
 
-def _ops_of(resource: Resource) -> tuple[Op, ...]:
-    path, listing = _path(resource), handlers.listing(resource)
+def _build_ops(resource: Resource) -> tuple[Op, ...]:
+    path, listing = _get_path(resource), handlers.build_list_handler(resource)
     item_path, update_body = path + "/{id}", Obj(Field(resource.name, Any_, required=True), open=True)
     rows = (
         Op("GET", path, _with_default_group(listing) if resource in (GROUP, RULE) else listing, query=_QUERY),
-        Op("POST", path, _create(resource), body=_OPEN, ok=201, errors=(409,)),
-        Op("GET", item_path, handlers.showing(resource), query=_QUERY),
+        Op("POST", path, _build_create_handler(resource), body=_OPEN, ok=201, errors=(409,)),
+        Op("GET", item_path, handlers.build_show_handler(resource), query=_QUERY),
         Op(
             "PUT",
             item_path,
-            handlers.updating(resource),
+            handlers.build_update_handler(resource),
             body=update_body,
             errors=(409, 500) if resource is PORT else (409,),
         ),
-        Op("DELETE", item_path, handlers.deleting(resource), ok=204, errors=(409,)),
+        Op("DELETE", item_path, handlers.build_delete_handler(resource), ok=204, errors=(409,)),
     )
     return tuple(op for op in rows if op.method != "PUT" or resource is not RULE)
 
 
-def _path(resource: Resource) -> str:
+def _get_path(resource: Resource) -> str:
     return "/v2.0/" + ("qos/" if resource is QOS_POLICY else "") + resource.plural.replace("_", "-")
 
 
 # -- everything else -----------------------------------------------------------------------------------------------
 
 
-def _versions(req: Request) -> dict[str, Any]:
+def _list_versions(req: Request) -> dict[str, Any]:
     links = [{"rel": "self", "href": f"{req.base_url}/v2.0/"}]
     return {"versions": [{"id": "v2.0", "status": "CURRENT", "links": links}]}
 
 
-def _resources(req: Request) -> dict[str, Any]:
-    return {"resources": [_resource(req, resource) for resource in RESOURCES]}
+def _list_resources(req: Request) -> dict[str, Any]:
+    return {"resources": [_render_resource(req, resource) for resource in RESOURCES]}
 
 
-def _resource(req: Request, resource: Resource) -> Row:
-    links = [{"rel": "self", "href": req.base_url + _path(resource)}]
+def _render_resource(req: Request, resource: Resource) -> Row:
+    links = [{"rel": "self", "href": req.base_url + _get_path(resource)}]
     return {"name": resource.name, "collection": resource.plural, "links": links}
 
 
-def _extension(alias: str) -> dict[str, Any]:
+def _render_extension(alias: str) -> dict[str, Any]:
     return {
         "alias": alias,
         "name": EXTENSIONS[alias],
@@ -181,16 +181,16 @@ def _extension(alias: str) -> dict[str, Any]:
     }
 
 
-def _extension_shown(req: Request) -> dict[str, Any]:
+def _show_extension(req: Request) -> dict[str, Any]:
     if req.path["alias"] not in EXTENSIONS:
         raise errors.ExtensionNotFound(id=req.path["alias"])
-    return {"extension": _extension(req.path["alias"])}
+    return {"extension": _render_extension(req.path["alias"])}
 
 
-def _topology(req: Request) -> dict[str, Any]:
-    caller, project = caller_of(req), req.path["project"]
-    if "dry-run" in handlers.fields_of(req):
-        topology.can_allocate(caller, project)
+def _get_or_create_topology(req: Request) -> dict[str, Any]:
+    caller, project = get_caller(req), req.path["project"]
+    if "dry-run" in handlers.parse_fields(req):
+        topology.check_can_allocate(caller, project)
         network_id = "dry-run=pass"
     else:
         network_id = topology.allocate(caller, project)
@@ -199,35 +199,35 @@ def _topology(req: Request) -> dict[str, Any]:
 
 _QUOTA = Obj(Field("quota", Obj(open=True), required=True))
 OPS: tuple[Op, ...] = (
-    *(Op("GET", path, _versions, auth=False) for path in ("", "/")),
-    *(Op("GET", path, _resources) for path in ("/v2.0", "/v2.0/")),
-    Op("GET", "/v2.0/extensions", lambda req: {"extensions": [_extension(alias) for alias in EXTENSIONS]}),
-    Op("GET", "/v2.0/extensions/{alias}", _extension_shown),
-    *(op for resource in RESOURCES for op in _ops_of(resource)),
-    *(op for one in RESOURCES if "tags" in one.named for op in tags.ops_of(one, _path(one) + "/{id}")),
+    *(Op("GET", path, _list_versions, auth=False) for path in ("", "/")),
+    *(Op("GET", path, _list_resources) for path in ("/v2.0", "/v2.0/")),
+    Op("GET", "/v2.0/extensions", lambda req: {"extensions": [_render_extension(alias) for alias in EXTENSIONS]}),
+    Op("GET", "/v2.0/extensions/{alias}", _show_extension),
+    *(op for resource in RESOURCES for op in _build_ops(resource)),
+    *(op for one in RESOURCES if "tags" in one.named for op in tags.build_ops(one, _get_path(one) + "/{id}")),
     *qos.OPS,
     *bindings.OPS,
     Op("PUT", "/v2.0/routers/{id}/add_router_interface",
-       lambda req: routers.add_interface(caller_of(req), req.path["id"], req.body), body=_OPEN, errors=(409,)),
+       lambda req: routers.add_interface(get_caller(req), req.path["id"], req.body), body=_OPEN, errors=(409,)),
     Op("PUT", "/v2.0/routers/{id}/remove_router_interface",
-       lambda req: routers.remove_interface(caller_of(req), req.path["id"], req.body), body=_OPEN, errors=(409,)),
-    Op("GET", "/v2.0/quotas", lambda req: {"quotas": quotas.listed(caller_of(req))}),
-    Op("GET", "/v2.0/quotas/{project}", lambda req: {"quota": quotas.shown(caller_of(req), req.path["project"])}),
+       lambda req: routers.remove_interface(get_caller(req), req.path["id"], req.body), body=_OPEN, errors=(409,)),
+    Op("GET", "/v2.0/quotas", lambda req: {"quotas": quotas.list_custom(get_caller(req))}),
+    Op("GET", "/v2.0/quotas/{project}", lambda req: {"quota": quotas.get_limits(get_caller(req), req.path["project"])}),
     Op("GET", "/v2.0/quotas/{project}/default",
-       lambda req: {"quota": quotas.defaults(caller_of(req), req.path["project"])}),
+       lambda req: {"quota": quotas.get_defaults(get_caller(req), req.path["project"])}),
     *(Op("GET", "/v2.0/quotas/{project}/" + last,
-         lambda req: {"quota": quotas.details(caller_of(req), req.path["project"])})
+         lambda req: {"quota": quotas.get_details(get_caller(req), req.path["project"])})
       for last in ("details", "details.json")),
     Op("PUT", "/v2.0/quotas/{project}",
-       lambda req: {"quota": quotas.change(caller_of(req), req.path["project"], req.body["quota"])},
+       lambda req: {"quota": quotas.update_limits(get_caller(req), req.path["project"], req.body["quota"])},
        body=_QUOTA, errors=(409,)),
-    Op("DELETE", "/v2.0/quotas/{project}", lambda req: quotas.reset(caller_of(req), req.path["project"]), ok=204),
-    Op("GET", "/v2.0/auto-allocated-topology/{project}", _topology, query=_QUERY, errors=(409,)),
+    Op("DELETE", "/v2.0/quotas/{project}", lambda req: quotas.reset(get_caller(req), req.path["project"]), ok=204),
+    Op("GET", "/v2.0/auto-allocated-topology/{project}", _get_or_create_topology, query=_QUERY, errors=(409,)),
     Op("DELETE", "/v2.0/auto-allocated-topology/{project}",
-       lambda req: topology.deallocate(caller_of(req), req.path["project"]), ok=204, errors=(409,)),
-    *empty_lists(NOT_SERVED),
+       lambda req: topology.deallocate(get_caller(req), req.path["project"]), ok=204, errors=(409,)),
+    *build_empty_list_ops(NOT_SERVED),
 )  # fmt: skip
-REFUSED = refused_creates(NOT_SERVED, errors.HTTPNotFound)
+REFUSED = build_rejected_create_ops(NOT_SERVED, errors.HTTPNotFound)
 
 
 # -- the application -----------------------------------------------------------------------------------------------
@@ -265,4 +265,4 @@ def make_app(
     outbox = Outbox(notifier)
     api = NetworkContext(database, outbox.put, auto_cidr, guaranteed, wired)
     service = HttpService("network", (*OPS, *REFUSED), api, error_formats.NETWORK, policy=POLICY, auth_uri=auth_uri)
-    return NetworkApp(App(service), outbox, partial(recently_plugged, database), api)
+    return NetworkApp(App(service), outbox, partial(list_recent_plug_events, database), api)

@@ -11,9 +11,9 @@ import sqlalchemy as sa
 
 from kilonova.core import clock
 from kilonova.embedded.events import Event
-from kilonova.embedded.list_queries import Conditions, columns_are
+from kilonova.embedded.list_queries import Conditions, match_columns
 from kilonova.embedded.network import errors, quotas
-from kilonova.embedded.network.tag_filters import TAG_FILTERS, by_tags
+from kilonova.embedded.network.tag_filters import TAG_FILTERS, filter_by_tags
 from kilonova.embedded.network.types import PROJECT, TEXT
 from kilonova.embedded.resource import lists
 from kilonova.embedded.resource.definition import (
@@ -26,7 +26,7 @@ from kilonova.embedded.resource.definition import (
     Search,
     When,
 )
-from kilonova.embedded.resource.handlers import fields_of
+from kilonova.embedded.resource.handlers import parse_fields
 from kilonova.embedded.resource.policy import RolePolicy
 from kilonova.embedded.store import Row
 from kilonova.http import op
@@ -49,7 +49,7 @@ POLICY = RolePolicy(
 )
 """The roles required for restricted attributes and lists."""
 
-SERVICE_ITSELF = frozenset(("admin", "service"))
+INTERNAL_ROLES = frozenset(("admin", "service"))
 """The roles that the service uses when it creates resources on its own behalf."""
 
 
@@ -78,15 +78,15 @@ Request = op.Request[NetworkContext, Any]
 # -- who may change a resource -----------------------------------------------------------------------------------
 
 
-def only_writers(caller: Caller, resource: Resource) -> None:
+def require_writer(caller: Caller, resource: Resource) -> None:
     """Raise PolicyNotAuthorized if the caller has read-only access."""
     if caller.roles.isdisjoint(WRITERS) and not caller.manages_all(resource):
         raise errors.PolicyNotAuthorized(action=f"changing a {resource.name}")
 
 
-def only_owners(caller: Caller, resource: Resource, row: Row) -> None:
+def require_owner(caller: Caller, resource: Resource, row: Row) -> None:
     """Raise PolicyNotAuthorized unless the caller may write and owns or administers the resource."""
-    only_writers(caller, resource)
+    require_writer(caller, resource)
     if not (caller.manages_all(resource) or row["project_id"] == caller.project_id):
         raise errors.PolicyNotAuthorized(action=f"changing {resource.name} {row['id']}")
 
@@ -94,13 +94,13 @@ def only_owners(caller: Caller, resource: Resource, row: Row) -> None:
 # -- bodies ------------------------------------------------------------------------------------------------------
 
 
-def accept(resource: Resource, caller: Caller, body: Any, when: When) -> Row:
+def parse_body(resource: Resource, caller: Caller, body: Any, when: When) -> Row:
     """Validate a request body and convert it to column values, failing at the first invalid attribute.
 
     Raises HTTPBadRequest, InvalidInput or PolicyNotAuthorized.
     """
     if when == "create":
-        only_writers(caller, resource)
+        require_writer(caller, resource)
     if not isinstance(body, dict):
         raise errors.HTTPBadRequest(f"The body of {resource.name} must be a map.")
     unknown = sorted(str(name) for name in body if name not in resource.named)
@@ -109,13 +109,13 @@ def accept(resource: Resource, caller: Caller, body: Any, when: When) -> Row:
     values = {}
     for name, raw_value in body.items():
         attribute = resource.named[name]
-        values[attribute.stored or name] = _value(resource, caller, attribute, raw_value, when)
+        values[attribute.stored or name] = _parse_value(resource, caller, attribute, raw_value, when)
     return _complete(resource, caller, values) if when == "create" else values
 
 
-def _value(resource: Resource, caller: Caller, attribute: Attribute, raw_value: Any, when: When) -> Any:
+def _parse_value(resource: Resource, caller: Caller, attribute: Attribute, raw_value: Any, when: When) -> Any:
     name, rule = attribute.name, attribute.set_by
-    if not attribute.settable(when):
+    if not attribute.is_settable(when):
         raise errors.HTTPBadRequest(f"Attribute '{name}' cannot be set in this request.")
     try:
         value = resource.read(name, raw_value)
@@ -147,10 +147,10 @@ def _complete(resource: Resource, caller: Caller, values: Row) -> Row:
 
 # -- lists -------------------------------------------------------------------------------------------------------
 
-_LIST_WORDS = frozenset(("fields", "limit", "marker", "sort_key", "sort_dir", "page_reverse"))
+_LIST_PARAMETERS = frozenset(("fields", "limit", "marker", "sort_key", "sort_dir", "page_reverse"))
 
 
-def search(req: Request, caller: Caller, resource: Resource) -> Search:
+def build_search(req: Request, caller: Caller, resource: Resource) -> Search:
     """Build the search for a list request; every stored attribute is a filter.
 
     Raises HTTPBadRequest for an unknown query parameter.
@@ -162,33 +162,37 @@ def search(req: Request, caller: Caller, resource: Resource) -> Search:
         if name in resource.filters:
             conditions &= resource.filters[name](values)
         elif name in TAG_FILTERS and "tags" in resource.named:
-            conditions &= by_tags(resource.rows.table, name, values)
-        elif attribute is not None and attribute.stored and not _is(resource, attribute, sa.JSON, sa.DateTime):
-            where |= resource.rows.conditions({attribute.stored: values})
-        elif name not in _LIST_WORDS:
+            conditions &= filter_by_tags(resource.rows.table, name, values)
+        elif (
+            attribute is not None
+            and attribute.stored
+            and not _has_column_type(resource, attribute, sa.JSON, sa.DateTime)
+        ):
+            where |= resource.rows.parse_filters({attribute.stored: values})
+        elif name not in _LIST_PARAMETERS:
             raise errors.HTTPBadRequest(f"['{name}'] is invalid attribute for filtering")
-    size = lists.number(req, "limit", errors.HTTPBadRequest)
+    size = lists.parse_query_int(req, "limit", errors.HTTPBadRequest)
     return Search(
-        columns_are(where) & conditions,
-        _order(req, resource),
+        match_columns(where) & conditions,
+        _parse_order(req, resource),
         size=min(size, lists.MAX_PAGE) if size else None,
         marker=req.query.get("marker", (None,))[0],
-        fields=fields_of(req),
+        fields=parse_fields(req),
     )
 
 
-def _is(resource: Resource, attribute: Attribute, *types: type[sa.types.TypeEngine[Any]]) -> bool:
+def _has_column_type(resource: Resource, attribute: Attribute, *types: type[sa.types.TypeEngine[Any]]) -> bool:
     return isinstance(resource.rows.table.c[attribute.stored].type, types)
 
 
-def _order(req: Request, resource: Resource) -> Keys:
+def _parse_order(req: Request, resource: Resource) -> Keys:
     keys, directions = req.query.get("sort_key", ()), req.query.get("sort_dir", ())
     if directions and len(directions) != len(keys):
         raise errors.HTTPBadRequest("As many sort_dir as sort_key are needed.")
     order = []
     for key, direction in zip(keys, directions or ["asc"] * len(keys), strict=True):
         attribute = resource.named.get(key)
-        if attribute is None or not attribute.stored or _is(resource, attribute, sa.JSON):
+        if attribute is None or not attribute.stored or _has_column_type(resource, attribute, sa.JSON):
             raise errors.HTTPBadRequest(f"['{key}'] is invalid attribute for sorting")
         if direction not in ("asc", "desc"):
             raise errors.HTTPBadRequest("sort_dir is asc or desc.")
@@ -199,18 +203,18 @@ def _order(req: Request, resource: Resource) -> Keys:
 # -- the declaration's common parts ------------------------------------------------------------------------------
 
 
-def _moment(name: str) -> Getter:
+def _build_time_getter(name: str) -> Getter:
     return lambda row, req: clock.iso_z(row[name])
 
 
-CONVENTIONS = Conventions(accept, search, lists.document, only_owners, only_owners, quotas.check)
+CONVENTIONS = Conventions(parse_body, build_search, lists.render_page, require_owner, require_owner, quotas.check)
 STANDARD = (
     Attribute("id"),
     Attribute("project_id", PROJECT, set="create"),
     Attribute("tenant_id", PROJECT, set="create", column="project_id"),
     Attribute("description", TEXT, ""),
-    Attribute("created_at", get=_moment("created_at")),
-    Attribute("updated_at", get=_moment("updated_at")),
+    Attribute("created_at", get=_build_time_getter("created_at")),
+    Attribute("updated_at", get=_build_time_getter("updated_at")),
     Attribute("revision_number"),
 )
 """Attributes of every resource."""

@@ -10,7 +10,7 @@ from kilonova.embedded.network import dns, errors, qos
 from kilonova.embedded.network import ports as port_rules
 from kilonova.embedded.network.conventions import ADMINS, CONVENTIONS, MANAGERS, STANDARD, TAGS
 from kilonova.embedded.network.networks import NETWORK
-from kilonova.embedded.network.ports import FLOATING, FREE, PORT, ROUTER_INTERFACE
+from kilonova.embedded.network.ports import DISASSOCIATED, FLOATING, PORT, ROUTER_INTERFACE
 from kilonova.embedded.network.tables import ALLOCATIONS, PORTS, ROUTERS, SUBNETS, floating_ips, ports
 from kilonova.embedded.network.types import IPV4_OR_NONE, UUID, UUID_OR_NONE
 from kilonova.embedded.resource.changes import fetch
@@ -43,18 +43,20 @@ def _create(c: Connection, caller: Caller, row: Row) -> None:
     if bool(row["dns_name"]) != bool(row["dns_domain"]):
         raise errors.HTTPBadRequest("dns_name and dns_domain go together.")
     qos.check_usable(c, caller, row)
-    port = port_rules.internal(network, FLOATING, row["id"], "", fixed_ips=_wanted(row))
+    port = port_rules.build_service_port(network, FLOATING, row["id"], "", fixed_ips=_get_requested_ips(row))
     port_rules.add(c, network, port, versions=(4,))
     if not port["fixed_ips"]:
         raise errors.IpAddressGenerationFailure(network=network["id"])
     row["own_port_id"], row["floating_ip_address"] = port["id"], port["fixed_ips"][0]["ip_address"]
     if row["port_id"] is None and row["fixed_ip_address"] is not None:
         raise errors.HTTPBadRequest("fixed_ip_address needs a port_id.")
-    row |= FREE if row["port_id"] is None else _associate(c, caller, row, row["port_id"], row["fixed_ip_address"])
+    row |= (
+        DISASSOCIATED if row["port_id"] is None else _associate(c, caller, row, row["port_id"], row["fixed_ip_address"])
+    )
     FLOATING_IP.insert(c, row)
 
 
-def _wanted(row: Row) -> list[dict[str, str]] | None:
+def _get_requested_ips(row: Row) -> list[dict[str, str]] | None:
     requested = {}
     if row.get("floating_ip_address") is not None:
         requested["ip_address"] = row["floating_ip_address"]
@@ -87,11 +89,11 @@ def _associate(c: Connection, caller: Caller, row: Row, port_id: str, fixed: str
 
 
 def _notify(caller: Caller, port: Row | None) -> None:
-    if port is not None and port_rules.serves_server(port):
-        caller.events.append(port_rules.event("network-changed", port))
+    if port is not None and port_rules.belongs_to_server(port):
+        caller.events.append(port_rules.build_event("network-changed", port))
 
 
-def _change(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
+def _update(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
     qos.check_usable(c, caller, changes)
     if "port_id" not in changes:
         if changes.get("fixed_ip_address") is not None and row["port_id"] is None:
@@ -103,7 +105,7 @@ def _change(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
     if row["port_id"] is not None and changes["port_id"] != row["port_id"]:
         _notify(caller, ports.get(c, row["port_id"]))
     if changes["port_id"] is None:
-        changes |= FREE
+        changes |= DISASSOCIATED
     else:
         changes |= _associate(c, caller, row, changes["port_id"], changes.get("fixed_ip_address"))
 
@@ -132,6 +134,6 @@ FLOATING_IP = Resource(
         Attribute("status", default="DOWN"),
     ),
     create=_create,
-    update=_change,
+    update=_update,
     delete=_delete,
 )  # fmt: skip

@@ -8,9 +8,9 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from kilonova.embedded.list_queries import ME, Conditions, condition
+from kilonova.embedded.list_queries import CALLER_PROJECT, Conditions, condition
 from kilonova.embedded.network import errors
-from kilonova.embedded.network.conventions import CONVENTIONS, NAMED, STANDARD, Request, only_owners
+from kilonova.embedded.network.conventions import CONVENTIONS, NAMED, STANDARD, Request, require_owner
 from kilonova.embedded.network.tables import (
     DEFAULT_GROUPS,
     GROUPS,
@@ -23,7 +23,7 @@ from kilonova.embedded.network.tables import (
     rules,
 )
 from kilonova.embedded.network.types import FLAG, PREFIX_OR_NONE, UUID, UUID_OR_NONE
-from kilonova.embedded.resource.changes import fetch, new_row
+from kilonova.embedded.resource.changes import build_row, fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
 from kilonova.embedded.store import Row, transact
 from kilonova.http import formats
@@ -31,7 +31,7 @@ from kilonova.http.fields import Converted, Enum, Int, Null, Raw
 from kilonova.sql.connection import Connection
 
 DEFAULT = "default"
-EVERYBODY = "*"
+ALL_PROJECTS = "*"
 """The target of an RBAC policy for all projects."""
 
 # IANA protocol numbers by Neutron's protocol names.
@@ -40,7 +40,7 @@ PROTOCOLS = {
     "ipv6-encap": 41, "ipv6-frag": 44, "ipv6-icmp": 58, "ipv6-nonxt": 59, "ipv6-opts": 60, "ipv6-route": 43,
     "ospf": 89, "pgm": 113, "rsvp": 46, "sctp": 132, "tcp": 6, "udp": 17, "udplite": 136, "vrrp": 112,
 }  # fmt: skip
-_PORTED = frozenset((6, 17, 33, 132, 136))
+_PROTOCOLS_WITH_PORTS = frozenset((6, 17, 33, 132, 136))
 ICMP = frozenset((1, 58))
 _RULES_OF = (
     sa.select(RULES)
@@ -49,9 +49,9 @@ _RULES_OF = (
 )
 _VISIBLE = sa.select(GROUPS.c.id).where(GROUPS.c.id.in_(sa.bindparam("ids", type_=sa.String, expanding=True)))
 _SHARED = sa.select(RBAC_POLICIES.c.object_id).where(
-    sa.or_(RBAC_POLICIES.c.target_project == ME, RBAC_POLICIES.c.target_project == EVERYBODY)
+    sa.or_(RBAC_POLICIES.c.target_project == CALLER_PROJECT, RBAC_POLICIES.c.target_project == ALL_PROJECTS)
 )
-_USABLE = _VISIBLE.where(sa.or_(GROUPS.c.project_id == ME, GROUPS.c.id.in_(_SHARED)))
+_USABLE = _VISIBLE.where(sa.or_(GROUPS.c.project_id == CALLER_PROJECT, GROUPS.c.id.in_(_SHARED)))
 _BY_SHARING = {"true": condition("ids", _SHARED), "false": condition("test", GROUPS.c.id.not_in(_SHARED))}
 _DEFAULT_OF = sa.select(DEFAULT_GROUPS.c.group_id).where(
     DEFAULT_GROUPS.c.project_id == sa.bindparam("project", type_=sa.String)
@@ -61,7 +61,7 @@ _DEFAULT_OF = sa.select(DEFAULT_GROUPS.c.group_id).where(
 # -- the default group -------------------------------------------------------------------------------------------
 
 
-def default_of(c: Connection, project: str) -> str:
+def get_or_create_default(c: Connection, project: str) -> str:
     """Return the id of the project's default security group, creating it if necessary.
 
     Raises Duplicate if a concurrent request created it first.
@@ -69,10 +69,10 @@ def default_of(c: Connection, project: str) -> str:
     group_id = c.execute(_DEFAULT_OF, {"project": project}).scalar()
     if group_id is not None:
         return str(group_id)
-    row = new_row(GROUP, {"name": DEFAULT, "description": "Default security group", "project_id": project})
+    row = build_row(GROUP, {"name": DEFAULT, "description": "Default security group", "project_id": project})
     GROUP.insert(c, row)
     default_groups.insert(c, {"project_id": project, "group_id": row["id"]})
-    _standard_rules(c, row, inward=True)
+    _add_default_rules(c, row, inward=True)
     return str(row["id"])
 
 
@@ -87,10 +87,10 @@ def ensure_default(caller: Caller, requested: str | None) -> None:
     with caller.api.database.read() as c:
         if c.execute(_DEFAULT_OF, {"project": project}).scalar() is not None:
             return
-    transact(caller.api.database, lambda c: default_of(c, project))
+    transact(caller.api.database, lambda c: get_or_create_default(c, project))
 
 
-def _standard_rules(c: Connection, group: Row, *, inward: bool) -> None:
+def _add_default_rules(c: Connection, group: Row, *, inward: bool) -> None:
     """Insert a new security group's initial rules: all egress and, with `inward`, ingress from its members."""
     for direction in ("egress", "ingress") if inward else ("egress",):
         for ethertype in ("IPv4", "IPv6"):
@@ -101,16 +101,16 @@ def _standard_rules(c: Connection, group: Row, *, inward: bool) -> None:
                 "ethertype": ethertype,
                 "remote_group_id": group["id"] if direction == "ingress" else None,
             }
-            RULE.insert(c, new_row(RULE, rule))
+            RULE.insert(c, build_row(RULE, rule))
 
 
-def of_port(c: Connection, caller: Caller, project: str, requested: Sequence[str] | None) -> list[str]:
+def resolve_for_port(c: Connection, caller: Caller, project: str, requested: Sequence[str] | None) -> list[str]:
     """Return the security group ids for a port: the requested groups, or the project's default if None.
 
     Raises SecurityGroupNotFound if the project may not use a requested group.
     """
     if requested is None:
-        return [default_of(c, project)]
+        return [get_or_create_default(c, project)]
     if not requested:
         return []
     statement = _VISIBLE if caller.privileged else _USABLE
@@ -125,14 +125,14 @@ def of_port(c: Connection, caller: Caller, project: str, requested: Sequence[str
 
 
 def _create_group(c: Connection, caller: Caller, row: Row) -> None:
-    default_of(c, row["project_id"])
+    get_or_create_default(c, row["project_id"])
     if row["name"] == DEFAULT:
         raise errors.SecurityGroupDefaultAlreadyExists
     GROUP.insert(c, row)
-    _standard_rules(c, row, inward=False)
+    _add_default_rules(c, row, inward=False)
 
 
-def _change_group(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
+def _update_group(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
     is_default = default_groups.any(c, {"group_id": row["id"]})
     if "name" in changes and changes["name"] != row["name"] and (is_default or changes["name"] == DEFAULT):
         raise errors.SecurityGroupCannotRemoveDefault("The name of the default security group is its own, and stays.")
@@ -171,10 +171,10 @@ def _derive_group(c: Connection, rows: list[Row]) -> None:
 
 def _is_shared(row: Row, req: Request) -> bool:
     """Return whether the group is shared with the caller's project."""
-    return not {req.ctx.project_id, EVERYBODY}.isdisjoint(row.get("shared_with", ()))
+    return not {req.ctx.project_id, ALL_PROJECTS}.isdisjoint(row.get("shared_with", ()))
 
 
-def _by_sharing(values: Sequence[str]) -> Conditions:
+def _filter_by_shared(values: Sequence[str]) -> Conditions:
     if values[-1].lower() not in _BY_SHARING:
         raise errors.HTTPBadRequest("shared is true or false.")
     return _BY_SHARING[values[-1].lower()]
@@ -183,37 +183,39 @@ def _by_sharing(values: Sequence[str]) -> Conditions:
 # -- rules -------------------------------------------------------------------------------------------------------
 
 
-def protocol_number(protocol: str | None) -> int | None:
+def get_protocol_number(protocol: str | None) -> int | None:
     """Return the IANA number of a rule's protocol, or None if the rule matches any protocol."""
     if protocol is None:
         return None
     return int(protocol) if protocol.isdecimal() else PROTOCOLS[protocol]
 
 
-def _rules_shown(row: Row, req: Request) -> list[Row]:
+def _render_rules(row: Row, req: Request) -> list[Row]:
     return RULE.view.many(row.get("security_group_rules", ()), req)
 
 
 def _create_rule(c: Connection, caller: Caller, row: Row) -> None:
     group = fetch(c, caller, GROUP, row["security_group_id"], lock=True)
-    only_owners(caller, GROUP, group)
+    require_owner(caller, GROUP, group)
     row["project_id"] = group["project_id"]
     _check_rule(row)
     if row["remote_group_id"] is not None:
         fetch(c, caller, GROUP, row["remote_group_id"])
-    duplicates = [old for old in rules.find(c, {"security_group_id": group["id"]}) if _meaning(old) == _meaning(row)]
+    duplicates = [
+        old for old in rules.find(c, {"security_group_id": group["id"]}) if _build_rule_key(old) == _build_rule_key(row)
+    ]
     if duplicates:
         raise errors.SecurityGroupRuleExists(id=duplicates[0]["id"])
     RULE.insert(c, row)
 
 
-def _meaning(row: Row) -> tuple[Any, ...]:
+def _build_rule_key(row: Row) -> tuple[Any, ...]:
     anywhere = "0.0.0.0/0" if row["ethertype"] == "IPv4" else "::/0"
-    prefix = _normalized(row["remote_ip_prefix"])
+    prefix = _normalize_cidr(row["remote_ip_prefix"])
     return (
         row["direction"],
         row["ethertype"],
-        protocol_number(row["protocol"]),
+        get_protocol_number(row["protocol"]),
         row["port_range_min"],
         row["port_range_max"],
         None if prefix == anywhere else prefix,
@@ -221,13 +223,13 @@ def _meaning(row: Row) -> tuple[Any, ...]:
     )
 
 
-def _normalized(prefix: str | None) -> str | None:
+def _normalize_cidr(prefix: str | None) -> str | None:
     """Return the CIDR with its host bits cleared."""
     return None if prefix is None else str(ipaddress.ip_network(prefix, strict=False))
 
 
 def _check_rule(row: Row) -> None:
-    number, low, high = protocol_number(row["protocol"]), row["port_range_min"], row["port_range_max"]
+    number, low, high = get_protocol_number(row["protocol"]), row["port_range_min"], row["port_range_max"]
     if row["remote_group_id"] is not None and row["remote_ip_prefix"] is not None:
         raise errors.HTTPBadRequest("Only one of remote_ip_prefix and remote_group_id may be given.")
     prefix = row["remote_ip_prefix"]
@@ -242,7 +244,7 @@ def _check_rule(row: Row) -> None:
             raise errors.HTTPBadRequest("An ICMP code needs an ICMP type (port_range_min).")
         if low > 255 or (high is not None and high > 255):
             raise errors.HTTPBadRequest("ICMP types and codes go from 0 to 255.")
-    elif number not in _PORTED:
+    elif number not in _PROTOCOLS_WITH_PORTS:
         raise errors.HTTPBadRequest(
             f"Set protocol to tcp, udp or another with ports: {row['protocol'] or 'any'} has no port range."
         )
@@ -257,20 +259,20 @@ def _derive_rule(c: Connection, rows: list[Row]) -> None:
     default_rows = default_groups.find(c, {"group_id": group_ids}) if group_ids else []
     defaults = {row["group_id"] for row in default_rows}
     for row in rows:
-        row["normalized_cidr"] = _normalized(row["remote_ip_prefix"])
+        row["normalized_cidr"] = _normalize_cidr(row["remote_ip_prefix"])
         row["belongs_to_default_sg"] = row["security_group_id"] in defaults
 
 
 def _is_protocol(text: str) -> bool:
     name = text.lower()
-    return name in PROTOCOLS or name in _EVERY or (name.isdecimal() and len(name) <= 4 and int(name) <= 255)
+    return name in PROTOCOLS or name in _ANY_PROTOCOL or (name.isdecimal() and len(name) <= 4 and int(name) <= 255)
 
 
-_EVERY = ("any", "")
+_ANY_PROTOCOL = ("any", "")
 formats.register("ip-protocol", _is_protocol, "It is not the name or number of an IP protocol.")
 _PROTOCOL = Converted(
     Raw({"type": ["string", "integer", "null"], "format": "ip-protocol", "minimum": 0, "maximum": 255}),
-    lambda value: None if str(value).lower() in (*_EVERY, "0") else str(value).lower(),
+    lambda value: None if str(value).lower() in (*_ANY_PROTOCOL, "0") else str(value).lower(),
 )
 _ETHERTYPE = Converted(Enum("IPv4", "IPv6", "ipv4", "ipv6", "IPV4", "IPV6"), lambda value: f"IPv{value[-1]}")
 _PORT = Int(0, 65535, null=True)
@@ -299,12 +301,12 @@ GROUP = Resource(
         *NAMED,
         Attribute("stateful", FLAG, True),
         Attribute("shared", default=False, column="", get=_is_shared),
-        Attribute("security_group_rules", column="", get=_rules_shown),
+        Attribute("security_group_rules", column="", get=_render_rules),
     ),
     shared={"id": _SHARED},
-    filters={"shared": _by_sharing},
+    filters={"shared": _filter_by_shared},
     create=_create_group,
-    update=_change_group,
+    update=_update_group,
     delete=_delete_group,
     derive=_derive_group,
 )  # fmt: skip

@@ -17,7 +17,7 @@ import sqlalchemy as sa
 from kilonova.core import context, ids
 from kilonova.core.concurrency import threads
 from kilonova.core.errors import KilonovaError
-from kilonova.embedded.network.port_resources import CLASSES, network_trait, vnic_trait
+from kilonova.embedded.network.port_resources import CLASSES, get_network_trait, get_vnic_trait
 from kilonova.embedded.network.qos import GUARANTEES, MINIMUM_BANDWIDTH, MINIMUM_PACKET_RATE
 from kilonova.embedded.network.tables import NETWORKS, QOS_RULES
 from kilonova.sql.engine import Database
@@ -26,8 +26,8 @@ LOG = logging.getLogger(__name__)
 
 _SWITCH: Final = "Open vSwitch agent"
 _TUNNELS: Final = "rp_tunnelled"
-_VNIC: Final = vnic_trait("normal")
-_FIRST_S, _MOST_S = 0.5, 60.0  # poll interval for new nodes; doubles after each poll that finds none
+_VNIC: Final = get_vnic_trait("normal")
+_MIN_POLL_S, _MAX_POLL_S = 0.5, 60.0  # poll interval for new nodes; doubles after each poll that finds none
 _GUARANTEED = sa.select(QOS_RULES.c.id).where(QOS_RULES.c.type.in_(GUARANTEES)).limit(1)
 _PHYSICAL = sa.select(NETWORKS.c.physical_network).where(NETWORKS.c.physical_network.is_not(None)).distinct()
 
@@ -43,7 +43,7 @@ class Placement(Protocol):
 
     def ensure_trait(self, name: str) -> None: ...
 
-    def inventory(self, uuid: str) -> tuple[dict[str, Any], int]: ...
+    def get_inventory(self, uuid: str) -> tuple[dict[str, Any], int]: ...
 
     def set_inventory(self, uuid: str, inventory: dict[str, Any], generation: int) -> int: ...
 
@@ -58,8 +58,8 @@ class HostBandwidth:
 
     def __init__(self, database: Database, placement: Placement, *, bandwidth: int, packet_rate: int) -> None:
         self._database, self._placement = database, placement
-        self._bandwidth = _inventory(MINIMUM_BANDWIDTH, bandwidth)
-        self._packets = _inventory(MINIMUM_PACKET_RATE, packet_rate)
+        self._bandwidth = _build_inventory(MINIMUM_BANDWIDTH, bandwidth)
+        self._packets = _build_inventory(MINIMUM_PACKET_RATE, packet_rate)
         self._offered: dict[str, frozenset[str | None]] = {}  # physical networks by node
         self._awake, self._stopping = threading.Event(), False
         self._thread: threading.Thread | None = None
@@ -77,25 +77,25 @@ class HostBandwidth:
             self._thread.join()
             self._thread = None
 
-    def look_soon(self) -> None:
+    def request_sync(self) -> None:
         """Poll for new nodes and networks now and reset the backoff; safe to call before the change commits."""
         self._awake.set()
 
     def _run(self) -> None:
         context.service_context()
-        wait = _FIRST_S
+        wait = _MIN_POLL_S
         while True:
             called = self._awake.wait(wait)
             self._awake.clear()
             if self._stopping:
                 return
             try:
-                called |= self.offer() > 0
+                called |= self.sync_providers() > 0
             except KilonovaError as error:
                 LOG.warning("Failed to report host bandwidth to Placement; will retry: %s", error.text)
-            wait = _FIRST_S if called else min(2 * wait, _MOST_S)
+            wait = _MIN_POLL_S if called else min(2 * wait, _MAX_POLL_S)
 
-    def offer(self) -> int:
+    def sync_providers(self) -> int:
         """Create the missing bandwidth providers in Placement, and return the number of nodes that needed any."""
         if not (self._bandwidth or self._packets):
             return 0
@@ -103,38 +103,40 @@ class HostBandwidth:
             if c.execute(_GUARANTEED).first() is None:
                 return 0
             networks = frozenset((None, *c.execute(_PHYSICAL).scalars()))
-        for trait in (_VNIC, *map(network_trait, networks)):
+        for trait in (_VNIC, *map(get_network_trait, networks)):
             self._placement.ensure_trait(trait)
         existing = {row["uuid"] for row in self._placement.list_providers(required=_VNIC)}
         nodes = self._placement.list_providers(required="COMPUTE_NODE")
-        new = [node for node in nodes if self._offered.get(node["uuid"]) != networks or _uuid(node) not in existing]
+        new = [
+            node for node in nodes if self._offered.get(node["uuid"]) != networks or _derive_uuid(node) not in existing
+        ]
         for node in new:
             if self._stopping:
                 break
-            self._offer_of(node, networks)
+            self._sync_node(node, networks)
         return len(new)
 
-    def _offer_of(self, node: Node, networks: frozenset[str | None]) -> None:
-        switch = self._bring(node, _SWITCH, node["uuid"], self._packets, [_VNIC])
+    def _sync_node(self, node: Node, networks: frozenset[str | None]) -> None:
+        switch = self._ensure_provider(node, _SWITCH, node["uuid"], self._packets, [_VNIC])
         for network in networks:
             name = f"{_SWITCH}:{network or _TUNNELS}"
-            self._bring(node, name, switch, self._bandwidth, [_VNIC, network_trait(network)])
+            self._ensure_provider(node, name, switch, self._bandwidth, [_VNIC, get_network_trait(network)])
         self._offered[node["uuid"]] = networks
 
-    def _bring(self, node: Node, name: str, parent: str, inventory: dict[str, Any], traits: list[str]) -> str:
+    def _ensure_provider(self, node: Node, name: str, parent: str, inventory: dict[str, Any], traits: list[str]) -> str:
         """Create or update a resource provider with its inventory and traits, and return its UUID."""
-        uuid = _uuid(node, name)
+        uuid = _derive_uuid(node, name)
         generation = self._placement.ensure_provider(uuid, f"{node['name']}:{name}", parent)
-        if not generation or self._placement.inventory(uuid)[0] != inventory:
+        if not generation or self._placement.get_inventory(uuid)[0] != inventory:
             generation = self._placement.set_inventory(uuid, inventory, generation)
         self._placement.set_traits(uuid, traits, generation)
         return uuid
 
 
-def _uuid(node: Node, name: str = _SWITCH) -> str:
+def _derive_uuid(node: Node, name: str = _SWITCH) -> str:
     return ids.derived_uuid(node["uuid"], name)
 
 
-def _inventory(kind: str, total: int) -> dict[str, Any]:
+def _build_inventory(kind: str, total: int) -> dict[str, Any]:
     row = {"total": total, "reserved": 0, "min_unit": 1, "max_unit": total, "step_size": 1, "allocation_ratio": 1.0}
     return dict.fromkeys(CLASSES[kind].values(), row) if total else {}

@@ -6,7 +6,7 @@ import ipaddress
 
 import sqlalchemy as sa
 
-from kilonova.embedded.list_queries import ME
+from kilonova.embedded.list_queries import CALLER_PROJECT
 from kilonova.embedded.network import addresses, dns, errors, qos
 from kilonova.embedded.network import types as t
 from kilonova.embedded.network.conventions import ADMINS, CONVENTIONS, NAMED
@@ -49,14 +49,14 @@ def _create_network(c: Connection, caller: Caller, row: Row) -> None:
     if kind not in ("vlan", "flat") and physical is not None:
         raise errors.InvalidInput(reason=f"a {kind} network has no physical network")
     qos.check_usable(c, caller, row)
-    row["qos_policy_id"] = row["qos_policy_id"] or qos.default_of(c, row["project_id"])
+    row["qos_policy_id"] = row["qos_policy_id"] or qos.find_default_id(c, row["project_id"])
     NETWORK.insert(c, row)
     if physical is not None:
         caller.api.guaranteed()
 
 
-def _change_network(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
-    _change_policy(c, caller, row, changes)
+def _update_network(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
+    _update_qos_policy(c, caller, row, changes)
     if row["shared"] and changes.get("shared") is False:
         foreign = c.execute(
             sa.select(PORTS.c.id)
@@ -70,7 +70,7 @@ def _change_network(c: Connection, caller: Caller, row: Row, changes: Row) -> No
         raise errors.NetworkInUse("The network has floating IPs; it must stay external.")
 
 
-def _change_policy(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
+def _update_qos_policy(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
     """Apply a network's new QoS policy to its ports.
 
     Raises QosPolicyNotFound, or QosGuaranteeReserved while a server has an allocation for the old policy's guarantee.
@@ -125,7 +125,7 @@ NETWORK = Resource(
     services="see",
     shared={"shared": True, "external": True},
     create=_create_network,
-    update=_change_network,
+    update=_update_network,
     delete=delete_network,
     derive=_derive_network,
 )  # fmt: skip
@@ -142,7 +142,7 @@ def _create_subnet(c: Connection, caller: Caller, row: Row) -> None:
         raise errors.PolicyNotAuthorized(action="making a subnet for another project")
     cidr = ipaddress.ip_network(row["cidr"])
     _check_family(row, cidr)
-    for other in addresses.subnets_of(c, network["id"]):
+    for other in addresses.list_subnets(c, network["id"]):
         if cidr.version == other["ip_version"] and cidr.overlaps(ipaddress.ip_network(other["cidr"])):
             raise errors.InvalidInput(
                 reason=f"Requested subnet with cidr: {cidr} for network: {network['id']} overlaps with another subnet"
@@ -151,7 +151,7 @@ def _create_subnet(c: Connection, caller: Caller, row: Row) -> None:
         row["gateway_ip"] = str(cidr[1] if cidr.num_addresses > 2 else cidr[0])
     _check_gateway(row["gateway_ip"], cidr)
     if row["allocation_pools"] is None:
-        row["allocation_pools"] = addresses.default_pools(cidr, row["gateway_ip"])
+        row["allocation_pools"] = addresses.build_default_pools(cidr, row["gateway_ip"])
     else:
         addresses.check_pools(cidr, row["allocation_pools"], row["gateway_ip"])
     SUBNET.insert(c, row)
@@ -178,20 +178,20 @@ def _check_gateway(gateway: str | None, cidr: addresses.Network) -> None:
     if gateway is None:
         return
     address = ipaddress.ip_address(gateway)
-    low, high = addresses.usable(cidr)
+    low, high = addresses.get_host_range(cidr)
     local = address.version == 6 and address.is_link_local
     inside = low <= int(address) <= high or (address.version == 6 and address == cidr.network_address)
     if not local and (address.version != cidr.version or not inside):
         raise errors.InvalidInput(reason=f"the gateway {gateway} is not an address of {cidr}")
 
 
-def _change_subnet(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
+def _update_subnet(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
     cidr = ipaddress.ip_network(row["cidr"])
     gateway = changes.get("gateway_ip", row["gateway_ip"])
     if "gateway_ip" in changes:
         _check_gateway(gateway, cidr)
         used = row["gateway_ip"] and allocations.find(
-            c, {"subnet_id": row["id"], "key": addresses.key_of(row["gateway_ip"])}
+            c, {"subnet_id": row["id"], "key": addresses.to_sort_key(row["gateway_ip"])}
         )
         if used and gateway != row["gateway_ip"]:
             raise errors.SubnetInUse(f"The gateway {row['gateway_ip']} of subnet {row['id']} is used by a port.")
@@ -230,10 +230,10 @@ SUBNET = Resource(
     services="see",
     shared={
         "network_id": sa.select(NETWORKS.c.id).where(
-            sa.or_(NETWORKS.c.project_id == ME, NETWORKS.c.shared, NETWORKS.c.external)
+            sa.or_(NETWORKS.c.project_id == CALLER_PROJECT, NETWORKS.c.shared, NETWORKS.c.external)
         )
     },
     create=_create_subnet,
-    update=_change_subnet,
+    update=_update_subnet,
     delete=_delete_subnet,
 )  # fmt: skip

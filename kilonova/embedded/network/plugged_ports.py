@@ -7,8 +7,8 @@ from typing import Final
 import sqlalchemy as sa
 
 from kilonova.core import clock
-from kilonova.embedded.events import MOST_WAITING, Event
-from kilonova.embedded.network.ports import event, serves_server
+from kilonova.embedded.events import MAX_QUEUED_EVENTS, Event
+from kilonova.embedded.network.ports import belongs_to_server, build_event
 from kilonova.embedded.network.tables import PORTS
 from kilonova.sql.engine import Database
 
@@ -17,15 +17,15 @@ _PLUGGED = (
     sa.select(PORTS)
     .where(PORTS.c.status == "ACTIVE", PORTS.c.binding_host_id != "", PORTS.c.device_id != "")
     .where(PORTS.c.updated_at > sa.bindparam("since", type_=PORTS.c.updated_at.type))
-    .limit(MOST_WAITING)
+    .limit(MAX_QUEUED_EVENTS)
 )
 
 
-def recently_plugged(database: Database) -> list[Event]:
+def list_recent_plug_events(database: Database) -> list[Event]:
     """Return a `network-vif-plugged` event for each recently plugged port, to resend after a restart.
 
     Servers that are being built may still be waiting for them.
     """
     with database.read() as c:
         ports = [dict(row) for row in c.execute(_PLUGGED, {"since": clock.after(-_RECENT)}).mappings()]
-    return [event("network-vif-plugged", port) for port in ports if serves_server(port)]
+    return [build_event("network-vif-plugged", port) for port in ports if belongs_to_server(port)]

@@ -12,7 +12,7 @@ from typing import Final
 import sqlalchemy as sa
 
 from kilonova.core import ids
-from kilonova.embedded.network.qos import MINIMUM_BANDWIDTH, MINIMUM_PACKET_RATE, rules_of
+from kilonova.embedded.network.qos import MINIMUM_BANDWIDTH, MINIMUM_PACKET_RATE, load_rules
 from kilonova.embedded.network.tables import NETWORKS
 from kilonova.embedded.store import Row
 from kilonova.sql.connection import Connection
@@ -32,39 +32,39 @@ _PHYSICAL = sa.select(NETWORKS.c.id, NETWORKS.c.physical_network).where(
 )
 
 
-def network_trait(physical_network: str | None) -> str:
+def get_network_trait(physical_network: str | None) -> str:
     """Return the Placement trait for a physical network, or for tunnelled networks if it is None."""
     if physical_network is None:
         return "CUSTOM_NETWORK_TUNNEL_PROVIDER"
     return "CUSTOM_PHYSNET_" + re.sub(r"[^A-Z0-9_]", "_", physical_network.upper())
 
 
-def vnic_trait(vnic_type: str) -> str:
+def get_vnic_trait(vnic_type: str) -> str:
     """Return the Placement trait of providers that support this vNIC type."""
     return "CUSTOM_VNIC_TYPE_" + vnic_type.upper().replace("-", "_")
 
 
-def derive(c: Connection, ports: Sequence[Row]) -> None:
+def add_resource_requests(c: Connection, ports: Sequence[Row]) -> None:
     """Add `resource_request` to the rows of ports."""
-    rules = rules_of(c, [policy for port in ports if (policy := _policy_of(port))])
-    demanding = {port["network_id"] for port in ports if rules.get(_policy_of(port) or "")}
+    rules = load_rules(c, [policy for port in ports if (policy := _get_policy_id(port))])
+    demanding = {port["network_id"] for port in ports if rules.get(_get_policy_id(port) or "")}
     physical = dict(c.execute(_PHYSICAL, {"networks": list(demanding)})) if demanding else {}
     for port in ports:
-        port["resource_request"] = _request(
-            port, physical.get(port["network_id"]), rules.get(_policy_of(port) or "", ())
+        port["resource_request"] = _build_request(
+            port, physical.get(port["network_id"]), rules.get(_get_policy_id(port) or "", ())
         )
 
 
-def _policy_of(port: Row) -> str | None:
+def _get_policy_id(port: Row) -> str | None:
     """Return the id of a port's effective QoS policy: its own, or else its network's."""
     policy: str | None = port["qos_policy_id"] or port["qos_network_policy_id"]
     return policy
 
 
-def _request(port: Row, physical_network: str | None, rules: Sequence[Row]) -> Row | None:
+def _build_request(port: Row, physical_network: str | None, rules: Sequence[Row]) -> Row | None:
     """Return a port's `resource_request`, or None if its QoS rules guarantee nothing."""
-    vnic = vnic_trait(port["binding_vnic_type"])
-    required = {MINIMUM_BANDWIDTH: [network_trait(physical_network), vnic], MINIMUM_PACKET_RATE: [vnic]}
+    vnic = get_vnic_trait(port["binding_vnic_type"])
+    required = {MINIMUM_BANDWIDTH: [get_network_trait(physical_network), vnic], MINIMUM_PACKET_RATE: [vnic]}
     groups = []
     for kind, traits in required.items():
         matching = [rule for rule in rules if rule["type"] == kind and rule["rate"]]

@@ -12,7 +12,7 @@ import sqlalchemy as sa
 
 from kilonova.core import ids
 from kilonova.embedded.events import Event
-from kilonova.embedded.list_queries import ME, Conditions, condition
+from kilonova.embedded.list_queries import CALLER_PROJECT, Conditions, condition
 from kilonova.embedded.network import addresses, dns, errors, groups, port_resources, qos
 from kilonova.embedded.network import types as t
 from kilonova.embedded.network.conventions import (
@@ -22,7 +22,7 @@ from kilonova.embedded.network.conventions import (
     SERVICES,
     SERVICES_ONLY,
     NetworkContext,
-    only_writers,
+    require_writer,
 )
 from kilonova.embedded.network.networks import NETWORK
 from kilonova.embedded.network.tables import (
@@ -35,7 +35,7 @@ from kilonova.embedded.network.tables import (
     port_groups,
     ports,
 )
-from kilonova.embedded.resource.changes import fetch, new_row
+from kilonova.embedded.resource.changes import build_row, fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
 from kilonova.embedded.store import Row
 from kilonova.http.fields import Converted, Enum, Field, Obj
@@ -45,9 +45,9 @@ from kilonova.sql.connection import Connection
 NETWORK_OWNED = "network:"
 ROUTER_INTERFACE, ROUTER_GATEWAY, FLOATING = "network:router_interface", "network:router_gateway", "network:floatingip"
 _UNDELETABLE = (ROUTER_INTERFACE, ROUTER_GATEWAY, FLOATING)
-_OF_SERVERS = ("compute:", "baremetal:", "manila:")
-_OF_NETWORK_OWNERS = ("mac_address", "fixed_ips", "allowed_address_pairs", "port_security_enabled")
-_MOST_PARTS = 50
+_SERVER_OWNER_PREFIXES = ("compute:", "baremetal:", "manila:")
+_NETWORK_OWNER_ATTRIBUTES = ("mac_address", "fixed_ips", "allowed_address_pairs", "port_security_enabled")
+_MAX_SUBSTRING_FILTERS = 50
 """Maximum number of `ip_address_substr` filters in a port list request."""
 _MAC_PREFIX = "fa:16:3e"
 _VIF_DETAILS = {"port_filter": True, "connectivity": "l2", "bridge_name": "br-int", "datapath_type": "system",
@@ -59,7 +59,7 @@ VNIC_TYPES = ("normal", "direct", "macvtap", "baremetal", "direct-physical", "vi
               "accelerator-direct", "accelerator-direct-physical", "remote-managed")  # fmt: skip
 
 
-def bridge_name(network_id: str) -> str:
+def get_bridge_name(network_id: str) -> str:
     """Return the name of a network's Linux bridge, in a cloud with real guests."""
     return f"brq{network_id[:11]}"
 
@@ -72,25 +72,25 @@ def can_bind(vnic_type: str) -> bool:
     return vnic_type != "smart-nic"
 
 
-def vif(api: NetworkContext, port: Row) -> Row:
+def get_vif(api: NetworkContext, port: Row) -> Row:
     """Return the `vif_type` and `vif_details` of a bound port, which are the same on every host."""
     if not can_bind(port["binding_vnic_type"]):
         return _FAILED
     if not api.wired:
         return _SIMULATED
     details = {name: _VIF_DETAILS[name] for name in ("port_filter", "connectivity", "bound_drivers")}
-    return {"vif_type": "bridge", "vif_details": details | {"bridge_name": bridge_name(port["network_id"])}}
+    return {"vif_type": "bridge", "vif_details": details | {"bridge_name": get_bridge_name(port["network_id"])}}
 
 
 # -- events ------------------------------------------------------------------------------------------------------
 
 
-def event(name: str, port: Row, server: str | None = None) -> Event:
+def build_event(name: str, port: Row, server: str | None = None) -> Event:
     """Build a server external event about a port, addressed to `server` or else to the port's device."""
     return {"name": name, "server_uuid": server or port["device_id"], "tag": port["id"], "status": "completed"}
 
 
-def serves_server(port: Row) -> bool:
+def belongs_to_server(port: Row) -> bool:
     """Return whether the port belongs to a server, so that compute must get events about it."""
     return (
         bool(port["device_id"])
@@ -99,7 +99,7 @@ def serves_server(port: Row) -> bool:
     )
 
 
-def plugged(port: Row) -> bool:
+def is_plugged(port: Row) -> bool:
     """Return whether the port should work: it has a device, is bound to a host, and is administratively up."""
     return bool(port["admin_state_up"] and port["device_id"] and _is_bound(port))
 
@@ -108,17 +108,17 @@ def _is_bound(port: Row) -> bool:
     return bool(port["binding_host_id"]) and can_bind(port["binding_vnic_type"])
 
 
-def _status(port: Row, has_wire: bool) -> str:
+def _compute_status(port: Row, has_wire: bool) -> str:
     if port["device_owner"].startswith(NETWORK_OWNED):
         return "ACTIVE" if port["admin_state_up"] and port["device_owner"] != FLOATING else "DOWN"
-    return "ACTIVE" if plugged(port) and has_wire else "DOWN"
+    return "ACTIVE" if is_plugged(port) and has_wire else "DOWN"
 
 
-def _moved(old: Row, new: Row) -> bool:
+def _has_moved(old: Row, new: Row) -> bool:
     return any(old[name] != new[name] for name in ("device_id", "binding_host_id"))
 
 
-def _begins_to_migrate(old: Row, new: Row) -> bool:
+def _is_starting_migration(old: Row, new: Row) -> bool:
     """Return whether the update sets a new `migrating_to` host in the port's binding profile.
 
     A port that works on its current host works on that host immediately.
@@ -128,15 +128,15 @@ def _begins_to_migrate(old: Row, new: Row) -> bool:
 
 def _add_events(caller: Caller, old: Row, new: Row) -> None:
     """Queue the vif-plugged or vif-unplugged event for a port that changes from `old` to `new`."""
-    was_plugged, is_now_plugged = serves_server(old) and plugged(old), serves_server(new) and plugged(new)
+    was_plugged, is_now_plugged = belongs_to_server(old) and is_plugged(old), belongs_to_server(new) and is_plugged(new)
     if (
         is_now_plugged
-        and (not was_plugged or _moved(old, new) or _begins_to_migrate(old, new))
+        and (not was_plugged or _has_moved(old, new) or _is_starting_migration(old, new))
         and new["status"] == "ACTIVE"
     ):
-        caller.events.append(event("network-vif-plugged", new))
+        caller.events.append(build_event("network-vif-plugged", new))
     elif was_plugged and not is_now_plugged:
-        caller.events.append(event("network-vif-unplugged", new, old["device_id"]))
+        caller.events.append(build_event("network-vif-unplugged", new, old["device_id"]))
 
 
 # -- create ------------------------------------------------------------------------------------------------------
@@ -150,11 +150,11 @@ def _create(c: Connection, caller: Caller, row: Row) -> None:
     _check_owner(caller, row)
     if not owns_network:
         _check_new_addresses(row)
-    _settle_security(c, caller, network, row, owns_network)
+    _resolve_security(c, caller, network, row, owns_network)
     qos.check_usable(c, caller, row)
     add(c, network, row, has_wire=not caller.api.wired)
-    if serves_server(row) and row["status"] == "ACTIVE":
-        caller.events.append(event("network-vif-plugged", row))
+    if belongs_to_server(row) and row["status"] == "ACTIVE":
+        caller.events.append(build_event("network-vif-plugged", row))
 
 
 def add(c: Connection, network: Row, row: Row, versions: tuple[int, ...] = (4, 6), *, has_wire: bool = True) -> None:
@@ -170,13 +170,13 @@ def add(c: Connection, network: Row, row: Row, versions: tuple[int, ...] = (4, 6
         raise errors.MacAddressInUse(mac=row["mac_address"], network=network["id"])
     row["ip_allocation"] = "none" if row["fixed_ips"] == [] else "immediate"
     row["fixed_ips"] = addresses.choose(c, network["id"], row["mac_address"], row["fixed_ips"], (), versions)
-    row |= {"status": _status(row, has_wire), "qos_network_policy_id": network["qos_policy_id"]}
+    row |= {"status": _compute_status(row, has_wire), "qos_network_policy_id": network["qos_policy_id"]}
     PORT.insert(c, row)
     addresses.assign(c, row["id"], row["fixed_ips"])
     _join_groups(c, row["id"], row["security_groups"])
 
 
-def internal(network: Row, owner: str, device: str, project: str, **values: Any) -> Row:
+def build_service_port(network: Row, owner: str, device: str, project: str, **values: Any) -> Row:
     """Build the row of a port that the network service owns, such as a router interface or a floating IP."""
     defaults = {
         "project_id": project,
@@ -186,7 +186,7 @@ def internal(network: Row, owner: str, device: str, project: str, **values: Any)
         "security_groups": [],
         "port_security_enabled": False,
     }
-    return new_row(PORT, defaults | values)
+    return build_row(PORT, defaults | values)
 
 
 def _check_owner(caller: Caller, row: Row) -> None:
@@ -211,7 +211,7 @@ def _check_changed_addresses(c: Connection, caller: Caller, row: Row, changes: R
         return
     network = networks.get(c, row["network_id"])
     if network is None or network["project_id"] != caller.project_id:
-        _refuse_on_others_network([name for name in _OF_NETWORK_OWNERS if name in changes])
+        _refuse_on_others_network([name for name in _NETWORK_OWNER_ATTRIBUTES if name in changes])
     elif "mac_address" in changes and "manager" not in caller.roles:
         raise errors.PolicyNotAuthorized(action="changing the MAC address of a port")
 
@@ -221,7 +221,7 @@ def _refuse_on_others_network(attributes: list[str]) -> None:
         raise errors.PolicyNotAuthorized(action=f"setting {', '.join(attributes)} of a port on another's network")
 
 
-def _settle_security(c: Connection, caller: Caller, network: Row, row: Row, owns_network: bool) -> None:
+def _resolve_security(c: Connection, caller: Caller, network: Row, row: Row, owns_network: bool) -> None:
     requested = row["port_security_enabled"]
     if requested is None:
         service_owned = row["device_owner"].startswith(NETWORK_OWNED)
@@ -229,13 +229,13 @@ def _settle_security(c: Connection, caller: Caller, network: Row, row: Row, owns
     elif requested != network["port_security_enabled"] and not owns_network:
         raise errors.PolicyNotAuthorized(action="setting 'port_security_enabled' of a port on another's network")
     if row["port_security_enabled"]:
-        row["security_groups"] = groups.of_port(c, caller, row["project_id"], row["security_groups"])
+        row["security_groups"] = groups.resolve_for_port(c, caller, row["project_id"], row["security_groups"])
         return
-    _check_insecure(row, row)
+    _check_without_port_security(row, row)
     row["security_groups"] = []
 
 
-def _check_insecure(row: Row, given: Row) -> None:
+def _check_without_port_security(row: Row, given: Row) -> None:
     if given.get("security_groups"):
         raise errors.PortSecurityAndIPRequiredForSecurityGroups
     if row["security_groups"]:
@@ -252,7 +252,7 @@ def _join_groups(c: Connection, port_id: str, group_ids: list[str]) -> None:
 # -- update and delete -------------------------------------------------------------------------------------------
 
 
-def _change(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
+def _update(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
     _check_owner(caller, changes)
     if changes.get("device_id", row["device_id"]) != row["device_id"]:
         _check_owner(caller, row | changes)  # or else an interface could be moved into another project's router
@@ -273,16 +273,16 @@ def _change(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
         raise errors.PortInUse(id=row["id"], device=row["device_id"])
     if (host := changes.get("binding_host_id")) and inactive_bindings.any(c, {"port_id": row["id"], "host": host}):
         raise errors.PortBindingError(port=row["id"], host=host, reason="it has an inactive binding there")
-    follow_binding(caller, row, changes)
-    if serves_server(new := row | changes):
-        caller.events.append(event("network-changed", new))
+    apply_binding_status(caller, row, changes)
+    if belongs_to_server(new := row | changes):
+        caller.events.append(build_event("network-changed", new))
 
 
-def follow_binding(caller: Caller, row: Row, changes: Row) -> None:
+def apply_binding_status(caller: Caller, row: Row, changes: Row) -> None:
     """Add the port's resulting status to `changes`, and queue the matching plug or unplug event."""
     new = row | changes
-    has_wire = not caller.api.wired or (row["status"] == "ACTIVE" and not _moved(row, new))
-    changes["status"] = new["status"] = _status(new, has_wire)
+    has_wire = not caller.api.wired or (row["status"] == "ACTIVE" and not _has_moved(row, new))
+    changes["status"] = new["status"] = _compute_status(new, has_wire)
     _add_events(caller, row, new)
 
 
@@ -291,9 +291,9 @@ def _change_security(c: Connection, caller: Caller, row: Row, changes: Row) -> N
         return
     new = row | changes
     if not new["port_security_enabled"]:
-        _check_insecure(new, changes)
+        _check_without_port_security(new, changes)
     if "security_groups" in changes:
-        changes["security_groups"] = groups.of_port(c, caller, row["project_id"], changes["security_groups"])
+        changes["security_groups"] = groups.resolve_for_port(c, caller, row["project_id"], changes["security_groups"])
         port_groups.delete(c, row["id"])
         _join_groups(c, row["id"], changes["security_groups"])
 
@@ -319,30 +319,30 @@ def _change_addresses(c: Connection, row: Row, changes: Row) -> None:
 def _delete(c: Connection, caller: Caller, row: Row) -> None:
     if row["device_owner"] in _UNDELETABLE:
         raise errors.ServicePortInUse(id=row["id"], owner=row["device_owner"])
-    if row["device_owner"].startswith(_OF_SERVERS) and not (caller.service or caller.manages_all(PORT)):
+    if row["device_owner"].startswith(_SERVER_OWNER_PREFIXES) and not (caller.service or caller.manages_all(PORT)):
         raise errors.PolicyNotAuthorized(action=f"deleting a port that {row['device_owner']} has")
     remove(c, row)
-    if serves_server(row):
-        caller.events.append(event("network-vif-deleted", row))
+    if belongs_to_server(row):
+        caller.events.append(build_event("network-vif-deleted", row))
 
 
 def remove(c: Connection, row: Row) -> None:
     """Delete a port with its IP allocations, and disassociate its floating IPs."""
-    floating_ips.update(c, {"port_id": row["id"]}, FREE)
+    floating_ips.update(c, {"port_id": row["id"]}, DISASSOCIATED)
     ports.remove(c, row)
 
 
-FREE: Row = {"port_id": None, "fixed_ip_address": None, "router_id": None, "status": "DOWN"}
+DISASSOCIATED: Row = {"port_id": None, "fixed_ip_address": None, "router_id": None, "status": "DOWN"}
 
 
 # -- view and filters --------------------------------------------------------------------------------------------
 
 
-def _of_binding(key: str) -> Getter:
-    return lambda row, req: (vif(req.api, row) if row["binding_host_id"] else UNBOUND)[key]
+def _build_vif_getter(key: str) -> Getter:
+    return lambda row, req: (get_vif(req.api, row) if row["binding_host_id"] else UNBOUND)[key]
 
 
-def _by_address(values: Sequence[str]) -> Conditions:
+def _filter_by_address(values: Sequence[str]) -> Conditions:
     """Parse the `fixed_ips` list filter: `ip_address=10.0.0.3`, `subnet_id=…` or `ip_address_substr=10.0`."""
     by: dict[str, list[str]] = {}
     for value in values:
@@ -351,14 +351,14 @@ def _by_address(values: Sequence[str]) -> Conditions:
             raise errors.HTTPBadRequest(f"fixed_ips cannot be filtered by {name!r}.")
         by.setdefault(name, []).append(text)
     texts = by.pop("ip_address_substr", [])
-    if len(texts) > _MOST_PARTS:
-        raise errors.HTTPBadRequest(f"fixed_ips takes at most {_MOST_PARTS} ip_address_substr.")
-    parts = {f"part_{index}": _like(text) for index, text in enumerate(texts)}
-    return condition("ids", _with_address(tuple(by), len(parts)), **by, **parts)
+    if len(texts) > _MAX_SUBSTRING_FILTERS:
+        raise errors.HTTPBadRequest(f"fixed_ips takes at most {_MAX_SUBSTRING_FILTERS} ip_address_substr.")
+    parts = {f"part_{index}": _to_like_pattern(text) for index, text in enumerate(texts)}
+    return condition("ids", _select_by_address(tuple(by), len(parts)), **by, **parts)
 
 
 @lru_cache(64)
-def _with_address(columns: tuple[str, ...], parts: int) -> sa.Select[Any]:
+def _select_by_address(columns: tuple[str, ...], parts: int) -> sa.Select[Any]:
     """Build a SELECT of the ports with an IP allocation that matches all `columns` and any substring.
 
     parts: the number of substring parameters.
@@ -373,7 +373,7 @@ def _with_address(columns: tuple[str, ...], parts: int) -> sa.Select[Any]:
     return sa.select(allocation.port_id).where(*tests)
 
 
-def _like(part: str) -> str:
+def _to_like_pattern(part: str) -> str:
     """Return an escaped SQL LIKE pattern that matches any text containing `part`."""
     return "%" + re.sub("[/%_]", r"/\g<0>", part) + "%"
 
@@ -392,7 +392,7 @@ _DHCP_OPTION = Obj(
 )
 PORT = Resource(
     "port", "ports", ports, errors.PortNotFound,
-    replace(CONVENTIONS, may_delete=lambda caller, resource, row: only_writers(caller, resource)),
+    replace(CONVENTIONS, may_delete=lambda caller, resource, row: require_writer(caller, resource)),
     (
         *NAMED,
         Attribute("network_id", t.UUID, REQUIRED, set="create"),
@@ -412,22 +412,22 @@ PORT = Resource(
                   set_by=SERVICES, seen_by=SERVICES, column="binding_host_id"),
         Attribute("binding:profile", Converted(Obj(open=True, null=True), dict, {}), {},
                   set_by=SERVICES_ONLY, seen_by=SERVICES, column="binding_profile"),
-        Attribute("binding:vif_type", seen_by=SERVICES, column="", get=_of_binding("vif_type")),
-        Attribute("binding:vif_details", seen_by=SERVICES, column="", get=_of_binding("vif_details")),
+        Attribute("binding:vif_type", seen_by=SERVICES, column="", get=_build_vif_getter("vif_type")),
+        Attribute("binding:vif_details", seen_by=SERVICES, column="", get=_build_vif_getter("vif_details")),
         Attribute("ip_allocation", default="immediate"),
         Attribute("dns_name", dns.NAME, ""),
-        Attribute("dns_assignment", column="", get=lambda row, req: dns.assignment(row)),
+        Attribute("dns_assignment", column="", get=lambda row, req: dns.build_assignment(row)),
         Attribute("qos_policy_id", t.UUID_OR_NONE),
         Attribute("qos_network_policy_id"),
         Attribute("resource_request", seen_by=ADMINS, column=""),
     ),
-    shared={"network_id": sa.select(NETWORKS.c.id).where(NETWORKS.c.project_id == ME)},
+    shared={"network_id": sa.select(NETWORKS.c.id).where(NETWORKS.c.project_id == CALLER_PROJECT)},
     create=_create,
-    update=_change,
+    update=_update,
     delete=_delete,
-    derive=port_resources.derive,
+    derive=port_resources.add_resource_requests,
     filters={
-        "fixed_ips": _by_address,
+        "fixed_ips": _filter_by_address,
         "security_groups": lambda values: condition("ids", _IN_GROUPS, groups=list(values)),
     },
     services="manage",

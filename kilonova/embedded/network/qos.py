@@ -13,9 +13,9 @@ from typing import Any, Final
 
 import sqlalchemy as sa
 
-from kilonova.embedded.list_queries import Conditions, columns_are
+from kilonova.embedded.list_queries import Conditions, match_columns
 from kilonova.embedded.network import errors
-from kilonova.embedded.network.conventions import CONVENTIONS, MANAGERS, NAMED, POLICY, Op, Request, only_owners
+from kilonova.embedded.network.conventions import CONVENTIONS, MANAGERS, NAMED, POLICY, Op, Request, require_owner
 from kilonova.embedded.network.tables import (
     FLOATING_IPS,
     NETWORKS,
@@ -27,7 +27,7 @@ from kilonova.embedded.network.tables import (
 from kilonova.embedded.network.types import FLAG
 from kilonova.embedded.resource import changes, handlers
 from kilonova.embedded.resource.changes import fetch
-from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource, When, caller_of
+from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource, When, get_caller
 from kilonova.embedded.store import Row
 from kilonova.http.fields import Any_, Enum, Field, Int, Obj, Query
 from kilonova.sql.connection import Connection
@@ -56,7 +56,7 @@ _BOUND_PORTS_OF = {
 }
 
 
-def _nothing(*_: Any) -> None:
+def _skip_check(*_: Any) -> None:
     """Do nothing; replaces the quota and ownership checks that do not apply to QoS policies or rules."""
 
 
@@ -69,7 +69,7 @@ def check_usable(c: Connection, caller: Caller, row: Row) -> None:
         fetch(c, caller, QOS_POLICY, row["qos_policy_id"])
 
 
-def default_of(c: Connection, project: str) -> str | None:
+def find_default_id(c: Connection, project: str) -> str | None:
     """Return the id of the project's default QoS policy, which new networks get, or None."""
     policies = qos_policies.find(c, {"project_id": project, "is_default": True})
     return policies[0]["id"] if policies else None
@@ -86,7 +86,7 @@ def check_unreserved(c: Connection, **selector: str) -> None:
             raise errors.QosGuaranteeReserved(port=port["id"], server=port["device_id"])
 
 
-def rules_of(c: Connection, policies: Sequence[str]) -> dict[str, list[Row]]:
+def load_rules(c: Connection, policies: Sequence[str]) -> dict[str, list[Row]]:
     """Return the QoS rules of the given policies, by policy id."""
     by_policy: dict[str, list[Row]] = {policy: [] for policy in policies}
     for rule in c.execute(_RULES_OF, {"policies": list(by_policy)}).mappings() if by_policy else ():
@@ -94,37 +94,37 @@ def rules_of(c: Connection, policies: Sequence[str]) -> dict[str, list[Row]]:
     return by_policy
 
 
-def _only_managers(caller: Caller, resource: Resource, row: Row) -> None:
+def _require_manager(caller: Caller, resource: Resource, row: Row) -> None:
     """Raise PolicyNotAuthorized unless the caller is a manager of the policy's project or an administrator."""
     if caller.roles.isdisjoint(POLICY.rules[MANAGERS]):
         raise errors.PolicyNotAuthorized(action="changing QoS policies and their rules")
-    only_owners(caller, resource, row)
+    require_owner(caller, resource, row)
 
 
 def _accept(resource: Resource, caller: Caller, body: Any, when: When) -> Row:
     values = CONVENTIONS.accept(resource, caller, body, when)
     if when == "create":
-        _only_managers(caller, resource, values | {"id": ""})
+        _require_manager(caller, resource, values | {"id": ""})
     return values
 
 
 def _create(c: Connection, caller: Caller, row: Row) -> None:
-    _settle_default(c, row, row)
+    _normalize_default(c, row, row)
     QOS_POLICY.insert(c, row)
 
 
 def _change(c: Connection, caller: Caller, row: Row, changed: Row) -> None:
     if "is_default" in changed:
-        _settle_default(c, row, changed)
+        _normalize_default(c, row, changed)
 
 
-def _settle_default(c: Connection, row: Row, changed: Row) -> None:
+def _normalize_default(c: Connection, row: Row, changed: Row) -> None:
     """Normalize a false `is_default` to null.
 
     Raises QoSPolicyDefaultAlreadyExists if the project has another default policy.
     """
     changed["is_default"] = changed["is_default"] or None
-    if changed["is_default"] and default_of(c, row["project_id"]) not in (None, row["id"]):
+    if changed["is_default"] and find_default_id(c, row["project_id"]) not in (None, row["id"]):
         raise errors.QoSPolicyDefaultAlreadyExists(project=row["project_id"])
 
 
@@ -137,17 +137,17 @@ def _delete(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def _derive(c: Connection, rows: list[Row]) -> None:
-    by_policy = rules_of(c, [row["id"] for row in rows])
+    by_policy = load_rules(c, [row["id"] for row in rows])
     for row in rows:
         row["rules"] = by_policy[row["id"]]
 
 
-def _by_default(values: Sequence[str]) -> Conditions:
+def _filter_by_default(values: Sequence[str]) -> Conditions:
     """Parse the `is_default` list filter; a false value selects the non-default policies."""
-    return columns_are({"is_default": FLAG.read(values[-1]) or None})
+    return match_columns({"is_default": FLAG.read(values[-1]) or None})
 
 
-def _rules_shown(row: Row, req: Request) -> list[Row]:
+def _render_rules(row: Row, req: Request) -> list[Row]:
     return [
         RULES[rule["type"]].view.one(rule, req) | {"type": rule["type"], "qos_policy_id": row["id"]}
         for rule in row.get("rules", ())
@@ -156,15 +156,15 @@ def _rules_shown(row: Row, req: Request) -> list[Row]:
 
 QOS_POLICY = Resource(
     "policy", "policies", qos_policies, errors.QosPolicyNotFound,
-    replace(CONVENTIONS, accept=_accept, claim=_nothing, may_change=_only_managers, may_delete=_only_managers),
+    replace(CONVENTIONS, accept=_accept, claim=_skip_check, may_change=_require_manager, may_delete=_require_manager),
     (
         *NAMED,
         Attribute("shared", FLAG, False),
         Attribute("is_default", FLAG, False, get=lambda row, req: bool(row["is_default"])),
-        Attribute("rules", column="", get=_rules_shown),
+        Attribute("rules", column="", get=_render_rules),
     ),
     shared={"shared": True},
-    filters={"is_default": _by_default},
+    filters={"is_default": _filter_by_default},
     create=_create,
     update=_change,
     delete=_delete,
@@ -176,7 +176,7 @@ QOS_POLICY = Resource(
 
 _MARKS = (0, 8, 10, 12, 14, 16, 18, 20, 22, 24, 26, 28, 30, 32, 34, 36, 38, 40, 46, 48, 56)
 _RATE = Int(0, 2**31 - 1)
-_OF_POLICIES = replace(CONVENTIONS, claim=_nothing, may_change=_nothing, may_delete=_nothing)
+_RULE_CONVENTIONS = replace(CONVENTIONS, claim=_skip_check, may_change=_skip_check, may_delete=_skip_check)
 """Rules have no owner and no quota: whoever may change a policy may change its rules."""
 
 
@@ -205,7 +205,7 @@ def _check_rule(c: Connection, caller: Caller, rule: Row) -> None:
     policy = fetch(c, caller, QOS_POLICY, rule["qos_policy_id"], lock=True)["id"]
     if rule["type"] in GUARANTEES:
         check_unreserved(c, policy=policy)
-    others = [other for other in rules_of(c, [policy])[policy] if other["id"] != rule["id"]]
+    others = [other for other in load_rules(c, [policy])[policy] if other["id"] != rule["id"]]
     for other in others:
         directions = {other["direction"], rule["direction"]}
         if other["type"] == rule["type"] and len(directions) == 1:
@@ -223,31 +223,31 @@ def _direction(*directions: str) -> Attribute:
     return Attribute("direction", Enum(*directions), "egress")
 
 
-def _rule(kind: str, *attributes: Attribute) -> Resource:
+def _define_rule(kind: str, *attributes: Attribute) -> Resource:
     """Define the API resource for one type of QoS rule, nested under its policy."""
     return Resource(
-        f"{kind}_rule", f"{kind}_rules", qos_rules, errors.QosRuleNotFound, _OF_POLICIES,
+        f"{kind}_rule", f"{kind}_rules", qos_rules, errors.QosRuleNotFound, _RULE_CONVENTIONS,
         (Attribute("id"), *attributes),
         owned=False, create=_store_rule, update=_change_rule, delete=_delete_rule,
     )  # fmt: skip
 
 
 RULES: Final[dict[str, Resource]] = {
-    BANDWIDTH_LIMIT: _rule(
+    BANDWIDTH_LIMIT: _define_rule(
         BANDWIDTH_LIMIT,
         Attribute("max_kbps", _RATE, REQUIRED, column="rate"),
         Attribute("max_burst_kbps", _RATE, 0, column="burst"),
         _direction("egress", "ingress"),
     ),
-    DSCP_MARKING: _rule(
+    DSCP_MARKING: _define_rule(
         DSCP_MARKING,
         Attribute("dscp_mark", Enum(*_MARKS), REQUIRED, column="rate"),
         Attribute("direction", default="", at={}),
     ),
-    MINIMUM_BANDWIDTH: _rule(
+    MINIMUM_BANDWIDTH: _define_rule(
         MINIMUM_BANDWIDTH, Attribute("min_kbps", _RATE, REQUIRED, column="rate"), _direction("egress", "ingress")
     ),
-    MINIMUM_PACKET_RATE: _rule(
+    MINIMUM_PACKET_RATE: _define_rule(
         MINIMUM_PACKET_RATE,
         Attribute("min_kpps", _RATE, REQUIRED, column="rate"),
         _direction("egress", "ingress", "any"),
@@ -259,17 +259,17 @@ RULES: Final[dict[str, Resource]] = {
 # -- operations on rules -----------------------------------------------------------------------------------------
 
 
-def _target(req: Request, resource: Resource, *, change: bool) -> Row:
+def _resolve_path(req: Request, resource: Resource, *, change: bool) -> Row:
     """Check access to the QoS policy and rule in the URL path, and return the policy id and rule type.
 
     Raises QosPolicyNotFound, QosRuleNotFound, or, with `change`, PolicyNotAuthorized if the caller may not change the
     policy.
     """
-    caller, kind = caller_of(req), resource.name.removesuffix("_rule")
+    caller, kind = get_caller(req), resource.name.removesuffix("_rule")
     with req.api.database.read() as c:
         policy = fetch(c, caller, QOS_POLICY, req.path["policy"])
         if change:
-            _only_managers(caller, QOS_POLICY, policy)
+            _require_manager(caller, QOS_POLICY, policy)
         scope = {"qos_policy_id": policy["id"], "type": kind}
         if "id" in req.path and not qos_rules.find(c, scope | {"id": req.path["id"]}):
             raise errors.QosRuleNotFound(id=req.path["id"])
@@ -277,39 +277,39 @@ def _target(req: Request, resource: Resource, *, change: bool) -> Row:
 
 
 def _list_rules(resource: Resource, req: Request) -> Row:
-    scope = _target(req, resource, change=False)
+    scope = _resolve_path(req, resource, change=False)
     with req.api.database.read() as c:
         rules = [
             rule
-            for rule in rules_of(c, [scope["qos_policy_id"]])[scope["qos_policy_id"]]
+            for rule in load_rules(c, [scope["qos_policy_id"]])[scope["qos_policy_id"]]
             if rule["type"] == scope["type"]
         ]
     return {resource.plural: resource.view.many(rules, req)}
 
 
 def _show_rule(resource: Resource, req: Request) -> Row:
-    _target(req, resource, change=False)
-    return handlers.shown(req, resource, changes.show(caller_of(req), resource, req.path["id"]))
+    _resolve_path(req, resource, change=False)
+    return handlers.render_one(req, resource, changes.show(get_caller(req), resource, req.path["id"]))
 
 
 def _create_rule(resource: Resource, req: Request) -> Row:
-    scope = _target(req, resource, change=True)
-    (row,) = changes.create(caller_of(req), resource, [req.body[resource.name]], scope)
-    return handlers.shown(req, resource, row)
+    scope = _resolve_path(req, resource, change=True)
+    (row,) = changes.create(get_caller(req), resource, [req.body[resource.name]], scope)
+    return handlers.render_one(req, resource, row)
 
 
 def _update_rule(resource: Resource, req: Request) -> Row:
-    _target(req, resource, change=True)
-    row = changes.update(caller_of(req), resource, req.path["id"], req.body[resource.name])
-    return handlers.shown(req, resource, row)
+    _resolve_path(req, resource, change=True)
+    row = changes.update(get_caller(req), resource, req.path["id"], req.body[resource.name])
+    return handlers.render_one(req, resource, row)
 
 
 def _remove_rule(resource: Resource, req: Request) -> None:
-    _target(req, resource, change=True)
-    changes.delete(caller_of(req), resource, req.path["id"])
+    _resolve_path(req, resource, change=True)
+    changes.delete(get_caller(req), resource, req.path["id"])
 
 
-def _ops_of(resource: Resource) -> tuple[Op, ...]:
+def _build_ops(resource: Resource) -> tuple[Op, ...]:
     path = f"/v2.0/qos/policies/{{policy}}/{resource.plural}"
     item_path, body = path + "/{id}", Obj(Field(resource.name, Any_, required=True), open=True)
     return (
@@ -321,22 +321,22 @@ def _ops_of(resource: Resource) -> tuple[Op, ...]:
     )
 
 
-def _types(req: Request) -> Row:
+def _list_types(req: Request) -> Row:
     return {"rule_types": [{"type": kind} for kind in RULES]}
 
 
 def _show_type(req: Request) -> Row:
     kind = req.path["type"]
-    if not caller_of(req).privileged:
+    if not get_caller(req).privileged:
         raise errors.PolicyNotAuthorized(action="seeing the details of QoS rule types")
     if kind not in RULES:
         raise errors.QosRuleNotFound(id=kind)
     settable = [attribute for attribute in RULES[kind].attributes if attribute.type is not None]
-    driver = {"name": "openvswitch", "supported_parameters": [_parameter(attribute) for attribute in settable]}
+    driver = {"name": "openvswitch", "supported_parameters": [_describe_parameter(attribute) for attribute in settable]}
     return {"rule_type": {"type": kind, "drivers": [driver]}}
 
 
-def _parameter(attribute: Attribute) -> Row:
+def _describe_parameter(attribute: Attribute) -> Row:
     """Describe the allowed values of a QoS rule attribute in Neutron's `supported_parameters` format."""
     assert attribute.type is not None
     schema = attribute.type.schema(None)
@@ -350,8 +350,8 @@ def _parameter(attribute: Attribute) -> Row:
 
 _QUERY = Query(open=True)
 OPS: Final[tuple[Op, ...]] = (
-    Op("GET", "/v2.0/qos/rule-types", _types, query=_QUERY),
+    Op("GET", "/v2.0/qos/rule-types", _list_types, query=_QUERY),
     Op("GET", "/v2.0/qos/rule-types/{type}", _show_type, query=_QUERY),
-    *(op for resource in RULES.values() for op in _ops_of(resource)),
+    *(op for resource in RULES.values() for op in _build_ops(resource)),
 )
 """The API operations for QoS rules. Policies use the generic operations of all resources."""

@@ -33,52 +33,52 @@ def check(c: Connection, resource: Resource, row: Row) -> None:
     row first.
     """
     project, name = row["project_id"], resource.name
-    limit = LIMITS.claim(c, project)[name]
-    if limit != UNLIMITED and USAGE.of(c, project)[name] >= limit:
+    limit = LIMITS.lock_limits(c, project)[name]
+    if limit != UNLIMITED and USAGE.get_usage(c, project)[name] >= limit:
         raise errors.OverQuota(resource=name, limit=limit)
 
 
 def check_number(c: Connection, project: str, name: str, number: int) -> None:
     """Raise OverQuota if `number` exceeds a per-resource limit, such as the routes of one router."""
-    limit = LIMITS.of(c, project)[name]
+    limit = LIMITS.get_limits(c, project)[name]
     if limit != UNLIMITED and number > limit:
         raise errors.OverQuota(resource=name, limit=limit)
 
 
-def _may_see(caller: Caller, project: str) -> None:
+def _check_can_see(caller: Caller, project: str) -> None:
     if not caller.privileged and project != caller.project_id:
         raise errors.PolicyNotAuthorized(action="seeing the quota of another project")
 
 
-def _may_change(caller: Caller) -> None:
+def _check_can_change(caller: Caller) -> None:
     if not caller.privileged:
         raise errors.PolicyNotAuthorized(action="changing quotas")
 
 
-def shown(caller: Caller, project: str) -> dict[str, int]:
+def get_limits(caller: Caller, project: str) -> dict[str, int]:
     """Return a project's quota limits. Raises PolicyNotAuthorized if the caller may not see them."""
-    _may_see(caller, project)
+    _check_can_see(caller, project)
     with caller.api.database.read() as c:
-        return LIMITS.of(c, project)
+        return LIMITS.get_limits(c, project)
 
 
-def defaults(caller: Caller, project: str) -> dict[str, int]:
+def get_defaults(caller: Caller, project: str) -> dict[str, int]:
     """Return the default quota limits. Raises PolicyNotAuthorized if the caller may not see the project."""
-    _may_see(caller, project)
+    _check_can_see(caller, project)
     return DEFAULTS
 
 
-def details(caller: Caller, project: str) -> dict[str, dict[str, int]]:
+def get_details(caller: Caller, project: str) -> dict[str, dict[str, int]]:
     """Return a project's limit and usage for each resource type. Raises PolicyNotAuthorized."""
-    limits = shown(caller, project)
+    limits = get_limits(caller, project)
     with caller.api.database.read() as c:
-        used = USAGE.of(c, project)
+        used = USAGE.get_usage(c, project)
     return {name: {"limit": limits[name], "used": used.get(name, 0), "reserved": 0} for name in DEFAULTS}
 
 
-def listed(caller: Caller) -> list[Row]:
+def list_custom(caller: Caller) -> list[Row]:
     """Return the quotas of all projects with custom limits. Raises PolicyNotAuthorized for non-admins."""
-    _may_change(caller)
+    _check_can_change(caller)
     with caller.api.database.read() as c:
         rows = [row for row in quotas.find(c) if row["limits"]]
     return [
@@ -86,12 +86,12 @@ def listed(caller: Caller) -> list[Row]:
     ]
 
 
-def change(caller: Caller, project: str, body: Any) -> dict[str, int]:
+def update_limits(caller: Caller, project: str, body: Any) -> dict[str, int]:
     """Set a project's quota limits (-1 is unlimited) and return all of its limits.
 
     Raises HTTPBadRequest, InvalidInput or PolicyNotAuthorized.
     """
-    _may_change(caller)
+    _check_can_change(caller)
     requested = {name: value for name, value in body.items() if name not in _NOT_LIMITS}
     for name in requested:
         if name not in DEFAULTS:
@@ -105,5 +105,5 @@ def change(caller: Caller, project: str, body: Any) -> dict[str, int]:
 
 def reset(caller: Caller, project: str) -> None:
     """Reset a project's quota limits to the defaults. Raises PolicyNotAuthorized for non-admins."""
-    _may_change(caller)
+    _check_can_change(caller)
     transact(caller.api.database, lambda c: quotas.delete(c, project))

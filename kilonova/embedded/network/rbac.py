@@ -6,7 +6,7 @@ import sqlalchemy as sa
 
 from kilonova.embedded.network import errors
 from kilonova.embedded.network.conventions import CONVENTIONS
-from kilonova.embedded.network.groups import EVERYBODY, GROUP
+from kilonova.embedded.network.groups import ALL_PROJECTS, GROUP
 from kilonova.embedded.network.tables import PORT_GROUPS, PORTS, groups, rbac_policies
 from kilonova.embedded.network.types import PROJECT, UUID
 from kilonova.embedded.resource.changes import fetch
@@ -32,7 +32,7 @@ def _create(c: Connection, caller: Caller, row: Row) -> None:
 
 
 def _check_target(c: Connection, caller: Caller, row: Row) -> None:
-    if row["target_project"] == EVERYBODY and not caller.privileged:
+    if row["target_project"] == ALL_PROJECTS and not caller.privileged:
         raise errors.PolicyNotAuthorized(action="sharing a resource with all projects")
     if rbac_policies.any(c, {"object_id": row["object_id"], "target_project": row["target_project"]}):
         raise errors.DuplicateRbacPolicy
@@ -44,14 +44,14 @@ def _check_unused(c: Connection, row: Row) -> None:
     others = rbac_policies.find(c, {"object_id": row["object_id"]})
     allowed = {group.get("project_id"), *(policy["target_project"] for policy in others if policy["id"] != row["id"])}
     losing = set(c.execute(_USERS, {"group": row["object_id"]}).scalars()) - allowed
-    if EVERYBODY not in allowed and any(row["target_project"] in (project, EVERYBODY) for project in losing):
+    if ALL_PROJECTS not in allowed and any(row["target_project"] in (project, ALL_PROJECTS) for project in losing):
         raise errors.RbacPolicyInUse(id=row["object_id"])
 
 
 def _change(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
     if changes.get("target_project", row["target_project"]) != row["target_project"]:
         _check_target(c, caller, row | changes)
-        if changes["target_project"] != EVERYBODY:
+        if changes["target_project"] != ALL_PROJECTS:
             _check_unused(c, row)
 
 

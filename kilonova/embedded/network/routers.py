@@ -7,7 +7,7 @@ from typing import Any
 
 from kilonova.embedded.network import errors, quotas
 from kilonova.embedded.network import ports as port_rules
-from kilonova.embedded.network.conventions import CONVENTIONS, NAMED, only_owners
+from kilonova.embedded.network.conventions import CONVENTIONS, NAMED, require_owner
 from kilonova.embedded.network.networks import NETWORK, SUBNET
 from kilonova.embedded.network.ports import PORT, ROUTER_GATEWAY, ROUTER_INTERFACE
 from kilonova.embedded.network.tables import floating_ips, ports, routers, subnets
@@ -26,7 +26,9 @@ def _create(c: Connection, caller: Caller, row: Row) -> None:
     requested = row["external_gateway_info"]
     _check_gateway(caller, requested)
     row |= (
-        _connect(c, caller, row, requested) if requested else {"external_gateway_info": None, "gateway_port_id": None}
+        _connect_gateway(c, caller, row, requested)
+        if requested
+        else {"external_gateway_info": None, "gateway_port_id": None}
     )
     ROUTER.insert(c, row)
 
@@ -38,12 +40,12 @@ def _check_gateway(caller: Caller, requested: Row | None) -> None:
         raise errors.PolicyNotAuthorized(action=f"setting {', '.join(chosen)} of a router's gateway")
 
 
-def _connect(c: Connection, caller: Caller, row: Row, requested: Row) -> Row:
+def _connect_gateway(c: Connection, caller: Caller, row: Row, requested: Row) -> Row:
     network = fetch(c, caller, NETWORK, requested["network_id"])
     if not network["external"]:
         raise errors.HTTPBadRequest(f"Network {network['id']} is not an external network.")
     fixed = requested.get("external_fixed_ips") or None
-    port = port_rules.internal(network, ROUTER_GATEWAY, row["id"], "", fixed_ips=fixed)
+    port = port_rules.build_service_port(network, ROUTER_GATEWAY, row["id"], "", fixed_ips=fixed)
     port_rules.add(c, network, port)
     info = {
         "network_id": network["id"],
@@ -53,7 +55,7 @@ def _connect(c: Connection, caller: Caller, row: Row, requested: Row) -> Row:
     return {"external_gateway_info": info, "gateway_port_id": port["id"]}
 
 
-def _disconnect(c: Connection, row: Row) -> None:
+def _disconnect_gateway(c: Connection, row: Row) -> None:
     if row["gateway_port_id"] is None:
         return
     if floating_ips.any(c, {"router_id": row["id"]}):
@@ -62,7 +64,7 @@ def _disconnect(c: Connection, row: Row) -> None:
     ports.delete(c, row["gateway_port_id"])
 
 
-def _change(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
+def _update(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
     if changes.get("routes"):
         quotas.check_number(c, row["project_id"], "router_route", len(changes["routes"]))
         _check_routes(c, row, changes["routes"])
@@ -80,9 +82,11 @@ def _change(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
             "enable_snat": requested.get("enable_snat", current["enable_snat"])
         }
         return
-    _disconnect(c, row)
+    _disconnect_gateway(c, row)
     changes |= (
-        _connect(c, caller, row, requested) if requested else {"external_gateway_info": None, "gateway_port_id": None}
+        _connect_gateway(c, caller, row, requested)
+        if requested
+        else {"external_gateway_info": None, "gateway_port_id": None}
     )
 
 
@@ -98,13 +102,13 @@ def _check_routes(c: Connection, row: Row, routes: list[dict[str, str]]) -> None
 
 def delete_router(c: Connection, caller: Caller, row: Row) -> None:
     """Delete a router with its gateway. Raises RouterInUse while it has interfaces."""
-    if interfaces(c, row["id"]):
+    if list_interfaces(c, row["id"]):
         raise errors.RouterInUse(id=row["id"])
-    _disconnect(c, row)
+    _disconnect_gateway(c, row)
     routers.remove(c, row)
 
 
-def interfaces(c: Connection, router_id: str) -> list[Row]:
+def list_interfaces(c: Connection, router_id: str) -> list[Row]:
     """Return the router's interface ports."""
     return ports.find(c, {"device_id": router_id, "device_owner": ROUTER_INTERFACE})
 
@@ -118,24 +122,24 @@ def add_interface(caller: Caller, router_id: str, body: Any) -> Row:
     Raises NotFound, PortInUse, IpAddressInUse, or HTTPBadRequest if the body names neither or both, subnets overlap, or
     the subnet has no gateway.
     """
-    selector = _wish(body)
+    selector = _parse_interface(body)
     if len(selector) != 1:
         raise errors.HTTPBadRequest("Name either subnet_id or port_id.")
 
     def work(c: Connection) -> Row:
         router = fetch(c, caller, ROUTER, router_id, lock=True)
-        only_owners(caller, ROUTER, router)
+        require_owner(caller, ROUTER, router)
         port = (
             connect_subnet(c, caller, router, selector["subnet_id"])
             if "subnet_id" in selector
-            else _by_port(c, caller, router, selector["port_id"])
+            else _connect_port(c, caller, router, selector["port_id"])
         )
-        return _interface(router, port)
+        return _render_interface(router, port)
 
     return transact(caller.api.database, work)
 
 
-def _wish(body: Any) -> dict[str, str]:
+def _parse_interface(body: Any) -> dict[str, str]:
     try:
         return _INTERFACE.read(body)  # type: ignore[no-any-return]
     except BodyInvalid as error:
@@ -152,12 +156,12 @@ def connect_subnet(c: Connection, caller: Caller, router: Row, subnet_id: str) -
     if not (caller.privileged or network["shared"] or network["project_id"] == caller.project_id):
         raise errors.PolicyNotAuthorized(action=f"connecting a router to external network {network['id']} as a subnet")
     fixed = [{"subnet_id": subnet["id"], "ip_address": subnet["gateway_ip"]}]
-    port = port_rules.internal(network, ROUTER_INTERFACE, router["id"], router["project_id"], fixed_ips=fixed)
+    port = port_rules.build_service_port(network, ROUTER_INTERFACE, router["id"], router["project_id"], fixed_ips=fixed)
     port_rules.add(c, network, port)
     return port
 
 
-def _by_port(c: Connection, caller: Caller, router: Row, port_id: str) -> Row:
+def _connect_port(c: Connection, caller: Caller, router: Row, port_id: str) -> Row:
     port = fetch(c, caller, PORT, port_id, lock=True)
     if port["device_id"]:
         raise errors.PortInUse(id=port_id, device=port["device_id"])
@@ -169,7 +173,7 @@ def _by_port(c: Connection, caller: Caller, router: Row, port_id: str) -> Row:
 
 
 def _check_overlap(c: Connection, router: Row, requested: list[Row]) -> None:
-    taken = {fixed["subnet_id"] for port in interfaces(c, router["id"]) for fixed in port["fixed_ips"]}
+    taken = {fixed["subnet_id"] for port in list_interfaces(c, router["id"]) for fixed in port["fixed_ips"]}
     attached = subnets.find(c, {"id": list(taken)}) if taken else []
     for subnet in requested:
         if subnet["id"] in taken:
@@ -187,19 +191,19 @@ def remove_interface(caller: Caller, router_id: str, body: Any) -> Row:
 
     Raises NotFound, RouterInterfaceNotFound, RouterInterfaceInUseByFloatingIP, HTTPBadRequest.
     """
-    selector = _wish(body)
+    selector = _parse_interface(body)
     if not selector:
         raise errors.HTTPBadRequest("Name subnet_id or port_id.")
 
     def work(c: Connection) -> Row:
         router = fetch(c, caller, ROUTER, router_id, lock=True)
-        only_owners(caller, ROUTER, router)
-        port = next((p for p in interfaces(c, router_id) if _matches(p, selector)), None)
+        require_owner(caller, ROUTER, router)
+        port = next((p for p in list_interfaces(c, router_id) if _matches(p, selector)), None)
         if port is None:
             raise errors.RouterInterfaceNotFound(id=router_id, what=selector.get("port_id") or selector["subnet_id"])
         _check_floating(c, router, port)
         ports.remove(c, port)
-        return _interface(router, port)
+        return _render_interface(router, port)
 
     return transact(caller.api.database, work)
 
@@ -219,7 +223,7 @@ def _check_floating(c: Connection, router: Row, port: Row) -> None:
             raise errors.RouterInterfaceInUseByFloatingIP(id=router["id"], subnet=", ".join(sorted(leaving)))
 
 
-def _interface(router: Row, port: Row) -> Row:
+def _render_interface(router: Row, port: Row) -> Row:
     subnet_ids = [fixed["subnet_id"] for fixed in port["fixed_ips"]]
     return {
         "id": router["id"],
@@ -250,6 +254,6 @@ ROUTER = Resource(
         Attribute("flavor_id", column=""),
     ),
     create=_create,
-    update=_change,
+    update=_update,
     delete=delete_router,
 )  # fmt: skip

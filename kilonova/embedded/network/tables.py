@@ -12,7 +12,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from kilonova.embedded.list_queries import index_for_lists
-from kilonova.embedded.project_usage import ONE, ProjectUsage, usage_table
+from kilonova.embedded.project_usage import ONE, ProjectUsage, define_usage_table
 from kilonova.embedded.store import Rows
 from kilonova.sql.types import Json, Timestamp, Uuid
 
@@ -40,7 +40,7 @@ def _dns(name: str) -> sa.Column[Any]:
 _COMMON = ("created_at", "project_id", "name")
 
 
-def _standard(table: str, *columns: Any, lists: Sequence[str] = (), later: Sequence[Any] = ()) -> sa.Table:
+def _define_resource_table(table: str, *columns: Any, lists: Sequence[str] = (), later: Sequence[Any] = ()) -> sa.Table:
     """Define a resource's table with the standard columns plus its own.
 
     lists: the columns to index for list filters; by default all, which suits resources that are as numerous as servers.
@@ -64,7 +64,7 @@ def _standard(table: str, *columns: Any, lists: Sequence[str] = (), later: Seque
     return new_table
 
 
-QOS_POLICIES = _standard(
+QOS_POLICIES = _define_resource_table(
     "qos_policies",
     _flag("shared"),
     # True or null, so that a project has one default policy at most.
@@ -84,7 +84,7 @@ QOS_RULES = sa.Table(
     sa.Column("burst", sa.Integer),
     sa.UniqueConstraint("qos_policy_id", "type", "direction"),
 )
-NETWORKS = _standard(
+NETWORKS = _define_resource_table(
     "networks",
     _flag("admin_state_up", True),
     sa.Column("status", sa.String(16), nullable=False, default="ACTIVE"),
@@ -100,7 +100,7 @@ NETWORKS = _standard(
     lists=(*_COMMON, "shared", "external", "qos_policy_id"),
     later=[_dns("dns_domain")],
 )
-SUBNETS = _standard(
+SUBNETS = _define_resource_table(
     "subnets",
     _ref("network_id", "networks.id", nullable=False),
     sa.Column("ip_version", sa.Integer, nullable=False),
@@ -116,7 +116,7 @@ SUBNETS = _standard(
     sa.Column("next_key", sa.String(32)),
     lists=(*_COMMON, "network_id"),
 )
-PORTS = _standard(
+PORTS = _define_resource_table(
     "ports",
     _ref("network_id", "networks.id", nullable=False),
     _flag("admin_state_up", True),
@@ -155,8 +155,8 @@ ALLOCATIONS = sa.Table(
     sa.Column("ip_address", sa.String(64), nullable=False, index=True),
     _ref("port_id", "ports.id", cascade=True, nullable=False, index=True),
 )
-GROUPS = _standard("security_groups", _flag("stateful", True), lists=_COMMON)
-RULES = _standard(
+GROUPS = _define_resource_table("security_groups", _flag("stateful", True), lists=_COMMON)
+RULES = _define_resource_table(
     "security_group_rules",
     _ref("security_group_id", "security_groups.id", cascade=True, nullable=False),
     sa.Column("direction", sa.String(8), nullable=False),
@@ -168,7 +168,7 @@ RULES = _standard(
     _ref("remote_group_id", "security_groups.id", cascade=True),
     lists=(*_COMMON, "security_group_id", "remote_group_id"),
 )
-RBAC_POLICIES = _standard(
+RBAC_POLICIES = _define_resource_table(
     "rbac_policies",
     sa.Column("object_type", sa.String(32), nullable=False),
     _ref("object_id", "security_groups.id", cascade=True, nullable=False),
@@ -189,7 +189,7 @@ PORT_GROUPS = sa.Table(
     _ref("port_id", "ports.id", cascade=True, primary_key=True),
     _ref("group_id", "security_groups.id", primary_key=True, index=True),
 )
-ROUTERS = _standard(
+ROUTERS = _define_resource_table(
     "routers",
     _flag("admin_state_up", True),
     sa.Column("status", sa.String(16), nullable=False, default="ACTIVE"),
@@ -198,7 +198,7 @@ ROUTERS = _standard(
     _ref("gateway_port_id", "ports.id"),
     lists=(*_COMMON, "gateway_port_id"),
 )
-FLOATING_IPS = _standard(
+FLOATING_IPS = _define_resource_table(
     "floating_ips",
     _ref("floating_network_id", "networks.id", nullable=False),
     sa.Column("floating_ip_address", sa.String(64), nullable=False),
@@ -227,7 +227,7 @@ TOPOLOGIES = sa.Table(
 )
 MILESTONES = sa.Table("milestones", METADATA, sa.Column("name", sa.String(32), primary_key=True))
 USAGE = ProjectUsage(
-    usage_table(METADATA),
+    define_usage_table(METADATA),
     {
         NETWORKS: {"network": ONE},
         SUBNETS: {"subnet": ONE},

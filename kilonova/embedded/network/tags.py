@@ -8,36 +8,36 @@ from functools import partial
 from kilonova.core import clock
 from kilonova.embedded.network import errors
 from kilonova.embedded.network.conventions import Op, Request
-from kilonova.embedded.network.tag_filters import MOST_TAGS
+from kilonova.embedded.network.tag_filters import MAX_TAGS
 from kilonova.embedded.resource.changes import commit, fetch, show
-from kilonova.embedded.resource.definition import Resource, caller_of
+from kilonova.embedded.resource.definition import Resource, get_caller
 from kilonova.embedded.store import Row
 from kilonova.http.fields import Arr, Field, Obj, Str
 from kilonova.sql.connection import Connection
 
-_LONGEST = 255
-_TAG = Str(1, _LONGEST, pattern=r"^[^\x00]*$")  # PostgreSQL cannot search JSON that contains a null character
-_TAGS = Obj(Field("tags", Arr(_TAG, max=MOST_TAGS, unique=True), required=True))
+_MAX_LENGTH = 255
+_TAG = Str(1, _MAX_LENGTH, pattern=r"^[^\x00]*$")  # PostgreSQL cannot search JSON that contains a null character
+_TAGS = Obj(Field("tags", Arr(_TAG, max=MAX_TAGS, unique=True), required=True))
 
 
-def ops_of(resource: Resource, path: str) -> tuple[Op, ...]:
+def build_ops(resource: Resource, path: str) -> tuple[Op, ...]:
     """Return the tag operations under a resource's URL path."""
     tags_path, tag_path = path + "/tags", path + "/tags/{tag}"
     return (
         Op("GET", tags_path, partial(_list, resource)),
         Op("PUT", tags_path, partial(_replace, resource), body=_TAGS),
         Op("DELETE", tags_path, lambda req: _change(resource, req, lambda tags: set()), ok=204),
-        Op("GET", tag_path, partial(_confirm, resource), ok=204),
-        Op("PUT", tag_path, lambda req: _change(resource, req, partial(_with, req.path["tag"])), ok=201),
-        Op("DELETE", tag_path, lambda req: _change(resource, req, partial(_without, req.path["tag"])), ok=204),
+        Op("GET", tag_path, partial(_check_exists, resource), ok=204),
+        Op("PUT", tag_path, lambda req: _change(resource, req, partial(_add_tag, req.path["tag"])), ok=201),
+        Op("DELETE", tag_path, lambda req: _change(resource, req, partial(_remove_tag, req.path["tag"])), ok=204),
     )
 
 
 def _list(resource: Resource, req: Request) -> Row:
-    return {"tags": show(caller_of(req), resource, req.path["id"])["tags"] or []}
+    return {"tags": show(get_caller(req), resource, req.path["id"])["tags"] or []}
 
 
-def _confirm(resource: Resource, req: Request) -> None:
+def _check_exists(resource: Resource, req: Request) -> None:
     if req.path["tag"] not in _list(resource, req)["tags"]:
         raise errors.TagNotFound(tag=req.path["tag"])
 
@@ -47,13 +47,13 @@ def _replace(resource: Resource, req: Request) -> Row:
     return {"tags": sorted(req.body["tags"])}
 
 
-def _with(tag: str, tags: set[str]) -> set[str]:
-    if len(tag) > _LONGEST or len(tags | {tag}) > MOST_TAGS:
-        raise errors.InvalidInput(reason=f"a resource has at most {MOST_TAGS} tags of at most {_LONGEST} characters")
+def _add_tag(tag: str, tags: set[str]) -> set[str]:
+    if len(tag) > _MAX_LENGTH or len(tags | {tag}) > MAX_TAGS:
+        raise errors.InvalidInput(reason=f"a resource has at most {MAX_TAGS} tags of at most {_MAX_LENGTH} characters")
     return tags | {tag}
 
 
-def _without(tag: str, tags: set[str]) -> set[str]:
+def _remove_tag(tag: str, tags: set[str]) -> set[str]:
     if tag not in tags:
         raise errors.TagNotFound(tag=tag)
     return tags - {tag}
@@ -61,7 +61,7 @@ def _without(tag: str, tags: set[str]) -> set[str]:
 
 def _change(resource: Resource, req: Request, changed: Callable[[set[str]], set[str]]) -> None:
     """Compute the new tags from the old ones and store them, while the resource is locked."""
-    caller = caller_of(req)
+    caller = get_caller(req)
 
     def work(c: Connection) -> None:
         row = fetch(c, caller, resource, req.path["id"], lock=True)

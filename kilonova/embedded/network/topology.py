@@ -6,18 +6,18 @@ from typing import Any
 
 from kilonova.embedded.network import errors
 from kilonova.embedded.network import routers as router_rules
-from kilonova.embedded.network.conventions import SERVICE_ITSELF, NetworkContext, only_writers
-from kilonova.embedded.network.groups import default_of
+from kilonova.embedded.network.conventions import INTERNAL_ROLES, NetworkContext, require_writer
+from kilonova.embedded.network.groups import get_or_create_default
 from kilonova.embedded.network.networks import NETWORK, SUBNET, delete_network
 from kilonova.embedded.network.routers import ROUTER
 from kilonova.embedded.network.tables import METADATA, milestones, networks, ports, routers, topologies
-from kilonova.embedded.resource.changes import make
+from kilonova.embedded.resource.changes import create_internal
 from kilonova.embedded.resource.definition import Caller
 from kilonova.embedded.store import Row, open_tables, transact
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
-_FIRST = "bootstrap"
+_BOOTSTRAP_MILESTONE = "bootstrap"
 AUTO_CIDR = "10.20.30.0/24"
 """The CIDR of every auto-allocated subnet. They may overlap, because each topology has its own router."""
 
@@ -37,32 +37,32 @@ def bootstrap(
     """
     open_tables(database, METADATA, "network")
     api = NetworkContext(database, lambda events: None, AUTO_CIDR)
-    caller = Caller(api, admin_project, SERVICE_ITSELF, service=True)
+    caller = Caller(api, admin_project, INTERNAL_ROLES, service=True)
 
     def work(c: Connection) -> None:
-        if milestones.get(c, _FIRST) is not None:
+        if milestones.get(c, _BOOTSTRAP_MILESTONE) is not None:
             return
-        milestones.insert(c, {"name": _FIRST})
+        milestones.insert(c, {"name": _BOOTSTRAP_MILESTONE})
         public_body = {"name": "public", "router:external": True, "is_default": True, "port_security_enabled": False}
-        public = make(c, caller, NETWORK, public_body)
-        _subnet(c, caller, public, "public-subnet", public_cidr, enable_dhcp=False)
-        private = make(c, caller, NETWORK, {"name": "private", "shared": True, "project_id": demo_project})
-        subnet = _subnet(c, caller, private, "private-subnet", private_cidr)
-        _join(c, caller, "router1", demo_project, public, subnet)
+        public = create_internal(c, caller, NETWORK, public_body)
+        _create_subnet(c, caller, public, "public-subnet", public_cidr, enable_dhcp=False)
+        private = create_internal(c, caller, NETWORK, {"name": "private", "shared": True, "project_id": demo_project})
+        subnet = _create_subnet(c, caller, private, "private-subnet", private_cidr)
+        _create_router(c, caller, "router1", demo_project, public, subnet)
         for project in (admin_project, demo_project):
-            default_of(c, project)
+            get_or_create_default(c, project)
 
     transact(database, work)
 
 
-def _subnet(c: Connection, caller: Caller, network: Row, name: str, cidr: str, **more: Any) -> Row:
+def _create_subnet(c: Connection, caller: Caller, network: Row, name: str, cidr: str, **more: Any) -> Row:
     body = {"name": name, "network_id": network["id"], "project_id": network["project_id"], "cidr": cidr}
-    return make(c, caller, SUBNET, body | {"ip_version": 4} | more)
+    return create_internal(c, caller, SUBNET, body | {"ip_version": 4} | more)
 
 
-def _join(c: Connection, caller: Caller, name: str, project: str, public: Row, subnet: Row) -> Row:
+def _create_router(c: Connection, caller: Caller, name: str, project: str, public: Row, subnet: Row) -> Row:
     body = {"name": name, "project_id": project, "external_gateway_info": {"network_id": public["id"]}}
-    router = make(c, caller, ROUTER, body)
+    router = create_internal(c, caller, ROUTER, body)
     router_rules.connect_subnet(c, caller, router, subnet["id"])
     return router
 
@@ -70,23 +70,23 @@ def _join(c: Connection, caller: Caller, name: str, project: str, public: Row, s
 # -- automatic topologies ------------------------------------------------------------------------------------------
 
 
-def _public(c: Connection) -> Row:
+def _get_default_external(c: Connection) -> Row:
     candidates = networks.find(c, {"external": True, "is_default": True})
     if not candidates:
         raise errors.AutoAllocationFailure(reason="no external network is the default one (is_default)")
     return candidates[0]
 
 
-def _may(caller: Caller, project: str) -> None:
+def _check_access(caller: Caller, project: str) -> None:
     if not caller.privileged and project != caller.project_id:
         raise errors.PolicyNotAuthorized(action="using the topology of another project")
 
 
-def can_allocate(caller: Caller, project: str) -> None:
+def check_can_allocate(caller: Caller, project: str) -> None:
     """Raise AutoAllocationFailure unless a topology could be auto-allocated for the project (a dry run)."""
-    _may(caller, project)
+    _check_access(caller, project)
     with caller.api.database.read() as c:
-        _public(c)
+        _get_default_external(c)
 
 
 def allocate(caller: Caller, project: str) -> str:
@@ -94,18 +94,18 @@ def allocate(caller: Caller, project: str) -> str:
 
     Raises AutoAllocationFailure or PolicyNotAuthorized.
     """
-    _may(caller, project)
-    service_caller = Caller(caller.api, project, SERVICE_ITSELF, service=True)
+    _check_access(caller, project)
+    service_caller = Caller(caller.api, project, INTERNAL_ROLES, service=True)
 
     def work(c: Connection) -> str:
         row = topologies.get(c, project)
         if row is not None:
             return str(row["network_id"])
-        only_writers(caller, NETWORK)
-        public = _public(c)
-        network = make(c, service_caller, NETWORK, {"name": "auto_allocated_network"})
-        subnet = _subnet(c, service_caller, network, "auto_allocated_subnet_v4", caller.api.auto_cidr)
-        router = _join(c, service_caller, "auto_allocated_router", project, public, subnet)
+        require_writer(caller, NETWORK)
+        public = _get_default_external(c)
+        network = create_internal(c, service_caller, NETWORK, {"name": "auto_allocated_network"})
+        subnet = _create_subnet(c, service_caller, network, "auto_allocated_subnet_v4", caller.api.auto_cidr)
+        router = _create_router(c, service_caller, "auto_allocated_router", project, public, subnet)
         topologies.insert(c, {"project_id": project, "network_id": network["id"], "router_id": router["id"]})
         return str(network["id"])
 
@@ -114,18 +114,18 @@ def allocate(caller: Caller, project: str) -> str:
 
 def deallocate(caller: Caller, project: str) -> None:
     """Delete the project's auto-allocated topology, if it has one. Raises NetworkInUse, PolicyNotAuthorized."""
-    _may(caller, project)
-    only_writers(caller, NETWORK)
+    _check_access(caller, project)
+    require_writer(caller, NETWORK)
 
     def work(c: Connection) -> None:
         row = topologies.get(c, project)
         if row is None:
             return
-        service_caller = Caller(caller.api, project, SERVICE_ITSELF, service=True)
+        service_caller = Caller(caller.api, project, INTERNAL_ROLES, service=True)
         router = routers.get(c, row["router_id"]) if row["router_id"] else None
         topologies.delete(c, project)
         if router is not None:
-            for port in router_rules.interfaces(c, router["id"]):
+            for port in router_rules.list_interfaces(c, router["id"]):
                 ports.remove(c, port)
             router_rules.delete_router(c, service_caller, router)
         network = networks.get(c, row["network_id"])

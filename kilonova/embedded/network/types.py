@@ -73,7 +73,7 @@ def text(max: int = 255, *, null: bool = False) -> Str:
     return Str(max=max, pattern=r"^[^\x00]*$", null=null)
 
 
-def _range(value: str) -> str:
+def _normalize_cidr(value: str) -> str:
     return str(ipaddress.ip_network(value, strict=False))
 
 
@@ -95,7 +95,7 @@ UUID_OR_NONE = Converted(nullable(fields.UUID), ids.canonical_uuid)
 ADDRESS = fields.IP
 ADDRESS_OR_NONE = Converted(_or_empty("ip"), lambda value: shortest_address(value) if value else None)
 IPV4_OR_NONE = Converted(Str(format="ipv4", null=True), shortest_address)
-CIDR = Converted(Str(format="cidr"), _range)
+CIDR = Converted(Str(format="cidr"), _normalize_cidr)
 PREFIX_OR_NONE = Converted(_or_empty("cidr"), lambda value: str(ipaddress.ip_interface(value)) if value else None)
 """A CIDR whose host bits are preserved, such as 192.0.2.7/24."""
 ADDRESS_OR_PREFIX = Converted(

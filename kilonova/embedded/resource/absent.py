@@ -17,7 +17,7 @@ from kilonova.http.op import AnyOp, AnyRequest, Op
 
 
 @dataclass(frozen=True, slots=True)
-class Absent:
+class UnimplementedApi:
     """An unimplemented API path or action, with the reason.
 
     The other fields apply if an empty list is served. key: the list's key in the response. below: subpaths that serve
@@ -34,17 +34,19 @@ class Absent:
     more: Mapping[str, Any] | None = None
 
 
-def _document(req: AnyRequest, key: str) -> Row:
+def _render_empty_list(req: AnyRequest, key: str) -> Row:
     return {key: []}
 
 
-def empty_lists(rows: Iterable[Absent], document: Callable[[AnyRequest, str], Row] = _document) -> tuple[AnyOp, ...]:
+def build_empty_list_ops(
+    rows: Iterable[UnimplementedApi], document: Callable[[AnyRequest, str], Row] = _render_empty_list
+) -> tuple[AnyOp, ...]:
     """Return the GET operations that serve an empty list for unimplemented resources.
 
     document: builds the response body for a list key.
     """
 
-    def build_handler(row: Absent) -> Handler:
+    def build_handler(row: UnimplementedApi) -> Handler:
         return lambda req: document(req, row.key) | dict(row.more or {})
 
     return tuple(
@@ -55,7 +57,7 @@ def empty_lists(rows: Iterable[Absent], document: Callable[[AnyRequest, str], Ro
     )
 
 
-def refusal(row: Absent, error: type[KilonovaError]) -> Handler:
+def build_reject_handler(row: UnimplementedApi, error: type[KilonovaError]) -> Handler:
     """Return a handler that rejects an unimplemented operation by raising `error` with `path` and `why`."""
 
     def handler(req: AnyRequest) -> Any:
@@ -64,6 +66,6 @@ def refusal(row: Absent, error: type[KilonovaError]) -> Handler:
     return handler
 
 
-def refused_creates(rows: Iterable[Absent], error: type[KilonovaError]) -> tuple[AnyOp, ...]:
+def build_rejected_create_ops(rows: Iterable[UnimplementedApi], error: type[KilonovaError]) -> tuple[AnyOp, ...]:
     """Return the POST operations that reject the creation of unimplemented resources with a stub list."""
-    return tuple(Op("POST", row.path, refusal(row, error)) for row in rows if row.key)
+    return tuple(Op("POST", row.path, build_reject_handler(row, error)) for row in rows if row.key)

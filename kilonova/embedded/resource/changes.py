@@ -17,7 +17,7 @@ _NONE: Row = {}
 
 def fetch(c: Connection, caller: Caller, resource: Resource, key: str, *, lock: bool = False) -> Row:
     """Return a resource's row by id. Raises its NotFound error if it is missing or hidden from the caller."""
-    row = list_queries.one(c, resource.rows.table, caller.sees(resource), key, lock=lock)
+    row = list_queries.fetch_one(c, resource.rows.table, caller.build_visibility(resource), key, lock=lock)
     if row is None:
         raise resource.missing(id=key)
     return row
@@ -36,7 +36,7 @@ def commit(caller: Caller, work: Callable[[Connection], T]) -> T:
     return result
 
 
-def new_row(resource: Resource, values: Row) -> Row:
+def build_row(resource: Resource, values: Row) -> Row:
     """Build a complete row for a new resource from its defaults, `values`, a new id and timestamps.
 
     If `updated_at` is nullable, it stays null until the first update.
@@ -47,9 +47,9 @@ def new_row(resource: Resource, values: Row) -> Row:
     return resource.defaults | values | generated
 
 
-def make(c: Connection, caller: Caller, resource: Resource, body: Row) -> Row:
+def create_internal(c: Connection, caller: Caller, resource: Resource, body: Row) -> Row:
     """Create a resource on the service's own behalf, in the caller's transaction and without a quota check."""
-    row = new_row(resource, resource.conventions.accept(resource, caller, body, "create"))
+    row = build_row(resource, resource.conventions.accept(resource, caller, body, "create"))
     _store(c, caller, resource, row)
     return row
 
@@ -71,7 +71,7 @@ def create(caller: Caller, resource: Resource, bodies: Sequence[Any], given: Row
     requested = [conventions.accept(resource, caller, body, "create") | given for body in bodies]
 
     def work(c: Connection) -> list[Row]:
-        created = [new_row(resource, values) for values in requested]
+        created = [build_row(resource, values) for values in requested]
         for row in created:
             conventions.claim(c, resource, row)
             _store(c, caller, resource, row)
@@ -81,10 +81,12 @@ def create(caller: Caller, resource: Resource, bodies: Sequence[Any], given: Row
     try:
         return commit(caller, work)
     except Duplicate as error:
-        raise _named(caller, resource, requested) from error
+        raise _build_duplicate_error(caller, resource, requested) from error
 
 
-def _named(caller: Caller, resource: Resource, requested: Sequence[Row], key: str | None = None) -> Duplicate:
+def _build_duplicate_error(
+    caller: Caller, resource: Resource, requested: Sequence[Row], key: str | None = None
+) -> Duplicate:
     """Build a Duplicate error that names the unique values already used by another resource.
 
     key: the id of the resource being updated, which is ignored in the search.
@@ -94,11 +96,11 @@ def _named(caller: Caller, resource: Resource, requested: Sequence[Row], key: st
             for names in resource.unique:
                 values = {name: row.get(name) for name in names}
                 if None not in values.values() and any(other["id"] != key for other in resource.rows.find(c, values)):
-                    return Duplicate(_exists(resource.name, values))
+                    return Duplicate(_format_conflict(resource.name, values))
     return Duplicate()  # the conflicting resource has since been deleted
 
 
-def _exists(kind: str, values: Row) -> str:
+def _format_conflict(kind: str, values: Row) -> str:
     """Format a conflict message such as "The user ci already exists in the domain x."."""
     own, places = [], []
     for name, value in values.items():
@@ -136,7 +138,7 @@ def update(caller: Caller, resource: Resource, key: str, body: Any, given: Row =
         resource.update(c, caller, row, changes)
         requested.update(row | changes)
         changes |= {"updated_at": clock.utcnow(), "revision_number": row.get("revision_number", 0) + 1}
-        resource.rows.update(c, key, resource.only_columns(changes))
+        resource.rows.update(c, key, resource.filter_columns(changes))
         row |= changes
         resource.derive(c, [row])
         return row
@@ -144,7 +146,7 @@ def update(caller: Caller, resource: Resource, key: str, body: Any, given: Row =
     try:
         return commit(caller, work)
     except Duplicate as error:
-        raise _named(caller, resource, [requested], key) from error
+        raise _build_duplicate_error(caller, resource, [requested], key) from error
 
 
 def delete(caller: Caller, resource: Resource, key: str) -> None:

@@ -15,7 +15,7 @@ import sqlalchemy as sa
 
 from kilonova.core import ids
 from kilonova.core.errors import NotFound
-from kilonova.embedded.list_queries import EVERYTHING, ME, Conditions, condition
+from kilonova.embedded.list_queries import CALLER_PROJECT, EVERYTHING, Conditions, condition
 from kilonova.embedded.store import Row, Rows
 from kilonova.http.fields import Field, Obj, Type
 from kilonova.http.op import AnyRequest
@@ -57,7 +57,7 @@ class Caller:
         """Return whether the caller may see resources of this type in all projects."""
         return self.privileged or (resource.services is not None and "service" in self.roles)
 
-    def sees(self, resource: Resource, *, everywhere: bool = True) -> Conditions:
+    def build_visibility(self, resource: Resource, *, everywhere: bool = True) -> Conditions:
         """Return the query conditions that select the rows visible to the caller.
 
         everywhere: include all projects if the caller may see them.
@@ -74,7 +74,7 @@ class Caller:
 Handler = Callable[[AnyRequest], Any]
 
 
-def caller_of(req: AnyRequest) -> Caller:
+def get_caller(req: AnyRequest) -> Caller:
     """Build the Caller for a request from its context."""
     roles = frozenset(str(role).lower() for role in req.ctx.roles or ())
     service = "service" in roles or "service" in (req.ctx.service_roles or ())
@@ -108,18 +108,18 @@ class Attribute:
         """The name of the column that stores the attribute, or "" if it is not stored."""
         return self.name if self.column is None else self.column
 
-    def settable(self, when: When) -> bool:
+    def is_settable(self, when: When) -> bool:
         """Return whether a create or update request (`when`) may set the attribute."""
         return self.type is not None and self.set in ("both", when)
 
-    def out(self) -> Out:
+    def to_output(self) -> Out:
         """Return the attribute's output field for the resource's response view."""
         key, default = self.stored or self.name, None if self.default is REQUIRED else self.default
         get = self.get or (lambda row, req: row.get(key, default))
         return Out(self.name, get, since=self.since, at=self.at, gate=self.seen_by, type=self.type or TEXT)
 
 
-def _nothing(*_: Any) -> None:
+def _do_nothing(*_: Any) -> None:
     """Do nothing; the default for optional hooks."""
 
 
@@ -163,9 +163,9 @@ class Conventions:
     accept: Callable[[Resource, Caller, Any, When], Row]
     search: Callable[[AnyRequest, Caller, Resource], Search]
     document: Callable[[AnyRequest, Resource, list[Row], Page], Row]
-    may_change: Callable[[Caller, Resource, Row], None] = _nothing
-    may_delete: Callable[[Caller, Resource, Row], None] = _nothing
-    claim: Callable[[Connection, Resource, Row], None] = _nothing
+    may_change: Callable[[Caller, Resource, Row], None] = _do_nothing
+    may_delete: Callable[[Caller, Resource, Row], None] = _do_nothing
+    claim: Callable[[Connection, Resource, Row], None] = _do_nothing
     new_id: Callable[[], str] = ids.new_uuid
 
 
@@ -195,9 +195,9 @@ class Resource:
     shared: Mapping[str, Any] = field(default_factory=dict)
     filters: Mapping[str, Callable[[Sequence[str]], Conditions]] = field(default_factory=dict)
     create: Callable[[Connection, Caller, Row], None] | None = None
-    update: Callable[[Connection, Caller, Row, Row], None] = _nothing
+    update: Callable[[Connection, Caller, Row, Row], None] = _do_nothing
     delete: Callable[[Connection, Caller, Row], None] | None = None
-    derive: Callable[[Connection, list[Row]], None] = _nothing
+    derive: Callable[[Connection, list[Row]], None] = _do_nothing
 
     @cached_property
     def named(self) -> dict[str, Attribute]:
@@ -236,15 +236,15 @@ class Resource:
     @cached_property
     def view(self) -> View:
         """The view that renders the resource in API responses."""
-        return View(self.name, *(attribute.out() for attribute in self.attributes))
+        return View(self.name, *(attribute.to_output() for attribute in self.attributes))
 
     @cached_property
     def visible(self) -> Conditions:
         """The conditions for the rows visible to an unprivileged caller, with the parameter `me` still unbound."""
-        seen = (*self.shared.items(), *((("project_id", ME),) if self.owned else ()))
+        seen = (*self.shared.items(), *((("project_id", CALLER_PROJECT),) if self.owned else ()))
         return condition("seen", seen) if seen else EVERYTHING
 
-    def computes(self, fields: frozenset[str]) -> bool:
+    def needs_derive(self, fields: frozenset[str]) -> bool:
         """Return whether any of the requested fields (all, if empty) may be computed rather than stored."""
         return not fields or any(a.name in fields and a.stored not in self.columns for a in self.attributes)
 
@@ -256,7 +256,7 @@ class Resource:
         members = (
             Field(a.name, a.type, required=when == "create" and a.default is REQUIRED)
             for a in self.attributes
-            if a.type is not None and a.settable(when)
+            if a.type is not None and a.is_settable(when)
         )
         return Obj(*members, open=open, min=min)
 
@@ -266,8 +266,8 @@ class Resource:
 
     def insert(self, c: Connection, row: Row) -> None:
         """Insert a row into the resource's table, ignoring keys that are not columns."""
-        self.rows.insert(c, self.only_columns(row))
+        self.rows.insert(c, self.filter_columns(row))
 
-    def only_columns(self, values: Row) -> Row:
+    def filter_columns(self, values: Row) -> Row:
         """Return only those entries of `values` that are columns of the table."""
         return {name: value for name, value in values.items() if name in self.columns}

@@ -15,7 +15,7 @@ from kilonova.sql.engine import Database
 LOG = logging.getLogger(__name__)
 
 UNLIMITED = -1
-EVERYBODY = "default"
+DEFAULT_CLASS = "default"
 """The quota class of every project."""
 
 
@@ -32,7 +32,7 @@ class ProjectLimits:
     usage: ProjectUsage
     classes: Rows | None = None
 
-    def of_class(self, c: Connection, name: str = EVERYBODY) -> dict[str, int]:
+    def get_class_limits(self, c: Connection, name: str = DEFAULT_CLASS) -> dict[str, int]:
         """Return the limits of a quota class; the class `default` applies to projects without their own limits."""
         row = self.classes.get(c, name) if self.classes else None
         return {**self.defaults, **(row["limits"] if row else {})}
@@ -51,12 +51,12 @@ class ProjectLimits:
             self.classes.update(c, name, {"limits": limits})
         return {**self.defaults, **limits}
 
-    def of(self, c: Connection, project: str) -> dict[str, int]:
+    def get_limits(self, c: Connection, project: str) -> dict[str, int]:
         """Return a project's effective quota limits."""
         row = self.rows.get(c, project)
-        return {**self.of_class(c), **(row["limits"] if row else {})}
+        return {**self.get_class_limits(c), **(row["limits"] if row else {})}
 
-    def claim(self, c: Connection, project: str) -> dict[str, int]:
+    def lock_limits(self, c: Connection, project: str) -> dict[str, int]:
         """Lock a project's quota row until the transaction ends, and return its effective limits.
 
         Raises Duplicate if a concurrent request created the row first; `store.transact` then retries.
@@ -64,7 +64,7 @@ class ProjectLimits:
         row = self.rows.get(c, project, lock=True)
         if row is None:
             self.rows.insert(c, {"project_id": project, "limits": {}})
-        return {**self.of_class(c), **(row["limits"] if row else {})}
+        return {**self.get_class_limits(c), **(row["limits"] if row else {})}
 
     def change(self, c: Connection, project: str, updates: Mapping[str, int]) -> dict[str, int]:
         """Update some of a project's quota limits and return all of its limits.
@@ -77,7 +77,7 @@ class ProjectLimits:
             self.rows.insert(c, {"project_id": project, "limits": limits})
         else:
             self.rows.update(c, project, {"limits": limits})
-        return {**self.of_class(c), **limits}
+        return {**self.get_class_limits(c), **limits}
 
     def correct_usage(self, database: Database) -> int:
         """Correct the usage counters from the actual resources, and return the number of corrected projects.
@@ -86,14 +86,14 @@ class ProjectLimits:
         while processes of an older release also use it.
         """
         with database.read() as c:
-            projects = sorted({mismatch.project_id for mismatch in self.usage.differences(c)})
+            projects = sorted({mismatch.project_id for mismatch in self.usage.find_mismatches(c)})
         return sum(transact(database, partial(self._correct, project)) for project in projects)
 
     def _correct(self, project: str, c: Connection) -> bool:
-        self.claim(c, project)  # another process may be correcting it
-        mismatches = self.usage.differences(c, project)
+        self.lock_limits(c, project)  # another process may be correcting it
+        mismatches = self.usage.find_mismatches(c, project)
         for mismatch in mismatches:
             self.usage.grow(c, project, mismatch.resource, mismatch.missing)
         if mismatches:
-            LOG.warning("Project %s uses %s, not what was recorded", project, self.usage.of(c, project))
+            LOG.warning("Project %s uses %s, not what was recorded", project, self.usage.get_usage(c, project))
         return bool(mismatches)

@@ -7,15 +7,21 @@ from typing import Any
 
 from kilonova.core import clock
 from kilonova.embedded.resource.changes import commit, fetch
-from kilonova.embedded.resource.definition import Caller, caller_of
+from kilonova.embedded.resource.definition import Caller, get_caller
 from kilonova.embedded.store import Row
 from kilonova.embedded.volumes import quotas
-from kilonova.embedded.volumes.attachments import attachment_of, check_room, check_unused, drop, settle
-from kilonova.embedded.volumes.conventions import ENTRIES, NAME, TEXT, Op, Request, bounded
+from kilonova.embedded.volumes.attachments import (
+    build_attachment,
+    check_attachment_limit,
+    check_unused,
+    remove_attachment,
+    sync_volume_status,
+)
+from kilonova.embedded.volumes.conventions import ENTRIES, NAME, TEXT, Op, Request, check_entry_limit
 from kilonova.embedded.volumes.errors import AttachmentNotFound, InvalidInput, InvalidStatus, KeyNotFound
-from kilonova.embedded.volumes.server_events import EXTENDING, events_of
+from kilonova.embedded.volumes.server_events import EXTENDING, build_events
 from kilonova.embedded.volumes.tables import USAGE, attachments, volumes
-from kilonova.embedded.volumes.volumes import VOLUME, change, remove
+from kilonova.embedded.volumes.volumes import VOLUME, delete_volume, update_volume
 from kilonova.http.fields import Bool, Enum, Field, Int, Obj, Raw, Str, Type
 from kilonova.sql.connection import Connection
 
@@ -26,42 +32,42 @@ _STATUSES = ("available", "in-use", "creating", "deleting", "detaching", "attach
              "uploading", "maintenance")  # fmt: skip
 
 
-def _on_volume(act: Act) -> Callable[[Request], Any]:
+def _with_locked_volume(act: Act) -> Callable[[Request], Any]:
     """Return a handler that runs an action in one transaction, with the volume locked."""
 
     def handler(req: Request) -> Any:
-        caller, key = caller_of(req), req.path["id"]
+        caller, key = get_caller(req), req.path["id"]
         return commit(caller, lambda c: act(c, caller, fetch(c, caller, VOLUME, key, lock=True), req.body))
 
     return handler
 
 
-def _move(c: Connection, volume: Row, statuses: Sequence[str], **values: Any) -> None:
+def _transition(c: Connection, volume: Row, statuses: Sequence[str], **values: Any) -> None:
     """Update a volume's columns. Raises InvalidStatus unless its current status is one of `statuses`."""
     if volume["status"] not in statuses:
         raise InvalidStatus(what="volume", id=volume["id"], wanted=" or ".join(statuses), now=volume["status"])
-    change(c, volume["id"], **values)
+    update_volume(c, volume["id"], **values)
 
 
 def _set_bootable(c: Connection, caller: Caller, volume: Row, body: Any) -> None:
-    _move(c, volume, _STATUSES, bootable=body["bootable"])
+    _transition(c, volume, _STATUSES, bootable=body["bootable"])
 
 
 def _set_readonly(c: Connection, caller: Caller, volume: Row, body: Any) -> None:
-    _move(c, volume, ("available",), readonly=body["readonly"])
+    _transition(c, volume, ("available",), readonly=body["readonly"])
 
 
 def _extend(req: Request) -> None:
     """Extend a volume. If it is attached, compute is notified so that the guests see the new size."""
-    caller, size = caller_of(req), req.body["new_size"]
+    caller, size = get_caller(req), req.body["new_size"]
 
     def work(c: Connection) -> None:
         volume = fetch(c, caller, VOLUME, req.path["id"], lock=True)
         if size <= volume["size"]:
             raise InvalidInput(f"New size for extend must be greater than the current size, {volume['size']} GB.")
         quotas.check(c, volume["project_id"], size, gigabytes=size - volume["size"])
-        events = events_of(c, volume | {"status": EXTENDING})
-        _move(
+        events = build_events(c, volume | {"status": EXTENDING})
+        _transition(
             c,
             volume,
             ("available", "in-use") if req.flag("in_use") else ("available",),
@@ -76,23 +82,23 @@ def _extend(req: Request) -> None:
 
 
 def _reserve(c: Connection, caller: Caller, volume: Row, body: Any) -> None:
-    _move(c, volume, ("available", "in-use") if volume["multiattach"] else ("available",), status="attaching")
+    _transition(c, volume, ("available", "in-use") if volume["multiattach"] else ("available",), status="attaching")
 
 
 def _unreserve(c: Connection, caller: Caller, volume: Row, body: Any) -> None:
-    _move(c, volume, ("attaching",))
-    settle(c, volume)
+    _transition(c, volume, ("attaching",))
+    sync_volume_status(c, volume)
 
 
 def _begin_detaching(c: Connection, caller: Caller, volume: Row, body: Any) -> None:
     if not attachments.find(c, {"volume_id": volume["id"], "status": "attached"}):
         raise InvalidInput(f"Invalid volume: volume {volume['id']} is not attached.")
-    _move(c, volume, ("in-use",), status="detaching")
+    _transition(c, volume, ("in-use",), status="detaching")
 
 
 def _roll_detaching(c: Connection, caller: Caller, volume: Row, body: Any) -> None:
     if volume["status"] == "detaching":
-        _move(c, volume, ("detaching",), status="in-use")
+        _transition(c, volume, ("detaching",), status="in-use")
 
 
 def _attach(c: Connection, caller: Caller, volume: Row, body: Any) -> None:
@@ -102,8 +108,8 @@ def _attach(c: Connection, caller: Caller, volume: Row, body: Any) -> None:
     mode = body.get("mode") or "rw"
     if volume["readonly"] and mode == "rw":
         raise InvalidInput(f"Invalid volume: volume {volume['id']} is read-only and cannot be attached as 'rw'.")
-    check_room(c, volume)
-    row = attachment_of(
+    check_attachment_limit(c, volume)
+    row = build_attachment(
         volume,
         instance_uuid=body.get("instance_uuid"),
         status="attached",
@@ -113,23 +119,23 @@ def _attach(c: Connection, caller: Caller, volume: Row, body: Any) -> None:
         attached_at=clock.utcnow(),
     )
     attachments.insert(c, row)
-    settle(c, volume)
+    sync_volume_status(c, volume)
 
 
 def _detach(req: Request) -> None:
-    caller, key = caller_of(req), req.path["id"]
+    caller, key = get_caller(req), req.path["id"]
     with req.api.database.read() as c:
-        row = _chosen(c, fetch(c, caller, VOLUME, key), req.body)
+        row = _select_attachment(c, fetch(c, caller, VOLUME, key), req.body)
     check_unused(req, row)
 
     def work(c: Connection) -> None:
         volume = fetch(c, caller, VOLUME, key, lock=True)
-        drop(c, volume, _chosen(c, volume, {"attachment_id": row["id"]}))
+        remove_attachment(c, volume, _select_attachment(c, volume, {"attachment_id": row["id"]}))
 
     commit(caller, work)
 
 
-def _chosen(c: Connection, volume: Row, body: Any) -> Row:
+def _select_attachment(c: Connection, volume: Row, body: Any) -> Row:
     existing = attachments.find(c, {"volume_id": volume["id"]})
     key = (body or {}).get("attachment_id")
     chosen = [row for row in existing if key in (None, row["id"])]
@@ -145,16 +151,16 @@ def _reset_status(c: Connection, caller: Caller, volume: Row, body: Any) -> None
     if body.get("attach_status") == "detached":
         attachments.delete(c, {"volume_id": volume["id"]})
     if "migration_status" in body:
-        change(
+        update_volume(
             c, volume["id"], migration_status=None if body["migration_status"] == "none" else body["migration_status"]
         )
     if status is not None:
-        _move(c, volume, (volume["status"],), status=status)
+        _transition(c, volume, (volume["status"],), status=status)
 
 
 def _set_image_metadata(c: Connection, caller: Caller, volume: Row, body: Any) -> Row:
-    metadata = bounded((volume["image_metadata"] or {}) | body["metadata"], "Image metadata")
-    _move(c, volume, (volume["status"],), image_metadata=metadata)
+    metadata = check_entry_limit((volume["image_metadata"] or {}) | body["metadata"], "Image metadata")
+    _transition(c, volume, (volume["status"],), image_metadata=metadata)
     return {"metadata": metadata}
 
 
@@ -170,7 +176,7 @@ def _show_image_metadata(c: Connection, caller: Caller, volume: Row, body: Any) 
 
 
 def _force_delete(req: Request) -> None:
-    remove(caller_of(req), req.path["id"], forced=True)
+    delete_volume(get_caller(req), req.path["id"], forced=True)
 
 
 _NOTHING = Raw({"type": ["object", "null", "string"]})
@@ -205,7 +211,7 @@ _ROWS: dict[str, tuple[Act, Type, int]] = {
 _PATH, _RULE = "/volumes/{id}/action", "volume_extension:volume_actions"
 OPS: tuple[Op, ...] = (
     *(
-        Op("POST", _PATH, _on_volume(act), policy=f"{_RULE}:{name}", action=name, body=body, ok=ok, errors=(409,))
+        Op("POST", _PATH, _with_locked_volume(act), policy=f"{_RULE}:{name}", action=name, body=body, ok=ok, errors=(409,))
         for name, (act, body, ok) in _ROWS.items()
     ),
     *(Op("POST", _PATH, _detach, policy=f"{_RULE}:{name}", action=name, body=_DETACH, ok=202, errors=(409,))

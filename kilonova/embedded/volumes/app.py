@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from kilonova.core import clock
 from kilonova.embedded import error_formats
 from kilonova.embedded.events import AppWithEvents, Outbox
-from kilonova.embedded.resource.absent import Absent, empty_lists, refusal
+from kilonova.embedded.resource.absent import UnimplementedApi, build_empty_list_ops, build_reject_handler
 from kilonova.embedded.store import Row, open_tables
 from kilonova.embedded.volumes import (
     actions,
@@ -80,32 +80,32 @@ EXTENSIONS: dict[str, str] = {
 
 _NO_GROUPS, _NO_QOS = "volumes are not grouped", "the simulated backend has no speed to limit"
 _NO_TRANSFERS, _DETAIL = "volumes stay in their project", ("/detail",)
-NOT_SERVED: tuple[Absent, ...] = (
-    Absent("/v3/backups", "there is no backup store", "backups", _DETAIL, "backup:get_all"),
-    Absent("/v3/os-hosts", "one simulated backend is not a choice of hosts"),
-    Absent("/v3/types/{id}/os-volume-type-access", "types are public or the administrators'"),
-    Absent("/v3/groups", _NO_GROUPS, "groups", _DETAIL, "group:get_all"),
-    Absent("/v3/group_types", _NO_GROUPS, "group_types"),
-    Absent("/v3/group_snapshots", _NO_GROUPS, "group_snapshots", _DETAIL, "group:get_all_group_snapshots"),
-    Absent("/v3/consistencygroups", _NO_GROUPS, "consistencygroups", _DETAIL, "group:get_all"),
-    Absent("/v3/cgsnapshots", _NO_GROUPS, "cgsnapshots", _DETAIL, "group:get_all_group_snapshots"),
-    Absent("/v3/qos-specs", _NO_QOS, "qos_specs", policy="volume_extension:qos_specs_manage:get_all"),
-    Absent("/v3/os-volume-transfer", _NO_TRANSFERS, "transfers", _DETAIL, "volume:get_all_transfers"),
-    Absent("/v3/volume-transfers", _NO_TRANSFERS),
-    Absent("/v3/capabilities", "the simulated backend has none to list"),
-    Absent("/v3/messages", "failures are answered at once, or logged", "messages", policy="message:get_all"),
-    Absent("/v3/resource_filters", "lists are filtered by the columns shown"),
-    Absent("/v3/default-types", "there is one default type"),
-    Absent("/v3/os-volume-manage", "there are no volumes outside the service"),
+NOT_SERVED: tuple[UnimplementedApi, ...] = (
+    UnimplementedApi("/v3/backups", "there is no backup store", "backups", _DETAIL, "backup:get_all"),
+    UnimplementedApi("/v3/os-hosts", "one simulated backend is not a choice of hosts"),
+    UnimplementedApi("/v3/types/{id}/os-volume-type-access", "types are public or the administrators'"),
+    UnimplementedApi("/v3/groups", _NO_GROUPS, "groups", _DETAIL, "group:get_all"),
+    UnimplementedApi("/v3/group_types", _NO_GROUPS, "group_types"),
+    UnimplementedApi("/v3/group_snapshots", _NO_GROUPS, "group_snapshots", _DETAIL, "group:get_all_group_snapshots"),
+    UnimplementedApi("/v3/consistencygroups", _NO_GROUPS, "consistencygroups", _DETAIL, "group:get_all"),
+    UnimplementedApi("/v3/cgsnapshots", _NO_GROUPS, "cgsnapshots", _DETAIL, "group:get_all_group_snapshots"),
+    UnimplementedApi("/v3/qos-specs", _NO_QOS, "qos_specs", policy="volume_extension:qos_specs_manage:get_all"),
+    UnimplementedApi("/v3/os-volume-transfer", _NO_TRANSFERS, "transfers", _DETAIL, "volume:get_all_transfers"),
+    UnimplementedApi("/v3/volume-transfers", _NO_TRANSFERS),
+    UnimplementedApi("/v3/capabilities", "the simulated backend has none to list"),
+    UnimplementedApi("/v3/messages", "failures are answered at once, or logged", "messages", policy="message:get_all"),
+    UnimplementedApi("/v3/resource_filters", "lists are filtered by the columns shown"),
+    UnimplementedApi("/v3/default-types", "there is one default type"),
+    UnimplementedApi("/v3/os-volume-manage", "there are no volumes outside the service"),
 )
 """Unimplemented parts of Cinder's API. Some list requests return an empty list; all others return 501."""
 
-NOT_SERVED_ACTIONS: tuple[Absent, ...] = (
-    Absent("os-retype", "volumes keep their type"),
-    Absent("os-initialize_connection", "hosts connect by attachments"),
-    Absent("os-terminate_connection", "hosts connect by attachments"),
-    Absent("os-extend_volume_completion", "volumes are extended at once"),
-    Absent("revert", "make a new volume from the snapshot"),
+NOT_SERVED_ACTIONS: tuple[UnimplementedApi, ...] = (
+    UnimplementedApi("os-retype", "volumes keep their type"),
+    UnimplementedApi("os-initialize_connection", "hosts connect by attachments"),
+    UnimplementedApi("os-terminate_connection", "hosts connect by attachments"),
+    UnimplementedApi("os-extend_volume_completion", "volumes are extended at once"),
+    UnimplementedApi("revert", "make a new volume from the snapshot"),
 )
 """Unimplemented Cinder volume actions, which return 501."""
 
@@ -116,7 +116,7 @@ NOT_SERVED_ACTIONS: tuple[Absent, ...] = (
 _MEDIA = "application/vnd.openstack.volume+json;version=3"
 
 
-def _version(req: Request) -> Row:
+def _build_version(req: Request) -> Row:
     links = [
         {"rel": "self", "href": f"{req.base_url}/v3/"},
         {"rel": "describedby", "type": "text/html", "href": "https://docs.openstack.org/"},
@@ -132,15 +132,15 @@ def _version(req: Request) -> Row:
     }
 
 
-def _versions(req: Request) -> Row:
-    return {"versions": [_version(req)]}
+def _list_versions(req: Request) -> Row:
+    return {"versions": [_build_version(req)]}
 
 
-def _zones(req: Request) -> Row:
+def _list_zones(req: Request) -> Row:
     return {"availabilityZoneInfo": [{"zoneName": ZONE, "zoneState": {"available": True}}]}
 
 
-def _services(req: Request) -> Row:
+def _list_services(req: Request) -> Row:
     now = clock.raw(clock.utcnow())
     known = (("cinder-scheduler", "kilonova"), ("cinder-volume", HOST.partition("#")[0]))
     rows = [
@@ -159,7 +159,7 @@ def _services(req: Request) -> Row:
     return {"services": [row for row in rows if all(row[name] == value for name, value in filters.items())]}
 
 
-def _extensions(req: Request) -> Row:
+def _list_extensions(req: Request) -> Row:
     return {
         "extensions": [
             {"alias": alias, "name": name, "description": name, "links": [], "updated": "2015-01-01T00:00:00+00:00"}
@@ -169,47 +169,49 @@ def _extensions(req: Request) -> Row:
 
 
 _DOCUMENTS: tuple[Op, ...] = (
-    Op("GET", "/v3/os-availability-zone", _zones),
-    Op("GET", "/v3/os-services", _services, policy="volume_extension:services:index", query=Query(open=True)),
-    Op("GET", "/v3/extensions", _extensions),
-    *empty_lists(NOT_SERVED),
+    Op("GET", "/v3/os-availability-zone", _list_zones),
+    Op("GET", "/v3/os-services", _list_services, policy="volume_extension:services:index", query=Query(open=True)),
+    Op("GET", "/v3/extensions", _list_extensions),
+    *build_empty_list_ops(NOT_SERVED),
 )  # fmt: skip
 
 
 # -- the application -----------------------------------------------------------------------------------------------
 
 
-def _in_project(req: Request) -> None:
+def _check_url_project(req: Request) -> None:
     """Raise InvalidInput unless the project id in the URL is the token's, regardless of the caller's roles."""
     if req.path["_project"] != (req.ctx.project_id or ""):
         raise InvalidInput("Malformed request url: the project in the URL is not the token's.")
 
 
-def _everywhere(ops: Iterable[Op]) -> tuple[Op, ...]:
+def _add_project_paths(ops: Iterable[Op]) -> tuple[Op, ...]:
     """Return the operations plus a copy of each with a project id in its URL path."""
     rows = tuple(ops)
-    inside = (replace(op, path="/v3/{_project}" + op.path.removeprefix("/v3"), target=_in_project) for op in rows)
+    inside = (
+        replace(op, path="/v3/{_project}" + op.path.removeprefix("/v3"), target=_check_url_project) for op in rows
+    )
     return (*rows, *inside)
 
 
-_PARTS = (volumes, create, actions, reimage, upload, attachments, migrating, snapshots, types, quotas)
+_API_MODULES = (volumes, create, actions, reimage, upload, attachments, migrating, snapshots, types, quotas)
 OPS: tuple[Op, ...] = (
-    *(Op("GET", path, _versions, ok=300, auth=False) for path in ("", "/")),
-    *(Op("GET", path, _versions, auth=False) for path in ("/v3", "/v3/")),
-    *_everywhere(replace(op, path="/v3" + op.path) for part in _PARTS for op in part.OPS),
-    *_everywhere(_DOCUMENTS),
+    *(Op("GET", path, _list_versions, ok=300, auth=False) for path in ("", "/")),
+    *(Op("GET", path, _list_versions, auth=False) for path in ("/v3", "/v3/")),
+    *_add_project_paths(replace(op, path="/v3" + op.path) for part in _API_MODULES for op in part.OPS),
+    *_add_project_paths(_DOCUMENTS),
 )
 _LISTED = {op.path for op in _DOCUMENTS}
-REFUSED: tuple[Op, ...] = _everywhere((
-    *(Op("POST", "/v3/volumes/{id}/action", refusal(row, NotServed), action=row.path) for row in NOT_SERVED_ACTIONS),
-    *(Op(method, row.path + rest, refusal(row, NotServed))
+REFUSED: tuple[Op, ...] = _add_project_paths((
+    *(Op("POST", "/v3/volumes/{id}/action", build_reject_handler(row, NotServed), action=row.path) for row in NOT_SERVED_ACTIONS),
+    *(Op(method, row.path + rest, build_reject_handler(row, NotServed))
       for row in NOT_SERVED for method in ("GET", "POST", "PUT", "DELETE") for rest in ("", "/{_a}", "/{_a}/{_b}")
       if method != "GET" or row.path + rest not in _LISTED),
 ))  # fmt: skip
 """The operations that return 501 Not Implemented."""
 
 
-def _no_compute(_server: str, _old: str, _new: str) -> None:
+def _reject_swap(_server: str, _old: str, _new: str) -> None:
     raise InvalidInput("There is no compute service that could copy the data.")
 
 
@@ -230,8 +232,8 @@ def make_app(
     quotas.LIMITS.correct_usage(database)
     types.bootstrap(database)
     backend = files or SimulatedBackend()
-    migrating.end_forgotten(database, backend)
-    on_sent = partial(server_events.told, database)
+    migrating.abort_interrupted(database, backend)
+    on_sent = partial(server_events.mark_delivered, database)
     outbox = Outbox(compute, on_sent) if compute is not None else None
     emit = on_sent if outbox is None else outbox.put
     app = App(
@@ -242,7 +244,7 @@ def make_app(
                 database,
                 images,
                 emit=emit,
-                swap=_no_compute if compute is None else compute.swap_volume,
+                swap=_reject_swap if compute is None else compute.swap_volume,
                 attachment_of=(lambda _server, _volume: None) if compute is None else compute.attachment_of,
                 backend=backend,
                 image_service=files.images if files else None,
@@ -255,5 +257,8 @@ def make_app(
     )
     runner = JobRunner(database, files, emit) if files else None
     return AppWithEvents(
-        runner.woken_by(app) if runner else app, outbox, partial(server_events.not_told, database), worker=runner
+        runner.wrap_app(app) if runner else app,
+        outbox,
+        partial(server_events.list_undelivered, database),
+        worker=runner,
     )

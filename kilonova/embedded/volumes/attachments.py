@@ -9,10 +9,10 @@ from __future__ import annotations
 from typing import Any
 
 from kilonova.core import clock
-from kilonova.embedded.list_queries import columns_are
+from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource import handlers
-from kilonova.embedded.resource.changes import fetch, new_row
-from kilonova.embedded.resource.definition import Attribute, Caller, Resource, caller_of
+from kilonova.embedded.resource.changes import build_row, fetch
+from kilonova.embedded.resource.definition import Attribute, Caller, Resource, get_caller
 from kilonova.embedded.store import Row
 from kilonova.embedded.volumes.backend import CREATING, REIMAGING, UPLOADING, has_job
 from kilonova.embedded.volumes.conventions import CONVENTIONS, HIDDEN, LIST, TEXT, Op, Request
@@ -25,18 +25,18 @@ from kilonova.embedded.volumes.errors import (
     TooManyAttachments,
 )
 from kilonova.embedded.volumes.tables import attachments, volumes
-from kilonova.embedded.volumes.volumes import VOLUME, change
+from kilonova.embedded.volumes.volumes import VOLUME, update_volume
 from kilonova.http.fields import UUID, Enum, Field, Obj, nullable, wrap
 from kilonova.http.views import Out, View, item
 from kilonova.sql.connection import Connection
 
-MOST_ATTACHMENTS = 256
+MAX_ATTACHMENTS = 256
 """Maximum attachments per volume, because a volume's response lists them all. Cinder has no such limit."""
 MIGRATING = "migrating"
 _PENDING = ("attaching", "reserved")
 
 
-def settle(c: Connection, volume: Row) -> None:
+def sync_volume_status(c: Connection, volume: Row) -> None:
     """Set a volume's status from its attachments, unless it is in error or has a pending job."""
     statuses = {row["status"] for row in attachments.find(c, {"volume_id": volume["id"]})}
     status = next(
@@ -53,31 +53,31 @@ def settle(c: Connection, volume: Row) -> None:
 
 def _set_status(c: Connection, volume: Row, status: str) -> None:
     if volume["status"] != "error" and not has_job(c, volume, CREATING, REIMAGING, UPLOADING):
-        change(c, volume["id"], status=status)
+        update_volume(c, volume["id"], status=status)
 
 
 def _create(req: Request) -> Row:
-    caller, body = caller_of(req), req.body["attachment"]
+    caller, body = get_caller(req), req.body["attachment"]
     with req.api.database.write() as c:
         volume = fetch(c, caller, VOLUME, body["volume_uuid"], lock=True)
         server = body.get("instance_uuid")
         _check_free(volume, attachments.find(c, {"volume_id": volume["id"]}), server)
         mode = body.get("mode") or ("ro" if volume["readonly"] else "rw")
-        row = attachment_of(volume, instance_uuid=server, status="reserved", attach_mode=mode)
+        row = build_attachment(volume, instance_uuid=server, status="reserved", attach_mode=mode)
         if volume["readonly"] and row["attach_mode"] == "rw":
             raise InvalidInput(f"Invalid volume: volume {volume['id']} is read-only and cannot be attached as 'rw'.")
-        check_room(c, volume)
+        check_attachment_limit(c, volume)
         attachments.insert(c, row)
         if body.get("connector"):
             row |= _connect(c, volume, row, body["connector"])
         elif volume["multiattach"] or volume["status"] != "in-use":
             _set_status(c, volume, "reserved")
-    return handlers.shown(req, ATTACHMENT, row)
+    return handlers.render_one(req, ATTACHMENT, row)
 
 
-def attachment_of(volume: Row, **values: Any) -> Row:
+def build_attachment(volume: Row, **values: Any) -> Row:
     """Build the row of a new attachment of the volume."""
-    return new_row(ATTACHMENT, {"volume_id": volume["id"], "project_id": volume["project_id"]} | values)
+    return build_row(ATTACHMENT, {"volume_id": volume["id"], "project_id": volume["project_id"]} | values)
 
 
 def _check_free(volume: Row, existing: list[Row], server: str | None) -> None:
@@ -93,10 +93,10 @@ def _check_free(volume: Row, existing: list[Row], server: str | None) -> None:
         )
 
 
-def check_room(c: Connection, volume: Row) -> None:
+def check_attachment_limit(c: Connection, volume: Row) -> None:
     """Raise TooManyAttachments if the volume, which must be locked, is at its attachment limit."""
-    if len(attachments.find(c, {"volume_id": volume["id"]})) >= MOST_ATTACHMENTS:
-        raise TooManyAttachments(id=volume["id"], limit=MOST_ATTACHMENTS)
+    if len(attachments.find(c, {"volume_id": volume["id"]})) >= MAX_ATTACHMENTS:
+        raise TooManyAttachments(id=volume["id"], limit=MAX_ATTACHMENTS)
 
 
 def _connect(c: Connection, volume: Row, row: Row, connector: dict[str, Any]) -> Row:
@@ -115,7 +115,7 @@ def _connect(c: Connection, volume: Row, row: Row, connector: dict[str, Any]) ->
     return changes
 
 
-def _held(c: Connection, caller: Caller, key: str) -> tuple[Row, Row]:
+def _lock_attachment(c: Connection, caller: Caller, key: str) -> tuple[Row, Row]:
     """Lock an attachment's volume until the transaction ends, and return (volume, attachment)."""
     volume = fetch(c, caller, VOLUME, fetch(c, caller, ATTACHMENT, key)["volume_id"], lock=True)
     return volume, fetch(c, caller, ATTACHMENT, key)
@@ -123,19 +123,19 @@ def _held(c: Connection, caller: Caller, key: str) -> tuple[Row, Row]:
 
 def _update(req: Request) -> Row:
     with req.api.database.write() as c:
-        volume, row = _held(c, caller_of(req), req.path["id"])
+        volume, row = _lock_attachment(c, get_caller(req), req.path["id"])
         existing = attachments.find(c, {"volume_id": volume["id"]})
         if "error" in volume["status"]:
             raise AttachmentConflict(id=row["id"], why=f"its volume is {volume['status']}")
         if len(existing) > 1 and not volume["multiattach"] and any(other["connector"] for other in existing):
             raise AttachmentConflict(id=row["id"], why="its volume has another attachment, and one is connected")
         row |= _connect(c, volume, row, req.body["attachment"]["connector"])
-    return handlers.shown(req, ATTACHMENT, row)
+    return handlers.render_one(req, ATTACHMENT, row)
 
 
 def _complete(req: Request) -> None:
     with req.api.database.write() as c:
-        volume, row = _held(c, caller_of(req), req.path["id"])
+        volume, row = _lock_attachment(c, get_caller(req), req.path["id"])
         if row["status"] not in (*_PENDING, "attached"):
             raise InvalidStatus(what="attachment", id=row["id"], wanted=" or ".join(_PENDING), now=row["status"])
         now = clock.utcnow()
@@ -146,12 +146,12 @@ def _complete(req: Request) -> None:
 
 
 def _delete(req: Request) -> Row:
-    caller = caller_of(req)
+    caller = get_caller(req)
     with req.api.database.read() as c:
         row = fetch(c, caller, ATTACHMENT, req.path["id"])
     check_unused(req, row)
     with req.api.database.write() as c:
-        remaining = drop(c, *_held(c, caller, req.path["id"]))
+        remaining = remove_attachment(c, *_lock_attachment(c, caller, req.path["id"]))
     return {"attachments": _BRIEF.many(remaining, req)}
 
 
@@ -166,14 +166,14 @@ def check_unused(req: Request, row: Row) -> None:
         raise InUseByCompute(id=row["id"])
 
 
-def drop(c: Connection, volume: Row, row: Row) -> list[Row]:
+def remove_attachment(c: Connection, volume: Row, row: Row) -> list[Row]:
     """Delete an attachment, update the volume's status, and return the remaining attachments."""
     attachments.delete(c, row["id"])
-    settle(c, volume)
+    sync_volume_status(c, volume)
     return attachments.find(c, {"volume_id": volume["id"]})
 
 
-def _connection(row: Row, req: Request) -> Row:
+def _get_connection_info(row: Row, req: Request) -> Row:
     """Return an attachment's `connection_info`; empty until it has a connector."""
     if row["connector"] is None:
         return {}
@@ -202,10 +202,10 @@ ATTACHMENT = Resource(
         Attribute("attached_at", get=lambda row, req: clock.raw(row["attached_at"]) or ""),
         Attribute("detached_at", default="", column=""),
         Attribute("attach_mode"),
-        Attribute("connection_info", column="", get=_connection),
+        Attribute("connection_info", column="", get=_get_connection_info),
         *(Attribute(name, at=HIDDEN) for name in ("connector", "mountpoint", "attached_host")),
     ),
-    filters={"instance_id": lambda ids: columns_are({"instance_uuid": ids}, "server")},
+    filters={"instance_id": lambda ids: match_columns({"instance_uuid": ids}, "server")},
 )  # fmt: skip
 _COLUMNS = {"id": "id", "status": "status", "instance": "instance_uuid", "volume_id": "volume_id"}
 _BRIEF = View("attachment", *(Out(name, item(column)) for name, column in _COLUMNS.items()))
@@ -220,9 +220,9 @@ _CHANGE = Obj(Field("connector", Obj(*_CONNECTOR.fields, open=True, min=1), requ
 _SINCE, _ONE, _RULE = "3.27", "/attachments/{id}", "volume:attachment"
 OPS: tuple[Op, ...] = (
     Op("POST", "/attachments", _create, policy=f"{_RULE}_create", body=wrap("attachment", _NEW), since=_SINCE),
-    Op("GET", "/attachments", handlers.listing(ATTACHMENT, _BRIEF), since=_SINCE, **LIST),
-    Op("GET", "/attachments/detail", handlers.listing(ATTACHMENT), since=_SINCE, **LIST),
-    Op("GET", _ONE, handlers.showing(ATTACHMENT), since=_SINCE),
+    Op("GET", "/attachments", handlers.build_list_handler(ATTACHMENT, _BRIEF), since=_SINCE, **LIST),
+    Op("GET", "/attachments/detail", handlers.build_list_handler(ATTACHMENT), since=_SINCE, **LIST),
+    Op("GET", _ONE, handlers.build_show_handler(ATTACHMENT), since=_SINCE),
     Op("PUT", _ONE, _update, policy=f"{_RULE}_update", body=wrap("attachment", _CHANGE), since=_SINCE, errors=(409,)),
     Op("DELETE", _ONE, _delete, policy=f"{_RULE}_delete", since=_SINCE, errors=(409,)),
     Op("POST", _ONE + "/action", _complete, policy=f"{_RULE}_complete", action="os-complete", ok=204, since="3.44"),

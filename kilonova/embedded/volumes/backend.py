@@ -55,12 +55,12 @@ class SimulatedBackend:
         """Do nothing: a simulated volume has no data to copy or delete."""
 
 
-def volume_file(volume: Row) -> str:
+def get_volume_filename(volume: Row) -> str:
     """Return the name of a volume's file. After a migration it is the file of the migration's target."""
     return f"volume-{volume['name_id'] or volume['id']}"
 
 
-def snapshot_file(snapshot: str) -> str:
+def get_snapshot_filename(snapshot: str) -> str:
     """Return the name of a snapshot's file."""
     return f"snapshot-{snapshot}"
 

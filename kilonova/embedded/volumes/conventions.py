@@ -14,7 +14,7 @@ from kilonova.clients.images import Images as ImageService
 from kilonova.core import clock
 from kilonova.core.context import Context
 from kilonova.embedded.events import Event, Notifier
-from kilonova.embedded.list_queries import EVERYTHING, Conditions, Term, columns_are, condition
+from kilonova.embedded.list_queries import EVERYTHING, Conditions, Term, condition, match_columns
 from kilonova.embedded.resource import lists
 from kilonova.embedded.resource.definition import Attribute, Caller, Conventions, Page, Resource, Search, When
 from kilonova.embedded.store import Row
@@ -31,7 +31,7 @@ TEXT = Str(0, 255, pattern=r"^[^\x00]*$", null=True)
 NAME = Str(1, 255, pattern=r"^[^\x00]*$")
 ENTRIES = Map(r"^[^\x00]{1,255}$", Str(0, 255, pattern=r"^[^\x00]*$"))
 """Metadata and extra specs: a map of strings."""
-MOST_ENTRIES = 256
+MAX_ENTRIES = 256
 """Maximum entries in a metadata map (Cinder has no limit). It must hold the 128 properties that an image may have."""
 
 
@@ -74,20 +74,20 @@ Request = op.Request[VolumeContext, Any]
 """Operations of the volume service, and the requests that their handlers take."""
 
 
-def bounded(entries: dict[str, str], what: str = "Metadata") -> dict[str, str]:
+def check_entry_limit(entries: dict[str, str], what: str = "Metadata") -> dict[str, str]:
     """Return a metadata map unchanged, or raise TooManyEntries if it exceeds the entry limit."""
-    if len(entries) > MOST_ENTRIES:
-        raise TooManyEntries(what=what, limit=MOST_ENTRIES)
+    if len(entries) > MAX_ENTRIES:
+        raise TooManyEntries(what=what, limit=MAX_ENTRIES)
     return entries
 
 
-def accept(resource: Resource, caller: Caller, body: Any, when: When) -> Row:
+def parse_body(resource: Resource, caller: Caller, body: Any, when: When) -> Row:
     """Convert an already validated request body to column values. Raises TooManyEntries for large metadata."""
     values = {resource.named[name].stored or name: value for name, value in body.items()}
     if "metadata" in values:
         if values["metadata"] is None and when == "update":
             raise InvalidInput("Invalid input for field/attribute metadata. Value: None. It must be a map.")
-        values["metadata"] = bounded(values["metadata"] or {})
+        values["metadata"] = check_entry_limit(values["metadata"] or {})
     return values
 
 
@@ -99,38 +99,43 @@ _NOT_FILTERS = frozenset(("metadata", "limit", "marker", "offset", "sort", "sort
 _SORTABLE = frozenset(("id", "name", "size", "status", "created_at", "updated_at", "availability_zone", "bootable"))
 
 
-def search(req: Request, caller: Caller, resource: Resource) -> Search:
+def build_search(req: Request, caller: Caller, resource: Resource) -> Search:
     """Build the search for a list request: every column is a filter, and unknown parameters are ignored.
 
     With `all_tenants`, administrators list all projects. Raises InvalidInput or BadFilter.
     """
-    everywhere = caller.privileged and lists.last(req, "all_tenants", "0").lower() in ("1", "true", "yes", "on")
+    everywhere = caller.privileged and lists.get_query_value(req, "all_tenants", "0").lower() in (
+        "1",
+        "true",
+        "yes",
+        "on",
+    )
     ignored = _NOT_FILTERS | resource.filters.keys() | (set() if everywhere else {"project_id"})
     filters = {name: values for name, values in req.query.items() if name not in ignored}
-    conditions = columns_are(resource.rows.conditions(filters))
+    conditions = match_columns(resource.rows.parse_filters(filters))
     for name, parse in resource.filters.items():
         conditions &= parse(req.query[name]) if name in req.query else EVERYTHING
     if "metadata" in req.query.keys() & resource.columns:
-        conditions &= _has_metadata(req, resource)
-    return Search(conditions, everywhere=everywhere, counted=_is_counted(req), **page(req, resource))
+        conditions &= _filter_by_metadata(req, resource)
+    return Search(conditions, everywhere=everywhere, counted=_is_counted(req), **parse_paging(req, resource))
 
 
-def page(req: Request, resource: Resource) -> dict[str, Any]:
+def parse_paging(req: Request, resource: Resource) -> dict[str, Any]:
     """Parse a list request's sort and pagination parameters into `Search` arguments. Raises InvalidInput."""
-    size, skip = (lists.number(req, name, InvalidInput) for name in ("limit", "offset"))
+    size, skip = (lists.parse_query_int(req, name, InvalidInput) for name in ("limit", "offset"))
     return {
-        "order": _order(req, resource),
+        "order": _parse_order(req, resource),
         "size": lists.MAX_PAGE if size is None else min(size, lists.MAX_PAGE),
         "skip": skip or 0,
-        "marker": lists.last(req, "marker") or None,
+        "marker": lists.get_query_value(req, "marker") or None,
     }
 
 
-def _order(req: Request, resource: Resource) -> Keys:
-    words = [part.partition(":") for part in lists.last(req, "sort").split(",") if part]
+def _parse_order(req: Request, resource: Resource) -> Keys:
+    words = [part.partition(":") for part in lists.get_query_value(req, "sort").split(",") if part]
     order = [(key.strip(), direction.strip() or "desc") for key, _, direction in words]
-    if not order and lists.last(req, "sort_key"):
-        order = [(lists.last(req, "sort_key"), lists.last(req, "sort_dir", "desc"))]
+    if not order and lists.get_query_value(req, "sort_key"):
+        order = [(lists.get_query_value(req, "sort_key"), lists.get_query_value(req, "sort_dir", "desc"))]
     renamed = [("name" if key == "display_name" else key, direction) for key, direction in order]
     for key, direction in renamed:
         if key not in _SORTABLE & resource.columns or direction not in ("asc", "desc"):
@@ -138,15 +143,15 @@ def _order(req: Request, resource: Resource) -> Keys:
     return [(key, direction == "desc") for key, direction in renamed] or [("created_at", True)]
 
 
-def _has_metadata(req: Request, resource: Resource) -> Conditions:
+def _filter_by_metadata(req: Request, resource: Resource) -> Conditions:
     """Parse the `metadata` filter, a Python dict literal, into conditions that require all of its entries."""
     try:
-        requested = ast.literal_eval(lists.last(req, "metadata"))
+        requested = ast.literal_eval(lists.get_query_value(req, "metadata"))
     except (ValueError, SyntaxError, MemoryError, RecursionError):
         requested = None
     if not isinstance(requested, dict):
         raise InvalidInput("The filter metadata must be a map, such as {'key': 'value'}.")
-    if len(requested) > MOST_ENTRIES:
+    if len(requested) > MAX_ENTRIES:
         return condition("test", sa.false())
     column = resource.rows.table.c.metadata
     terms = tuple(_has_entry(column, index) for index in range(len(requested)))
@@ -154,30 +159,32 @@ def _has_metadata(req: Request, resource: Resource) -> Conditions:
     return Conditions(terms, keys | {f"entry_{index}": str(value) for index, value in enumerate(requested.values())})
 
 
-@lru_cache(2 * MOST_ENTRIES)
+@lru_cache(2 * MAX_ENTRIES)
 def _has_entry(column: sa.Column[Any], index: int) -> Term:
     key, value = (sa.bindparam(f"{name}_{index}", type_=sa.String) for name in ("key", "entry"))
     return Term("test", object_contains(column, key, value))
 
 
 def _is_counted(req: Request) -> bool:
-    return lists.last(req, "with_count").lower() == "true" and req.flag("with_count")
+    return lists.get_query_value(req, "with_count").lower() == "true" and req.flag("with_count")
 
 
-def document(req: Request, resource: Resource, documents: list[Row], result: Page) -> Row:
+def render_page(req: Request, resource: Resource, documents: list[Row], result: Page) -> Row:
     """Return the response body for a list page, with the next link and, if requested, the total `count`."""
-    return lists.document(req, resource, documents, result) | ({} if result.count is None else {"count": result.count})
+    return lists.render_page(req, resource, documents, result) | (
+        {} if result.count is None else {"count": result.count}
+    )
 
 
 # -- the declarations' common parts ------------------------------------------------------------------------------
 
 
-def moment(name: str) -> Getter:
+def build_time_getter(name: str) -> Getter:
     """Return a getter that formats a timestamp column as Cinder does, without a time zone."""
     return lambda row, req: clock.raw(row[name])
 
 
-def links(kind: str) -> Getter:
+def build_links_getter(kind: str) -> Getter:
     """Return a getter for a resource's `self` and `bookmark` links; `kind` is its collection in the URL."""
 
     def get(row: Row, req: Request) -> list[dict[str, str]]:
@@ -188,10 +195,10 @@ def links(kind: str) -> Getter:
     return get
 
 
-CONVENTIONS = Conventions(accept, search, document)
+CONVENTIONS = Conventions(parse_body, build_search, render_page)
 HIDDEN: Mapping[str, str] = {}
 """The `at` value of a write-only attribute, which no response shows."""
-SHOWN_LATER = {"show": "3.0"}
+NOT_IN_CREATE = {"show": "3.0"}
 """The `at` value of an attribute that is omitted from create responses."""
 COMMON = (
     Attribute("id"),
@@ -199,7 +206,7 @@ COMMON = (
     Attribute("display_name", TEXT, column="name", at=HIDDEN),
     Attribute("description", TEXT),
     Attribute("display_description", TEXT, column="description", at=HIDDEN),
-    Attribute("created_at", get=moment("created_at")),
-    Attribute("updated_at", get=moment("updated_at")),
+    Attribute("created_at", get=build_time_getter("created_at")),
+    Attribute("updated_at", get=build_time_getter("updated_at")),
 )
 """Attributes of volumes and snapshots."""

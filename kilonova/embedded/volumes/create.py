@@ -12,11 +12,11 @@ from typing import Any
 from kilonova.core import json
 from kilonova.core.errors import NotFound
 from kilonova.embedded.resource import handlers
-from kilonova.embedded.resource.changes import commit, fetch, new_row
-from kilonova.embedded.resource.definition import Caller, caller_of
+from kilonova.embedded.resource.changes import build_row, commit, fetch
+from kilonova.embedded.resource.definition import Caller, get_caller
 from kilonova.embedded.store import Row
 from kilonova.embedded.volumes import quotas, types
-from kilonova.embedded.volumes.backend import CREATING, Backend, has_job, snapshot_file, volume_file
+from kilonova.embedded.volumes.backend import CREATING, Backend, get_snapshot_filename, get_volume_filename, has_job
 from kilonova.embedded.volumes.conventions import Op, Request
 from kilonova.embedded.volumes.errors import InvalidInput, InvalidStatus
 from kilonova.embedded.volumes.snapshots import SNAPSHOT
@@ -35,7 +35,7 @@ _IMAGE_OWN = frozenset((
 
 
 def _create(req: Request) -> Row:
-    caller, body = caller_of(req), req.body["volume"]
+    caller, body = get_caller(req), req.body["volume"]
     if not caller.project_id:
         raise InvalidInput("A volume belongs to a project: use a token that has one.")
     sources = [name for name in ("imageRef", "snapshot_id", "source_volid") if body.get(name)]
@@ -43,16 +43,16 @@ def _create(req: Request) -> Row:
         raise InvalidInput(f"A volume has one source, not {' and '.join(sources)}.")
     if body.get("availability_zone") not in (None, ZONE):
         raise InvalidInput(f"Availability zone '{body['availability_zone']}' is invalid; there is '{ZONE}'.")
-    image = image_of(req, body["imageRef"]) if body.get("imageRef") else None
-    if image is not None and (snapshot := _root_snapshot(image)):
+    image = fetch_active_image(req, body["imageRef"]) if body.get("imageRef") else None
+    if image is not None and (snapshot := _find_root_snapshot(image)):
         image, body = None, {**body, "imageRef": None, "snapshot_id": snapshot}
     values = VOLUME.conventions.accept(VOLUME, caller, body, "create")
     values |= {"project_id": caller.project_id, "user_id": caller.user_id or "", "availability_zone": ZONE}
 
     def work(c: Connection) -> Row:
-        row = new_row(VOLUME, values | {"status": "available"})
-        _fill(c, caller, row, image)
-        kind = _type_of(c, caller, row, body.get("volume_type"))
+        row = build_row(VOLUME, values | {"status": "available"})
+        _inherit_from_source(c, caller, row, image)
+        kind = _select_type(c, caller, row, body.get("volume_type"))
         row["type_id"] = kind["id"]
         row["multiattach"] = bool(row["multiattach"]) or kind["extra_specs"].get("multiattach") == "<is> True"
         quotas.check(c, row["project_id"], row["size"], volumes=1, gigabytes=row["size"])
@@ -61,10 +61,10 @@ def _create(req: Request) -> Row:
         VOLUME.derive(c, [row])
         return row
 
-    return handlers.shown(req, VOLUME, commit(caller, work) | {"status": CREATING}, "create")
+    return handlers.render_one(req, VOLUME, commit(caller, work) | {"status": CREATING}, "create")
 
 
-def _root_snapshot(image: Mapping[str, Any]) -> str | None:
+def _find_root_snapshot(image: Mapping[str, Any]) -> str | None:
     """Return the root volume snapshot's id if the image is of a volume-backed server, else None.
 
     Such an image is empty; its `block_device_mapping` names the snapshot that has the data.
@@ -79,18 +79,20 @@ def _root_snapshot(image: Mapping[str, Any]) -> str | None:
 def _provide_data(c: Connection, backend: Backend, row: Row, image: Mapping[str, Any] | None) -> None:
     backend.allocate(row)
     if image is not None:
-        backend.queue(c, "download", row, image["id"], volume_file(row))
+        backend.queue(c, "download", row, image["id"], get_volume_filename(row))
     elif row["snapshot_id"]:
-        backend.queue(c, "clone", row, snapshot_file(row["snapshot_id"]), volume_file(row))
+        backend.queue(c, "clone", row, get_snapshot_filename(row["snapshot_id"]), get_volume_filename(row))
     elif row["source_volid"]:
-        backend.queue(c, "clone", row, volume_file(volumes.get(c, row["source_volid"]) or {}), volume_file(row))
+        backend.queue(
+            c, "clone", row, get_volume_filename(volumes.get(c, row["source_volid"]) or {}), get_volume_filename(row)
+        )
     else:
         return
     if backend.has_data:
         row["status"] = CREATING
 
 
-def image_of(req: Request, reference: str) -> Mapping[str, Any]:
+def fetch_active_image(req: Request, reference: str) -> Mapping[str, Any]:
     """Fetch an image by id or URL with the caller's token. Raises InvalidInput if it is missing or inactive."""
     key = reference.rpartition("/")[2]
     try:
@@ -102,12 +104,12 @@ def image_of(req: Request, reference: str) -> Mapping[str, Any]:
     return image
 
 
-def _fill(c: Connection, caller: Caller, row: Row, image: Mapping[str, Any] | None) -> None:
+def _inherit_from_source(c: Connection, caller: Caller, row: Row, image: Mapping[str, Any] | None) -> None:
     """Set a new volume's size, bootable flag and image metadata from its source.
 
     Raises InvalidInput if the size is missing or too small.
     """
-    source = _source(c, caller, row)
+    source = _load_source(c, caller, row)
     if source is not None:
         row |= {"bootable": source["bootable"], "image_metadata": source["image_metadata"]}
         row["size"] = row["size"] or source["size"]
@@ -117,7 +119,7 @@ def _fill(c: Connection, caller: Caller, row: Row, image: Mapping[str, Any] | No
         raise InvalidInput("Set size, in GB. Only a volume from a snapshot or another volume can do without.")
     if image is not None:
         check_size(row["size"], image)
-        row |= {"bootable": True, "image_metadata": metadata_of(image)}
+        row |= {"bootable": True, "image_metadata": build_image_metadata(image)}
 
 
 def check_size(size: int, image: Mapping[str, Any]) -> None:
@@ -127,7 +129,7 @@ def check_size(size: int, image: Mapping[str, Any]) -> None:
         raise InvalidInput(f"The size {size} GB is too small for the image, which needs {needed} GB.")
 
 
-def _source(c: Connection, caller: Caller, row: Row) -> Row | None:
+def _load_source(c: Connection, caller: Caller, row: Row) -> Row | None:
     if row["snapshot_id"]:
         snapshot = fetch(c, caller, SNAPSHOT, row["snapshot_id"])
         if snapshot["status"] != "available" and not has_job(c, snapshot, CREATING):  # jobs keep their order
@@ -142,7 +144,7 @@ def _source(c: Connection, caller: Caller, row: Row) -> Row | None:
     return None
 
 
-def _type_of(c: Connection, caller: Caller, row: Row, requested: str | None) -> Row:
+def _select_type(c: Connection, caller: Caller, row: Row, requested: str | None) -> Row:
     """Return a new volume's type: the requested type, else its source's type, else the default."""
     origin = row["source_volid"]
     if requested is None and row["snapshot_id"]:
@@ -151,10 +153,10 @@ def _type_of(c: Connection, caller: Caller, row: Row, requested: str | None) -> 
         source_type = type_rows.get(c, (volumes.get(c, origin) or {}).get("type_id", ""))
         if source_type is not None:
             return source_type
-    return types.named(c, caller, requested)
+    return types.get_type(c, caller, requested)
 
 
-def metadata_of(image: Mapping[str, Any]) -> dict[str, str]:
+def build_image_metadata(image: Mapping[str, Any]) -> dict[str, str]:
     """Return the image metadata to store on a volume created from the image; booting from it needs them."""
     metadata = {"image_id": image["id"], "image_name": image.get("name") or ""}
     metadata |= {name: str(image[name]) for name in _IMAGE_KEYS if image.get(name) is not None}
@@ -163,7 +165,7 @@ def metadata_of(image: Mapping[str, Any]) -> dict[str, str]:
     }
 
 
-def properties_of(metadata: Mapping[str, str]) -> dict[str, str]:
+def extract_image_properties(metadata: Mapping[str, str]) -> dict[str, str]:
     """Return the custom properties in a volume's image metadata, which an image of the volume inherits."""
     dropped = _IMAGE_OWN | {"image_id", "image_name"}
     return {name: value for name, value in metadata.items() if name not in dropped and not name.startswith("os_glance")}

@@ -19,7 +19,7 @@ from kilonova.core.image_data import ImageData
 from kilonova.disk_images import checks, download, files, qemu_img
 from kilonova.disk_images.files import GIB
 from kilonova.embedded.store import Row
-from kilonova.embedded.volumes.backend import JobKind, snapshot_file, volume_file
+from kilonova.embedded.volumes.backend import JobKind, get_snapshot_filename, get_volume_filename
 from kilonova.embedded.volumes.errors import InvalidInput
 from kilonova.embedded.volumes.tables import jobs, snapshots, volumes
 from kilonova.sql.connection import Connection
@@ -45,11 +45,11 @@ class FileBackend:
         """Once set, no job may replace a file, because the lab may have restored the directory."""
 
     def connection(self, volume: Row) -> Row:
-        path = self._directory / volume_file(volume)
+        path = self._directory / get_volume_filename(volume)
         return {"driver_volume_type": "local", "data": {"volume_id": volume["id"], "device_path": str(path)}}
 
     def allocate(self, volume: Row) -> None:
-        path = self._directory / volume_file(volume)
+        path = self._directory / get_volume_filename(volume)
         try:
             files.grow(path, volume["size"] * GIB)
         except OSError as error:
@@ -68,7 +68,10 @@ class FileBackend:
 
         A file with data is only reported, because the database may have been restored from an older backup.
         """
-        needed = {*map(volume_file, volumes.find(c)), *(snapshot_file(row["id"]) for row in snapshots.find(c))}
+        needed = {
+            *map(get_volume_filename, volumes.find(c)),
+            *(get_snapshot_filename(row["id"]) for row in snapshots.find(c)),
+        }
         needed |= {job[side] for job in jobs.find(c) for side in ("source", "target")}
         for path in (*self._directory.glob("volume-*"), *self._directory.glob("snapshot-*")):
             if path.name in needed:
@@ -88,7 +91,7 @@ class FileBackend:
     def copy(self, source: str, target: str, size: int) -> None:
         """Replace the file `target` with a consistent copy of `source`, sized to `size` GiB."""
         with self._replacing(target, size) as partial:
-            _copy_of_one_moment(self._directory / source, partial)
+            _copy_consistently(self._directory / source, partial)
 
     def upload(self, source: str, image: str, _size: int) -> None:
         """Upload a volume's file as an image's data, in the image's disk format; on failure, delete the image."""
@@ -98,7 +101,7 @@ class FileBackend:
         format = checks.qemu_format(record["disk_format"])
         try:
             with files.temporary(path, ".copy") as copy, files.temporary(path, ".image") as converted:
-                _copy_of_one_moment(path, copy)
+                _copy_consistently(path, copy)
                 qemu_img.convert(copy, "raw", converted, format)
                 copy.unlink()
                 self.images.upload(image, files.pieces(converted))
@@ -120,7 +123,7 @@ class FileBackend:
                 raise InterruptedError("the volume service has stopped")
 
 
-def _copy_of_one_moment(source: Path, target: Path) -> None:
+def _copy_consistently(source: Path, target: Path) -> None:
     """Make a point-in-time copy of a file that a guest may be writing to, retrying if it changes."""
     if files.share_blocks(source, target):
         return

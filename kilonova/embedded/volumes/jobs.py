@@ -17,11 +17,11 @@ from kilonova.core.concurrency import threads
 from kilonova.core.errors import KilonovaError
 from kilonova.embedded.events import Event
 from kilonova.embedded.store import Row, Rows, transact
-from kilonova.embedded.volumes.attachments import settle
+from kilonova.embedded.volumes.attachments import sync_volume_status
 from kilonova.embedded.volumes.backend import REIMAGING, JobKind
-from kilonova.embedded.volumes.server_events import events_of
+from kilonova.embedded.volumes.server_events import build_events
 from kilonova.embedded.volumes.tables import jobs, snapshots, volumes
-from kilonova.embedded.volumes.volumes import change
+from kilonova.embedded.volumes.volumes import update_volume
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
@@ -34,29 +34,29 @@ _THREADS: Final = 3
 _SECONDS_TO_STOP: Final = 1.0
 
 
-def _volume_filled(c: Connection, volume: Row, succeeded: bool) -> list[Event]:
-    events = events_of(c, volume) if volume["status"] == REIMAGING else []
+def _finish_volume_write(c: Connection, volume: Row, succeeded: bool) -> list[Event]:
+    events = build_events(c, volume) if volume["status"] == REIMAGING else []
     if not succeeded:
-        change(c, volume["id"], status="error")
+        update_volume(c, volume["id"], status="error")
         return [event | {"status": "failed"} for event in events]
     if not events:  # otherwise the status is set once the events are delivered
-        settle(c, volume)
+        sync_volume_status(c, volume)
     return events
 
 
-def _volume_read(c: Connection, volume: Row, succeeded: bool) -> list[Event]:
-    settle(c, volume)
+def _finish_volume_upload(c: Connection, volume: Row, succeeded: bool) -> list[Event]:
+    sync_volume_status(c, volume)
     return []
 
 
-def _snapshot_taken(c: Connection, snapshot: Row, succeeded: bool) -> list[Event]:
+def _finish_snapshot(c: Connection, snapshot: Row, succeeded: bool) -> list[Event]:
     ended = {"status": "available", "progress": None} if succeeded else {"status": "error"}
     snapshots.update(c, snapshot["id"], ended | {"updated_at": clock.utcnow()})
     return []
 
 
 @dataclass(frozen=True, slots=True)
-class _Copy:
+class _CopyJobType:
     """A type of job that copies data.
 
     subjects: the table of its volumes or snapshots. work(source, target, size): does the copy. ended: sets the final
@@ -73,11 +73,11 @@ class JobRunner:
 
     def __init__(self, database: Database, backend: FileBackend, emit: Callable[[Sequence[Event]], None]) -> None:
         self._database, self._backend, self._emit = database, backend, emit
-        self._copies: Mapping[JobKind, _Copy] = {
-            "download": _Copy(volumes, backend.download, _volume_filled),
-            "clone": _Copy(volumes, backend.copy, _volume_filled),
-            "snapshot": _Copy(snapshots, backend.copy, _snapshot_taken),
-            "upload": _Copy(volumes, backend.upload, _volume_read),
+        self._copies: Mapping[JobKind, _CopyJobType] = {
+            "download": _CopyJobType(volumes, backend.download, _finish_volume_write),
+            "clone": _CopyJobType(volumes, backend.copy, _finish_volume_write),
+            "snapshot": _CopyJobType(snapshots, backend.copy, _finish_snapshot),
+            "upload": _CopyJobType(volumes, backend.upload, _finish_volume_upload),
         }
         self._changed = threading.Condition()
         self._running: set[int] = set()
@@ -96,7 +96,7 @@ class JobRunner:
         for thread in self._threads:
             thread.join(_SECONDS_TO_STOP)
 
-    def woken_by(self, app: Callable[..., Iterable[bytes]]) -> Callable[..., Iterable[bytes]]:
+    def wrap_app(self, app: Callable[..., Iterable[bytes]]) -> Callable[..., Iterable[bytes]]:
         """Wrap a WSGI application so that every non-GET request wakes the workers to look for new jobs."""
 
         def wrapper(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
@@ -114,13 +114,13 @@ class JobRunner:
             self._changed.notify_all()
 
     def _work(self) -> None:
-        while (job := self._take()) is not None:
+        while (job := self._claim_next()) is not None:
             try:
                 self._run(job)
             finally:
                 self._wake(job["id"])
 
-    def _take(self) -> Row | None:
+    def _claim_next(self) -> Row | None:
         """Wait for and claim a job whose files no earlier job uses. Return None when the service stops."""
         with self._changed:
             while not self._backend.closed:
@@ -152,7 +152,7 @@ class JobRunner:
         if not self._backend.closed:
             self._emit(transact(self._database, end))
 
-    def _attempt(self, copy: _Copy, job: Row) -> bool:
+    def _attempt(self, copy: _CopyJobType, job: Row) -> bool:
         with self._database.read() as c:
             subject = copy.subjects.get(c, job["subject"])
         if subject is None:  # it was deleted meanwhile

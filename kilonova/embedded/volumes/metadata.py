@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from kilonova.embedded.resource.changes import fetch
-from kilonova.embedded.resource.definition import Resource, caller_of
+from kilonova.embedded.resource.definition import Resource, get_caller
 from kilonova.embedded.store import Row
-from kilonova.embedded.volumes.conventions import ENTRIES, Op, Request, bounded
+from kilonova.embedded.volumes.conventions import ENTRIES, Op, Request, check_entry_limit
 from kilonova.embedded.volumes.errors import InvalidInput, KeyNotFound
 from kilonova.http.fields import wrap
 
@@ -13,22 +13,22 @@ Entries = dict[str, str]
 _BODY = wrap("metadata", ENTRIES)
 
 
-def metadata_ops(resource: Resource) -> tuple[Op, ...]:
+def build_metadata_ops(resource: Resource) -> tuple[Op, ...]:
     """Return the API operations for a volume's or snapshot's metadata."""
 
     def read(req: Request) -> Entries:
         with req.api.database.read() as c:
-            entries: Entries = fetch(c, caller_of(req), resource, req.path["id"])["metadata"]
+            entries: Entries = fetch(c, get_caller(req), resource, req.path["id"])["metadata"]
         return entries
 
     def change(req: Request, updates: Entries, *, whole: bool = False, drop: str | None = None) -> Entries:
         key = req.path["id"]
         with req.api.database.write() as c:
-            old = fetch(c, caller_of(req), resource, key, lock=True)["metadata"]
+            old = fetch(c, get_caller(req), resource, key, lock=True)["metadata"]
             if drop is not None and drop not in old:
                 raise KeyNotFound(id=drop, what=key)
             new = updates if whole else {name: value for name, value in (old | updates).items() if name != drop}
-            resource.rows.update(c, key, {"metadata": bounded(new)})
+            resource.rows.update(c, key, {"metadata": check_entry_limit(new)})
         return new
 
     def show_one(req: Request) -> Row:

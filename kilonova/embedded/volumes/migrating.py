@@ -10,15 +10,15 @@ from __future__ import annotations
 from typing import Any
 
 from kilonova.core.errors import KilonovaError
-from kilonova.embedded.resource.changes import commit, fetch, new_row
-from kilonova.embedded.resource.definition import caller_of
+from kilonova.embedded.resource.changes import build_row, commit, fetch
+from kilonova.embedded.resource.definition import get_caller
 from kilonova.embedded.store import Row
-from kilonova.embedded.volumes.attachments import MIGRATING, settle
-from kilonova.embedded.volumes.backend import Backend, volume_file
+from kilonova.embedded.volumes.attachments import MIGRATING, sync_volume_status
+from kilonova.embedded.volumes.backend import Backend, get_volume_filename
 from kilonova.embedded.volumes.conventions import Op, Request
 from kilonova.embedded.volumes.errors import InvalidInput
 from kilonova.embedded.volumes.tables import attachments, snapshots, volumes
-from kilonova.embedded.volumes.volumes import HOST, POOLS, VOLUME, change
+from kilonova.embedded.volumes.volumes import HOST, POOLS, VOLUME, update_volume
 from kilonova.http.fields import UUID, Bool, Field, Obj, Str
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
@@ -26,14 +26,14 @@ from kilonova.sql.engine import Database
 SUCCESS, ERROR = "success", "error"
 
 
-def _target_of(volume: str) -> str:
+def _format_target_status(volume: str) -> str:
     """Return the `migration_status` value that marks a volume as the migration target of `volume`."""
     return f"target:{volume}"
 
 
 def _migrate(req: Request) -> None:
     """Migrate a volume to another pool. If it is attached to a server, compute copies the data."""
-    caller, key, host = caller_of(req), req.path["id"], req.body["host"]
+    caller, key, host = get_caller(req), req.path["id"], req.body["host"]
     if host not in POOLS:
         raise InvalidInput(f"Invalid host: there is no pool {host}, only {' and '.join(POOLS)}.")
 
@@ -42,18 +42,19 @@ def _migrate(req: Request) -> None:
         _check(c, volume, host)
         existing = attachments.find(c, {"volume_id": key})
         if not existing:
-            change(c, key, host=host, migration_status=SUCCESS)
+            update_volume(c, key, host=host, migration_status=SUCCESS)
             return None
         if len(existing) > 1 or existing[0]["status"] != "attached" or existing[0]["instance_uuid"] is None:
             raise InvalidInput(f"Invalid volume: volume {key} has an attachment that cannot be moved.")
         copied = {name: volume[name] for name in volume if name not in ("id", "name_id", "created_at", "updated_at")}
-        target = new_row(
+        target = build_row(
             VOLUME,
-            copied | {"project_id": "", "status": "available", "host": host, "migration_status": _target_of(key)},
+            copied
+            | {"project_id": "", "status": "available", "host": host, "migration_status": _format_target_status(key)},
         )
         volumes.insert(c, target)
         req.api.backend.allocate(target)
-        change(c, key, migration_status=MIGRATING)
+        update_volume(c, key, migration_status=MIGRATING)
         return existing[0]["instance_uuid"], target["id"]
 
     begun = commit(caller, begin)
@@ -65,7 +66,7 @@ def _migrate(req: Request) -> None:
             if error.status < 500:  # compute rejected the swap
                 commit(caller, lambda c: finish(c, req.api.backend, key, target, failed=True))
             else:
-                commit(caller, lambda c: _end_unless_begun(c, req.api.backend, key, target))
+                commit(caller, lambda c: _abort_unless_started(c, req.api.backend, key, target))
             raise InvalidInput(f"Compute does not move the data of volume {key}: {error.text}") from error
 
 
@@ -86,7 +87,7 @@ def _check(c: Connection, volume: Row, host: str) -> None:
 
 def _complete(req: Request) -> Row:
     """Complete an attached volume's migration when compute reports that the copy succeeded or failed."""
-    caller, key, target = caller_of(req), req.path["id"], req.body["new_volume"]
+    caller, key, target = get_caller(req), req.path["id"], req.body["new_volume"]
 
     def work(c: Connection) -> None:
         fetch(c, caller, VOLUME, key, lock=True)
@@ -103,31 +104,31 @@ def finish(c: Connection, backend: Backend, key: str, target: str, *, failed: bo
     Unless `failed`, the volume first takes over the target's pool, file and attachment.
     """
     volume, other = volumes.get(c, key, lock=True), volumes.get(c, target, lock=True)
-    if volume is None or other is None or other["migration_status"] != _target_of(key):
+    if volume is None or other is None or other["migration_status"] != _format_target_status(key):
         raise InvalidInput(f"Invalid volume: volume {target} is not the target of a migration of volume {key}.")
     if failed:
         attachments.delete(c, {"volume_id": target})
-        change(c, key, migration_status=ERROR)
+        update_volume(c, key, migration_status=ERROR)
     else:
         attachments.delete(c, {"volume_id": key})
         attachments.update(c, {"volume_id": target}, {"volume_id": key})
-        change(c, key, host=other["host"], name_id=target, migration_status=SUCCESS)
+        update_volume(c, key, host=other["host"], name_id=target, migration_status=SUCCESS)
         backend.allocate(volume | {"name_id": target})  # it may have been extended meanwhile
-        settle(c, volume | {"migration_status": SUCCESS})
+        sync_volume_status(c, volume | {"migration_status": SUCCESS})
     volumes.delete(c, target)
-    backend.queue(c, "delete", other, None, volume_file(other if failed else volume))
+    backend.queue(c, "delete", other, None, get_volume_filename(other if failed else volume))
 
 
-def end_forgotten(database: Database, backend: Backend) -> None:
+def abort_interrupted(database: Database, backend: Backend) -> None:
     """Fail the migrations that were interrupted before compute started to copy the data; call at startup."""
     with database.write() as c:
         for volume in volumes.find(c, {"migration_status": MIGRATING}):
-            targets = volumes.find(c, {"migration_status": _target_of(volume["id"])})
+            targets = volumes.find(c, {"migration_status": _format_target_status(volume["id"])})
             for target in targets:
-                _end_unless_begun(c, backend, volume["id"], target["id"])
+                _abort_unless_started(c, backend, volume["id"], target["id"])
 
 
-def _end_unless_begun(c: Connection, backend: Backend, key: str, target: str) -> None:
+def _abort_unless_started(c: Connection, backend: Backend, key: str, target: str) -> None:
     """Fail a migration unless compute has already reserved its target volume.
 
     Once compute has reserved the target, it reports the outcome itself; without a target it cannot start.
@@ -137,7 +138,7 @@ def _end_unless_begun(c: Connection, backend: Backend, key: str, target: str) ->
         finish(c, backend, key, target, failed=True)
 
 
-def _pools(req: Request) -> dict[str, Any]:
+def _list_pools(req: Request) -> dict[str, Any]:
     return {"pools": [{"name": name, "capabilities": {"volume_backend_name": "simulated"}} for name in POOLS]}
 
 
@@ -148,5 +149,5 @@ OPS: tuple[Op, ...] = (
                 Field("lock_volume", Bool()))),
     Op("POST", _PATH, _complete, policy=_RULE + "migrate_volume_completion", action="os-migrate_volume_completion",
        errors=(409,), body=Obj(Field("new_volume", UUID, required=True), Field("error", Bool()))),
-    Op("GET", "/scheduler-stats/get_pools", _pools, policy="scheduler_extension:scheduler_stats:get_pools"),
+    Op("GET", "/scheduler-stats/get_pools", _list_pools, policy="scheduler_extension:scheduler_stats:get_pools"),
 )  # fmt: skip

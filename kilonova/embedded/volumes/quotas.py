@@ -20,9 +20,9 @@ DEFAULTS: dict[str, int] = {
 LIMITS = ProjectLimits(quotas, DEFAULTS, USAGE, quota_classes)
 
 
-def used_by(c: Connection, project: str) -> dict[str, int]:
+def get_project_usage(c: Connection, project: str) -> dict[str, int]:
     """Return a project's usage for every quota resource, with sizes in GiB."""
-    return dict.fromkeys(DEFAULTS, 0) | USAGE.of(c, project)
+    return dict.fromkeys(DEFAULTS, 0) | USAGE.get_usage(c, project)
 
 
 def check(c: Connection, project: str, size: int, **asked: int) -> None:
@@ -31,7 +31,7 @@ def check(c: Connection, project: str, size: int, **asked: int) -> None:
     size: the volume size to check against `per_volume_gigabytes`. Raises Duplicate if a concurrent request created the
     project's quota row first.
     """
-    limits, used = LIMITS.claim(c, project), used_by(c, project)
+    limits, used = LIMITS.lock_limits(c, project), get_project_usage(c, project)
     for name, amount in {"per_volume_gigabytes": size, **asked}.items():
         if limits[name] != UNLIMITED and amount > 0 and used[name] + amount > limits[name]:
             option = name.replace("_", "-")
@@ -40,24 +40,24 @@ def check(c: Connection, project: str, size: int, **asked: int) -> None:
             )
 
 
-def _shown(req: Request) -> Row:
-    project = _visible(req)
+def _show(req: Request) -> Row:
+    project = _get_authorized_project(req)
     with req.api.database.read() as c:
-        limits = LIMITS.of(c, project)
-        if lists.last(req, "usage").lower() != "true":
+        limits = LIMITS.get_limits(c, project)
+        if lists.get_query_value(req, "usage").lower() != "true":
             return {"quota_set": {"id": project, **limits}}
-        used = used_by(c, project)
+        used = get_project_usage(c, project)
     usage = {name: {"limit": limit, "in_use": used[name], "reserved": 0} for name, limit in limits.items()}
     return {"quota_set": {"id": project, **usage}}
 
 
-def _defaults(req: Request) -> Row:
-    project = _visible(req)
+def _show_defaults(req: Request) -> Row:
+    project = _get_authorized_project(req)
     with req.api.database.read() as c:
-        return {"quota_set": {"id": project, **LIMITS.of_class(c)}}
+        return {"quota_set": {"id": project, **LIMITS.get_class_limits(c)}}
 
 
-def _visible(req: Request) -> str:
+def _get_authorized_project(req: Request) -> str:
     """Return the project id in the URL path. Raises NotAllowed if a non-admin asks for another project."""
     project: str = req.path["project"]
     if project != req.ctx.project_id and not req.allowed(ADMINS):
@@ -65,12 +65,12 @@ def _visible(req: Request) -> str:
     return project
 
 
-def _given(req: Request, key: str) -> Row:
+def _parse_limits(req: Request, key: str) -> Row:
     return {name: value for name, value in req.body[key].items() if name in DEFAULTS}
 
 
-def _change(req: Request) -> Row:
-    updates = _given(req, "quota_set")
+def _update(req: Request) -> Row:
+    updates = _parse_limits(req, "quota_set")
     return {"quota_set": transact(req.api.database, lambda c: LIMITS.change(c, req.path["project"], updates))}
 
 
@@ -79,22 +79,22 @@ def _reset(req: Request) -> None:
         quotas.delete(c, req.path["project"])
 
 
-def _class_shown(req: Request) -> Row:
+def _show_class(req: Request) -> Row:
     name = req.path["name"]
     with req.api.database.read() as c:
-        return {"quota_class_set": {"id": name, **LIMITS.of_class(c, name)}}
+        return {"quota_class_set": {"id": name, **LIMITS.get_class_limits(c, name)}}
 
 
-def _class_change(req: Request) -> Row:
-    updates = _given(req, "quota_class_set")
+def _update_class(req: Request) -> Row:
+    updates = _parse_limits(req, "quota_class_set")
     changed = transact(req.api.database, lambda c: LIMITS.change_class(c, req.path["name"], updates))
     return {"quota_class_set": changed}
 
 
-def _limits(req: Request) -> Row:
+def _show_limits(req: Request) -> Row:
     project = req.ctx.project_id or ""
     with req.api.database.read() as c:
-        limits, used = LIMITS.of(c, project), used_by(c, project)
+        limits, used = LIMITS.get_limits(c, project), get_project_usage(c, project)
     return {
         "limits": {
             "rate": [],
@@ -121,11 +121,11 @@ _CLASS_SET = Obj(*_NUMBERS, Field("class_name", Str()))
 _ONE, _SHOW = "/os-quota-sets/{project}", "volume_extension:quotas:show"
 _CLASS, _CLASS_RULE = "/os-quota-class-sets/{name}", "volume_extension:quota_classes:"
 OPS: tuple[Op, ...] = (
-    Op("GET", "/limits", _limits),
-    Op("GET", _ONE, _shown, policy=_SHOW, query=Query(open=True)),
-    Op("GET", f"{_ONE}/defaults", _defaults, policy=_SHOW),
-    Op("PUT", _ONE, _change, policy="volume_extension:quotas:update", body=wrap("quota_set", _SET)),
+    Op("GET", "/limits", _show_limits),
+    Op("GET", _ONE, _show, policy=_SHOW, query=Query(open=True)),
+    Op("GET", f"{_ONE}/defaults", _show_defaults, policy=_SHOW),
+    Op("PUT", _ONE, _update, policy="volume_extension:quotas:update", body=wrap("quota_set", _SET)),
     Op("DELETE", _ONE, _reset, policy="volume_extension:quotas:delete"),
-    Op("GET", _CLASS, _class_shown, policy=_CLASS_RULE + "get"),
-    Op("PUT", _CLASS, _class_change, policy=_CLASS_RULE + "update", body=wrap("quota_class_set", _CLASS_SET)),
+    Op("GET", _CLASS, _show_class, policy=_CLASS_RULE + "get"),
+    Op("PUT", _CLASS, _update_class, policy=_CLASS_RULE + "update", body=wrap("quota_class_set", _CLASS_SET)),
 )

@@ -7,22 +7,22 @@ events for its servers.
 from __future__ import annotations
 
 from kilonova.embedded.resource.changes import commit, fetch
-from kilonova.embedded.resource.definition import caller_of
-from kilonova.embedded.volumes.attachments import settle
-from kilonova.embedded.volumes.backend import REIMAGING, volume_file
+from kilonova.embedded.resource.definition import get_caller
+from kilonova.embedded.volumes.attachments import sync_volume_status
+from kilonova.embedded.volumes.backend import REIMAGING, get_volume_filename
 from kilonova.embedded.volumes.conventions import Op, Request
-from kilonova.embedded.volumes.create import check_size, image_of, metadata_of
+from kilonova.embedded.volumes.create import build_image_metadata, check_size, fetch_active_image
 from kilonova.embedded.volumes.errors import InvalidStatus, SeveralAttachments
-from kilonova.embedded.volumes.server_events import events_of
+from kilonova.embedded.volumes.server_events import build_events
 from kilonova.embedded.volumes.tables import attachments
-from kilonova.embedded.volumes.volumes import VOLUME, change
+from kilonova.embedded.volumes.volumes import VOLUME, update_volume
 from kilonova.http.fields import BOOL, UUID, Field, Obj
 from kilonova.sql.connection import Connection
 
 
 def _reimage(req: Request) -> None:
-    caller, body = caller_of(req), req.body
-    image = image_of(req, body["image_id"])
+    caller, body = get_caller(req), req.body
+    image = fetch_active_image(req, body["image_id"])
     statuses = ("available", "error", "reserved") if body.get("reimage_reserved") else ("available", "error")
 
     def work(c: Connection) -> None:
@@ -32,13 +32,13 @@ def _reimage(req: Request) -> None:
         if volume["status"] not in statuses:
             raise InvalidStatus(what="volume", id=volume["id"], wanted=" or ".join(statuses), now=volume["status"])
         check_size(volume["size"], image)
-        change(c, volume["id"], status=REIMAGING, bootable=True, image_metadata=metadata_of(image))
+        update_volume(c, volume["id"], status=REIMAGING, bootable=True, image_metadata=build_image_metadata(image))
         if req.api.backend.has_data:
-            req.api.backend.queue(c, "download", volume, image["id"], volume_file(volume))
+            req.api.backend.queue(c, "download", volume, image["id"], get_volume_filename(volume))
             return
-        events = events_of(c, volume | {"status": REIMAGING})
+        events = build_events(c, volume | {"status": REIMAGING})
         if not events:
-            settle(c, volume | {"status": REIMAGING})
+            sync_volume_status(c, volume | {"status": REIMAGING})
         caller.events.extend(events)
 
     commit(caller, work)

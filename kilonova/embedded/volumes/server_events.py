@@ -11,7 +11,7 @@ from typing import Final
 
 from kilonova.embedded.events import Event
 from kilonova.embedded.store import Row
-from kilonova.embedded.volumes.attachments import settle
+from kilonova.embedded.volumes.attachments import sync_volume_status
 from kilonova.embedded.volumes.backend import REIMAGING, has_job
 from kilonova.embedded.volumes.tables import attachments, volumes
 from kilonova.sql.connection import Connection
@@ -22,7 +22,7 @@ _EVENTS: Final = {EXTENDING: ("volume-extended", "attached"), REIMAGING: ("volum
 """By the volume's status: the event, and the status of the attachments whose servers get it."""
 
 
-def events_of(c: Connection, volume: Row) -> list[Event]:
+def build_events(c: Connection, volume: Row) -> list[Event]:
     """Return the events that an `extending` or `downloading` volume owes compute, one per server."""
     name, status = _EVENTS[volume["status"]]
     matching = attachments.find(c, {"volume_id": volume["id"], "status": status})
@@ -33,17 +33,17 @@ def events_of(c: Connection, volume: Row) -> list[Event]:
     ]
 
 
-def not_told(database: Database) -> list[Event]:
+def list_undelivered(database: Database) -> list[Event]:
     """Return the volume events that compute may not have received, to resend at startup."""
     with database.read() as c:
         done = [row for row in volumes.find(c, {"status": list(_EVENTS)}) if not has_job(c, row, REIMAGING)]
-        return [event for volume in done for event in events_of(c, volume)]
+        return [event for volume in done for event in build_events(c, volume)]
 
 
-def told(database: Database, events: Sequence[Event]) -> None:
+def mark_delivered(database: Database, events: Sequence[Event]) -> None:
     """Restore the normal status of the volumes whose events have been sent to compute."""
     for key in dict.fromkeys(event["tag"] for event in events):
         with database.write() as c:
             volume = volumes.get(c, key, lock=True)
             if volume is not None and volume["status"] in _EVENTS:
-                settle(c, volume)
+                sync_volume_status(c, volume)

@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 from kilonova.core import clock
-from kilonova.embedded.list_queries import columns_are
+from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource import changes, handlers
 from kilonova.embedded.resource.changes import fetch
-from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource, caller_of
+from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource, get_caller
 from kilonova.embedded.store import Row, transact
 from kilonova.embedded.volumes import quotas
-from kilonova.embedded.volumes.backend import CREATING, has_job, snapshot_file, volume_file
+from kilonova.embedded.volumes.backend import CREATING, get_snapshot_filename, get_volume_filename, has_job
 from kilonova.embedded.volumes.conventions import (
     COMMON,
     CONVENTIONS,
@@ -19,12 +19,12 @@ from kilonova.embedded.volumes.conventions import (
     HIDDEN,
     LIST,
     NAME,
-    SHOWN_LATER,
+    NOT_IN_CREATE,
     Op,
     Request,
 )
 from kilonova.embedded.volumes.errors import InvalidStatus, SnapshotNotFound
-from kilonova.embedded.volumes.metadata import metadata_ops
+from kilonova.embedded.volumes.metadata import build_metadata_ops
 from kilonova.embedded.volumes.tables import snapshots
 from kilonova.embedded.volumes.volumes import VOLUME
 from kilonova.http.fields import Bool, Enum, Field, Obj
@@ -33,19 +33,19 @@ from kilonova.sql.connection import Connection
 STATUSES = ("available", "error", "creating", "deleting", "error_deleting")
 
 
-_REPORTS = {"creating": ("creating", "available", "error"), "deleting": ("deleting", "error_deleting")}
+_REPORTABLE_STATUSES = {"creating": ("creating", "available", "error"), "deleting": ("deleting", "error_deleting")}
 """The statuses that compute may report for a snapshot, by the snapshot's current status."""
 
 
-def _progress(row: Row, req: Request) -> str:
+def _get_progress(row: Row, req: Request) -> str:
     return row["progress"] or "100%"
 
 
 def _create(req: Request) -> Row:
-    caller = caller_of(req)
+    caller = get_caller(req)
     body = req.body["snapshot"] | ({"force": True} if req.flag("in_use") else {})
     (row,) = changes.create(caller, SNAPSHOT, [body], {"user_id": caller.user_id or ""})
-    return handlers.shown(req, SNAPSHOT, row | {"status": "creating"}, "create")
+    return handlers.render_one(req, SNAPSHOT, row | {"status": "creating"}, "create")
 
 
 def _store(c: Connection, caller: Caller, row: Row) -> None:
@@ -57,7 +57,7 @@ def _store(c: Connection, caller: Caller, row: Row) -> None:
     quotas.check(c, row["project_id"], 0, snapshots=1, gigabytes=row["size"])
     if caller.api.backend.has_data:
         row |= {"status": CREATING, "progress": "0%"}
-        caller.api.backend.queue(c, "snapshot", row, volume_file(volume), snapshot_file(row["id"]))
+        caller.api.backend.queue(c, "snapshot", row, get_volume_filename(volume), get_snapshot_filename(row["id"]))
     SNAPSHOT.insert(c, row)
 
 
@@ -69,25 +69,28 @@ def _delete(c: Connection, caller: Caller, row: Row) -> None:
 
 def _remove(c: Connection, caller: Caller, row: Row) -> None:
     snapshots.remove(c, row)
-    caller.api.backend.queue(c, "delete", row, None, snapshot_file(row["id"]))
+    caller.api.backend.queue(c, "delete", row, None, get_snapshot_filename(row["id"]))
 
 
 def _reset(req: Request) -> None:
     with req.api.database.write() as c:
-        row = fetch(c, caller_of(req), SNAPSHOT, req.path["id"])
+        row = fetch(c, get_caller(req), SNAPSHOT, req.path["id"])
         snapshots.update(c, row["id"], {"status": req.body["status"], "updated_at": clock.utcnow()})
 
 
-def _report(req: Request) -> None:
+def _update_status(req: Request) -> None:
     """Store the status and progress that compute reports for an assisted snapshot.
 
     Raises SnapshotNotFound or InvalidStatus.
     """
 
     def work(c: Connection) -> None:
-        row, status = fetch(c, caller_of(req), SNAPSHOT, req.path["id"], lock=True), req.body["status"]
-        if status not in _REPORTS.get(row["status"], ()):
-            wanted = " or ".join(current for current, reports in _REPORTS.items() if status in reports) or "another one"
+        row, status = fetch(c, get_caller(req), SNAPSHOT, req.path["id"], lock=True), req.body["status"]
+        if status not in _REPORTABLE_STATUSES.get(row["status"], ()):
+            wanted = (
+                " or ".join(current for current, reports in _REPORTABLE_STATUSES.items() if status in reports)
+                or "another one"
+            )
             raise InvalidStatus(what="snapshot", id=row["id"], wanted=wanted, now=row["status"])
         progress = req.body.get("progress", row["progress"])
         snapshots.update(c, row["id"], {"status": status, "progress": progress, "updated_at": clock.utcnow()})
@@ -97,7 +100,7 @@ def _report(req: Request) -> None:
 
 def _force_delete(req: Request) -> None:
     with req.api.database.write() as c:
-        _remove(c, caller_of(req), fetch(c, caller_of(req), SNAPSHOT, req.path["id"]))
+        _remove(c, get_caller(req), fetch(c, get_caller(req), SNAPSHOT, req.path["id"]))
 
 
 SNAPSHOT = Resource(
@@ -112,10 +115,10 @@ SNAPSHOT = Resource(
         Attribute("group_snapshot_id", column="", since="3.14"),
         Attribute("user_id", since="3.41"),
         Attribute("consumes_quota", default=True, column="", since="3.65"),
-        Attribute("os-extended-snapshot-attributes:progress", get=_progress, column="progress", at=SHOWN_LATER),
-        Attribute("os-extended-snapshot-attributes:project_id", column="project_id", at=SHOWN_LATER),
+        Attribute("os-extended-snapshot-attributes:progress", get=_get_progress, column="progress", at=NOT_IN_CREATE),
+        Attribute("os-extended-snapshot-attributes:project_id", column="project_id", at=NOT_IN_CREATE),
     ),
-    filters={"display_name": lambda names: columns_are({"name": names}, "display")},
+    filters={"display_name": lambda names: match_columns({"name": names}, "display")},
     create=_store,
     delete=_delete,
 )  # fmt: skip
@@ -123,17 +126,17 @@ _ONE, _ADMIN = "/snapshots/{id}", "volume_extension:snapshot_admin_actions"
 _STATUS = Obj(Field("status", Enum(*STATUSES), required=True))
 _REPORT = Obj(Field("status", NAME, required=True), Field("progress", NAME))
 OPS: tuple[Op, ...] = (
-    Op("GET", "/snapshots", handlers.listing(SNAPSHOT, shape="create"), policy="volume:get_all_snapshots", **LIST),
-    Op("GET", "/snapshots/detail", handlers.listing(SNAPSHOT), policy="volume:get_all_snapshots", **LIST),
+    Op("GET", "/snapshots", handlers.build_list_handler(SNAPSHOT, shape="create"), policy="volume:get_all_snapshots", **LIST),
+    Op("GET", "/snapshots/detail", handlers.build_list_handler(SNAPSHOT), policy="volume:get_all_snapshots", **LIST),
     Op("POST", "/snapshots", _create, policy="volume:create_snapshot", body=SNAPSHOT.body("create"), ok=202,
        flags={"in_use": "3.66"}),
-    Op("GET", _ONE, handlers.showing(SNAPSHOT)),
-    Op("PUT", _ONE, handlers.updating(SNAPSHOT), policy="volume:update_snapshot", body=SNAPSHOT.body("update")),
-    Op("DELETE", _ONE, handlers.deleting(SNAPSHOT), policy="volume:delete_snapshot", ok=202),
+    Op("GET", _ONE, handlers.build_show_handler(SNAPSHOT)),
+    Op("PUT", _ONE, handlers.build_update_handler(SNAPSHOT), policy="volume:update_snapshot", body=SNAPSHOT.body("update")),
+    Op("DELETE", _ONE, handlers.build_delete_handler(SNAPSHOT), policy="volume:delete_snapshot", ok=202),
     Op("POST", f"{_ONE}/action", _reset, policy=f"{_ADMIN}:reset_status", action="os-reset_status", ok=202,
        body=_STATUS),
-    Op("POST", f"{_ONE}/action", _report, policy="snapshot_extension:snapshot_actions:update_snapshot_status",
+    Op("POST", f"{_ONE}/action", _update_status, policy="snapshot_extension:snapshot_actions:update_snapshot_status",
        action="os-update_snapshot_status", ok=202, body=_REPORT),
     Op("POST", f"{_ONE}/action", _force_delete, policy=f"{_ADMIN}:force_delete", action="os-force_delete", ok=202),
-    *metadata_ops(SNAPSHOT),
+    *build_metadata_ops(SNAPSHOT),
 )  # fmt: skip

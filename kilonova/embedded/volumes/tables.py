@@ -7,14 +7,14 @@ from typing import Any
 import sqlalchemy as sa
 
 from kilonova.embedded.list_queries import index_for_lists
-from kilonova.embedded.project_usage import ONE, ProjectUsage, usage_table
+from kilonova.embedded.project_usage import ONE, ProjectUsage, define_usage_table
 from kilonova.embedded.store import Rows
 from kilonova.sql.types import Json, Timestamp, Uuid
 
 METADATA = sa.MetaData()
 
 
-def _table(name: str, *columns: Any) -> sa.Table:
+def _define_table(name: str, *columns: Any) -> sa.Table:
     return sa.Table(
         name,
         METADATA,
@@ -25,8 +25,8 @@ def _table(name: str, *columns: Any) -> sa.Table:
     )
 
 
-def _owned(name: str, *columns: Any) -> sa.Table:
-    return _table(
+def _define_owned_table(name: str, *columns: Any) -> sa.Table:
+    return _define_table(
         name,
         sa.Column("project_id", sa.String(255), nullable=False),
         sa.Column("user_id", sa.String(255), nullable=False),
@@ -39,14 +39,14 @@ def _owned(name: str, *columns: Any) -> sa.Table:
     )
 
 
-TYPES = _table(
+TYPES = _define_table(
     "volume_types",
     sa.Column("name", sa.String(255), nullable=False, unique=True),
     sa.Column("description", sa.String(255)),
     sa.Column("is_public", sa.Boolean, nullable=False),
     sa.Column("extra_specs", Json, nullable=False),
 )
-VOLUMES = _owned(
+VOLUMES = _define_owned_table(
     "volumes",
     sa.Column("type_id", Uuid, sa.ForeignKey("volume_types.id", ondelete="RESTRICT"), nullable=False),
     sa.Column("availability_zone", sa.String(255), nullable=False),
@@ -60,12 +60,12 @@ VOLUMES = _owned(
     sa.Column("migration_status", sa.String(64)),
     sa.Column("name_id", Uuid),
 )
-SNAPSHOTS = _owned(
+SNAPSHOTS = _define_owned_table(
     "snapshots",
     sa.Column("volume_id", Uuid, sa.ForeignKey("volumes.id", ondelete="RESTRICT"), nullable=False),
     sa.Column("progress", sa.String(255)),
 )
-ATTACHMENTS = _table(
+ATTACHMENTS = _define_table(
     "attachments",
     sa.Column("volume_id", Uuid, sa.ForeignKey("volumes.id", ondelete="RESTRICT"), nullable=False),
     sa.Column("project_id", sa.String(255), nullable=False),
@@ -101,7 +101,7 @@ JOBS = sa.Table(
     sa.Column("target", sa.String(255), nullable=False),
 )
 USAGE = ProjectUsage(
-    usage_table(METADATA),
+    define_usage_table(METADATA),
     {VOLUMES: {"volumes": ONE, "gigabytes": "size"}, SNAPSHOTS: {"snapshots": ONE, "gigabytes": "size"}},
 )
 """The resources that quotas limit. As in Cinder, snapshots count towards the gigabytes."""

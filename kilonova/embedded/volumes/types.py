@@ -7,10 +7,10 @@ from typing import Any
 
 from kilonova.core import ids
 from kilonova.embedded.resource import handlers
-from kilonova.embedded.resource.changes import new_row
-from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Handler, Resource, Search, caller_of
+from kilonova.embedded.resource.changes import build_row
+from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Handler, Resource, Search, get_caller
 from kilonova.embedded.store import Duplicate, Row, transact
-from kilonova.embedded.volumes.conventions import CONVENTIONS, ENTRIES, LIST, NAME, TEXT, Op, Request, page
+from kilonova.embedded.volumes.conventions import CONVENTIONS, ENTRIES, LIST, NAME, TEXT, Op, Request, parse_paging
 from kilonova.embedded.volumes.errors import InvalidInput, KeyNotFound, TypeExists, TypeNotFound
 from kilonova.embedded.volumes.policy import ADMINS
 from kilonova.embedded.volumes.tables import types, volumes
@@ -21,8 +21,8 @@ from kilonova.sql.engine import Database
 
 DEFAULT = "__DEFAULT__"
 SHARED_SPEC = {"multiattach": "<is> True"}
-_FOR_USERS = ("RESKEY:availability_zones", "multiattach", "replication_enabled")
-_FIRST: tuple[tuple[str, str, dict[str, str]], ...] = (
+_USER_VISIBLE_SPECS = ("RESKEY:availability_zones", "multiattach", "replication_enabled")
+_INITIAL_TYPES: tuple[tuple[str, str, dict[str, str]], ...] = (
     (DEFAULT, "Default Volume Type", {}),
     ("multiattach", "For several servers at once", SHARED_SPEC),
 )
@@ -33,13 +33,13 @@ def bootstrap(database: Database) -> None:
 
     def work(c: Connection) -> None:
         if not types.any(c, {}):
-            for name, description, specs in _FIRST:
-                types.insert(c, new_row(TYPE, {"name": name, "description": description, "extra_specs": specs}))
+            for name, description, specs in _INITIAL_TYPES:
+                types.insert(c, build_row(TYPE, {"name": name, "description": description, "extra_specs": specs}))
 
     transact(database, work)
 
 
-def named(c: Connection, caller: Caller, key: str | None) -> Row:
+def get_type(c: Connection, caller: Caller, key: str | None) -> Row:
     """Return the volume type with this id or name, or the default type for None.
 
     Raises TypeNotFound if it does not exist or is private and the caller is not an administrator.
@@ -52,7 +52,7 @@ def named(c: Connection, caller: Caller, key: str | None) -> Row:
     return volume_type
 
 
-def _or_default(handler: Handler) -> Handler:
+def _with_resolved_type(handler: Handler) -> Handler:
     """Wrap a handler so that it first resolves the type id in the URL to a type that the caller can see.
 
     In a GET request, the id `default` means the default volume type.
@@ -63,7 +63,7 @@ def _or_default(handler: Handler) -> Handler:
         if key is not None and not ids.is_uuid_like(key):
             raise TypeNotFound(id=key)
         with req.api.database.read() as c:
-            req.path["id"] = named(c, caller_of(req), key)["id"]
+            req.path["id"] = get_type(c, get_caller(req), key)["id"]
         return handler(req)
 
     return with_id
@@ -92,25 +92,25 @@ def _delete(c: Connection, caller: Caller, row: Row) -> None:
     types.delete(c, row["id"])
 
 
-def _all(req: Request, caller: Caller, resource: Resource) -> Search:
+def _build_search(req: Request, caller: Caller, resource: Resource) -> Search:
     """Build the search for all volume types visible to the caller; this list has no filters."""
-    return Search(**page(req, resource))
+    return Search(**parse_paging(req, resource))
 
 
-def _seen_specs(row: Row, req: Request) -> dict[str, str]:
+def _get_visible_specs(row: Row, req: Request) -> dict[str, str]:
     """Return the extra specs that the caller may see; backend-specific keys are for administrators only."""
     is_admin = req.allowed(ADMINS)
-    return {key: value for key, value in row["extra_specs"].items() if is_admin or key in _FOR_USERS}
+    return {key: value for key, value in row["extra_specs"].items() if is_admin or key in _USER_VISIBLE_SPECS}
 
 
 TYPE = Resource(
-    "volume_type", "volume_types", types, TypeNotFound, replace(CONVENTIONS, search=_all),
+    "volume_type", "volume_types", types, TypeNotFound, replace(CONVENTIONS, search=_build_search),
     (
         Attribute("id"),
         Attribute("name", NAME, REQUIRED),
         Attribute("description", TEXT),
         Attribute("is_public", Bool(), True, set="update"),
-        Attribute("extra_specs", ENTRIES, {}, set="create", get=_seen_specs),
+        Attribute("extra_specs", ENTRIES, {}, set="create", get=_get_visible_specs),
         Attribute("os-volume-type-access:is_public", Bool(), True, set="create", column="is_public"),
         Attribute("qos_specs_id", column="", seen_by=ADMINS,
                   get=lambda row, req: None if req.op.method == "GET" else ABSENT),
@@ -123,7 +123,7 @@ TYPE = Resource(
 )  # fmt: skip
 
 
-def _encryption(req: Request) -> Row:
+def _show_encryption(req: Request) -> Row:
     """Show a type's encryption: always empty, as in Cinder for unencrypted types, since nothing is encrypted."""
     return {}
 
@@ -131,14 +131,14 @@ def _encryption(req: Request) -> Row:
 # -- extra specs -------------------------------------------------------------------------------------------------
 
 
-def _specs(req: Request) -> Row:
+def _list_specs(req: Request) -> Row:
     with req.api.database.read() as c:
-        return {"extra_specs": _seen_specs(named(c, caller_of(req), req.path["id"]), req)}
+        return {"extra_specs": _get_visible_specs(get_type(c, get_caller(req), req.path["id"]), req)}
 
 
-def _spec(req: Request) -> Row:
+def _show_spec(req: Request) -> Row:
     key = req.path["key"]
-    specs = _specs(req)["extra_specs"]
+    specs = _list_specs(req)["extra_specs"]
     if key not in specs:
         raise KeyNotFound(id=key, what=f"volume type {req.path['id']}")
     return {key: specs[key]}
@@ -146,7 +146,7 @@ def _spec(req: Request) -> Row:
 
 def _change_specs(req: Request, updates: dict[str, str], drop: str | None = None) -> None:
     with req.api.database.write() as c:
-        row = named(c, caller_of(req), req.path["id"])
+        row = get_type(c, get_caller(req), req.path["id"])
         if drop is not None and drop not in row["extra_specs"]:
             raise KeyNotFound(id=drop, what=f"volume type {row['id']}")
         specs = {key: value for key, value in (row["extra_specs"] | updates).items() if key != drop}
@@ -172,16 +172,16 @@ def _drop_spec(req: Request) -> None:
 _ONE, _SPECS = "/types/{id}", "/types/{id}/extra_specs"
 _TYPE, _EXTRA = "volume_extension:type", "volume_extension:types_extra_specs"
 OPS: tuple[Op, ...] = (
-    Op("GET", "/types", handlers.listing(TYPE), policy=f"{_TYPE}_get_all", **LIST),
-    Op("POST", "/types", handlers.creating(TYPE), policy=f"{_TYPE}_create", body=TYPE.body("create"), errors=(409,)),
-    Op("GET", _ONE, _or_default(handlers.showing(TYPE)), policy=f"{_TYPE}_get"),
-    Op("PUT", _ONE, _or_default(handlers.updating(TYPE)), policy=f"{_TYPE}_update", body=TYPE.body("update", min=1),
+    Op("GET", "/types", handlers.build_list_handler(TYPE), policy=f"{_TYPE}_get_all", **LIST),
+    Op("POST", "/types", handlers.build_create_handler(TYPE), policy=f"{_TYPE}_create", body=TYPE.body("create"), errors=(409,)),
+    Op("GET", _ONE, _with_resolved_type(handlers.build_show_handler(TYPE)), policy=f"{_TYPE}_get"),
+    Op("PUT", _ONE, _with_resolved_type(handlers.build_update_handler(TYPE)), policy=f"{_TYPE}_update", body=TYPE.body("update", min=1),
        errors=(409,)),
-    Op("DELETE", _ONE, _or_default(handlers.deleting(TYPE)), policy=f"{_TYPE}_delete", ok=202),
-    Op("GET", f"{_ONE}/encryption", _or_default(_encryption), policy="volume_extension:volume_type_encryption:get"),
-    Op("GET", _SPECS, _specs, policy=f"{_EXTRA}:index"),
+    Op("DELETE", _ONE, _with_resolved_type(handlers.build_delete_handler(TYPE)), policy=f"{_TYPE}_delete", ok=202),
+    Op("GET", f"{_ONE}/encryption", _with_resolved_type(_show_encryption), policy="volume_extension:volume_type_encryption:get"),
+    Op("GET", _SPECS, _list_specs, policy=f"{_EXTRA}:index"),
     Op("POST", _SPECS, _add_specs, policy=_EXTRA, body=wrap("extra_specs", ENTRIES)),
-    Op("GET", f"{_SPECS}/{{key}}", _spec, policy=f"{_EXTRA}:index"),
+    Op("GET", f"{_SPECS}/{{key}}", _show_spec, policy=f"{_EXTRA}:index"),
     Op("PUT", f"{_SPECS}/{{key}}", _set_spec, policy=_EXTRA, body=ENTRIES),
     Op("DELETE", f"{_SPECS}/{{key}}", _drop_spec, policy=_EXTRA, ok=202),
 )  # fmt: skip

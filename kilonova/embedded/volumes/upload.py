@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from kilonova.core import clock
 from kilonova.embedded.resource.changes import commit, fetch
-from kilonova.embedded.resource.definition import caller_of
+from kilonova.embedded.resource.definition import get_caller
 from kilonova.embedded.store import Row
-from kilonova.embedded.volumes.backend import UPLOADING, volume_file
+from kilonova.embedded.volumes.backend import UPLOADING, get_volume_filename
 from kilonova.embedded.volumes.conventions import NAME, Op, Request
-from kilonova.embedded.volumes.create import properties_of
+from kilonova.embedded.volumes.create import extract_image_properties
 from kilonova.embedded.volumes.errors import InvalidStatus, NotServed
-from kilonova.embedded.volumes.volumes import VOLUME, change
+from kilonova.embedded.volumes.volumes import VOLUME, update_volume
 from kilonova.http.fields import Bool, Enum, Field, Obj
 from kilonova.sql.connection import Connection
 
@@ -21,19 +21,19 @@ _DEFAULTS = {"disk_format": "raw", "container_format": "bare", "visibility": "pr
 def _upload(req: Request) -> Row:
     """Copy a volume into a new image. Only volumes of real guests have data."""
     with req.api.database.read() as c:
-        volume = _volume(c, req)
+        volume = _load_volume(c, req)
     if req.api.image_service is None:
         raise NotServed(path=_ACTION, why="the simulated backend holds no bytes")
     images, name = req.api.image_service.as_user(req.ctx), req.body["image_name"]
     options = {key: req.body.get(key) or default for key, default in _DEFAULTS.items()}
-    image = images.create(properties_of(volume["image_metadata"] or {}) | options | {"name": name})["id"]
+    image = images.create(extract_image_properties(volume["image_metadata"] or {}) | options | {"name": name})["id"]
 
     def begin(c: Connection) -> None:
-        req.api.backend.queue(c, "upload", volume, volume_file(_volume(c, req, lock=True)), image)
-        change(c, volume["id"], status=UPLOADING)
+        req.api.backend.queue(c, "upload", volume, get_volume_filename(_load_volume(c, req, lock=True)), image)
+        update_volume(c, volume["id"], status=UPLOADING)
 
     try:
-        commit(caller_of(req), begin)
+        commit(get_caller(req), begin)
     except Exception:
         images.delete(image)
         raise
@@ -44,8 +44,8 @@ def _upload(req: Request) -> Row:
     return {_ACTION: summary | options | state}
 
 
-def _volume(c: Connection, req: Request, *, lock: bool = False) -> Row:
-    volume = fetch(c, caller_of(req), VOLUME, req.path["id"], lock=lock)
+def _load_volume(c: Connection, req: Request, *, lock: bool = False) -> Row:
+    volume = fetch(c, get_caller(req), VOLUME, req.path["id"], lock=lock)
     allowed = ("available", "in-use") if req.body.get("force") else ("available",)
     if volume["status"] not in allowed:
         raise InvalidStatus(what="volume", id=volume["id"], wanted=" or ".join(allowed), now=volume["status"])

@@ -6,26 +6,26 @@ from dataclasses import replace
 from typing import Any
 
 from kilonova.core import clock
-from kilonova.embedded.list_queries import columns_are
+from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource import handlers, lists
 from kilonova.embedded.resource.changes import fetch
-from kilonova.embedded.resource.definition import Attribute, Caller, Resource, caller_of
+from kilonova.embedded.resource.definition import Attribute, Caller, Resource, get_caller
 from kilonova.embedded.store import Row
-from kilonova.embedded.volumes.backend import CREATING, UPLOADING, snapshot_file, volume_file
+from kilonova.embedded.volumes.backend import CREATING, UPLOADING, get_snapshot_filename, get_volume_filename
 from kilonova.embedded.volumes.conventions import (
     COMMON,
     CONVENTIONS,
     ENTRIES,
     HIDDEN,
     LIST,
-    SHOWN_LATER,
+    NOT_IN_CREATE,
     TEXT,
     Op,
     Request,
-    links,
+    build_links_getter,
 )
 from kilonova.embedded.volumes.errors import InvalidInput, InvalidStatus, VolumeNotFound
-from kilonova.embedded.volumes.metadata import metadata_ops
+from kilonova.embedded.volumes.metadata import build_metadata_ops
 from kilonova.embedded.volumes.policy import ADMINS
 from kilonova.embedded.volumes.tables import attachments, snapshots, types, volumes
 from kilonova.http.fields import Bool, Int, Query, Str
@@ -41,34 +41,36 @@ DELETABLE = ("available", "error", "error_restoring", "error_extending", "error_
 
 # -- status ------------------------------------------------------------------------------------------------------
 
-_WITH_TASK = ("reserved", "attaching", "detaching", "extending", "downloading", CREATING, UPLOADING)
+_TRANSITIONAL_STATUSES = ("reserved", "attaching", "detaching", "extending", "downloading", CREATING, UPLOADING)
 """Transitional volume statuses, which wait for compute or a job. All other changes complete at once."""
 
 
-def change(c: Connection, key: str, **values: Any) -> None:
+def update_volume(c: Connection, key: str, **values: Any) -> None:
     """Update a volume's columns, and wake any waiting requests if its new status is not transitional."""
     volumes.update(c, key, values | {"updated_at": clock.utcnow()})
-    if "status" in values and values["status"] not in _WITH_TASK:
+    if "status" in values and values["status"] not in _TRANSITIONAL_STATUSES:
         c.announce(key)
 
 
-def _with_task(req: Request) -> str | None:
+def _get_id_if_busy(req: Request) -> str | None:
     with req.api.database.read() as c:
-        row = fetch(c, caller_of(req), VOLUME, req.path["id"])
-    return row["id"] if row["status"] in _WITH_TASK else None
+        row = fetch(c, get_caller(req), VOLUME, req.path["id"])
+    return row["id"] if row["status"] in _TRANSITIONAL_STATUSES else None
 
 
 # -- delete ------------------------------------------------------------------------------------------------------
 
 
 def _delete(req: Request) -> None:
-    forced, cascade = (lists.last(req, name).lower() in ("true", "1", "yes") for name in ("force", "cascade"))
+    forced, cascade = (
+        lists.get_query_value(req, name).lower() in ("true", "1", "yes") for name in ("force", "cascade")
+    )
     if forced:
         req.authorize("volume:force_delete")
-    remove(caller_of(req), req.path["id"], forced=forced, cascade=cascade)
+    delete_volume(get_caller(req), req.path["id"], forced=forced, cascade=cascade)
 
 
-def remove(caller: Caller, key: str, *, forced: bool = False, cascade: bool = False) -> None:
+def delete_volume(caller: Caller, key: str, *, forced: bool = False, cascade: bool = False) -> None:
     """Delete a volume; with `cascade` also its snapshots, and with `forced` regardless of its state.
 
     Raises VolumeNotFound, InvalidStatus, or InvalidInput if it is attached or has snapshots.
@@ -84,10 +86,10 @@ def remove(caller: Caller, key: str, *, forced: bool = False, cascade: bool = Fa
             raise InvalidInput(f"Invalid volume: volume {key} still has snapshots, so it cannot be deleted.")
         for snapshot in volume_snapshots:
             snapshots.remove(c, snapshot)
-            caller.api.backend.queue(c, "delete", snapshot, None, snapshot_file(snapshot["id"]))
+            caller.api.backend.queue(c, "delete", snapshot, None, get_snapshot_filename(snapshot["id"]))
         attachments.delete(c, {"volume_id": key})
         volumes.remove(c, row)
-        caller.api.backend.queue(c, "delete", row, None, volume_file(row))
+        caller.api.backend.queue(c, "delete", row, None, get_volume_filename(row))
         c.announce(key)
 
 
@@ -104,7 +106,7 @@ def _derive(c: Connection, rows: list[Row]) -> None:
         row |= {"volume_type": names[row["type_id"]], "attachments": by_volume[row["id"]]}
 
 
-def _attachments(row: Row, req: Request) -> list[Row]:
+def _render_attachments(row: Row, req: Request) -> list[Row]:
     return [
         {
             "server_id": attachment["instance_uuid"],
@@ -119,22 +121,22 @@ def _attachments(row: Row, req: Request) -> list[Row]:
     ]
 
 
-def _metadata(row: Row, req: Request) -> dict[str, str]:
+def _render_metadata(row: Row, req: Request) -> dict[str, str]:
     return {**row["metadata"], **({} if row["readonly"] is None else {"readonly": str(row["readonly"])})}
 
 
-def _none(row: Row, req: Request) -> None:
+def _get_none(row: Row, req: Request) -> None:
     """Return None, for attributes of features that the backend does not have."""
 
 
 _EMPTY = Str(0, 0, null=True)
-_BRIEF = View("volume", Out("id", item("id")), Out("name", item("name")), Out("links", links("volumes")))
+_BRIEF = View("volume", Out("id", item("id")), Out("name", item("name")), Out("links", build_links_getter("volumes")))
 VOLUME = Resource(
     "volume", "volumes", volumes, VolumeNotFound, CONVENTIONS,
     (
         *COMMON,
         Attribute("size", Int(1, 2**31 - 1, null=True), set="create"),
-        Attribute("metadata", replace(ENTRIES, null=True), {}, get=_metadata),
+        Attribute("metadata", replace(ENTRIES, null=True), {}, get=_render_metadata),
         Attribute("multiattach", Bool(null=True), False, set="create"),
         Attribute("imageRef", TEXT, set="create", at=HIDDEN),
         Attribute("snapshot_id", TEXT, set="create"),
@@ -147,14 +149,14 @@ VOLUME = Resource(
         Attribute("status", TEXT, set="create"),
         Attribute("attach_status", TEXT, set="create", at=HIDDEN),
         Attribute("backup_id", _EMPTY, set="create", at=HIDDEN),
-        Attribute("consistencygroup_id", _EMPTY, set="create", get=_none),
-        Attribute("group_id", _EMPTY, set="create", get=_none, since="3.13"),
+        Attribute("consistencygroup_id", _EMPTY, set="create", get=_get_none),
+        Attribute("group_id", _EMPTY, set="create", get=_get_none, since="3.13"),
         Attribute("bootable", default=False, get=lambda row, req: str(row["bootable"]).lower()),
         Attribute("name_id", at=HIDDEN),
         Attribute("readonly", at=HIDDEN),
         Attribute("image_metadata", at=HIDDEN),
-        Attribute("attachments", get=_attachments, column=""),
-        Attribute("links", get=links("volumes"), column=""),
+        Attribute("attachments", get=_render_attachments, column=""),
+        Attribute("links", get=build_links_getter("volumes"), column=""),
         Attribute("encrypted", default=False, column=""),
         Attribute("replication_status", column=""),
         Attribute("provider_id", column="", since="3.21", seen_by=ADMINS),
@@ -163,24 +165,24 @@ VOLUME = Resource(
         Attribute("cluster_name", column="", since="3.61", seen_by=ADMINS),
         Attribute("volume_type_id", column="", get=item("type_id"), since="3.63"),
         Attribute("consumes_quota", default=True, column="", since="3.65"),
-        Attribute("os-vol-tenant-attr:tenant_id", column="project_id", at=SHOWN_LATER),
-        Attribute("migration_status", at=SHOWN_LATER, seen_by=ADMINS),
-        Attribute("os-vol-host-attr:host", column="host", at=SHOWN_LATER, seen_by=ADMINS,
+        Attribute("os-vol-tenant-attr:tenant_id", column="project_id", at=NOT_IN_CREATE),
+        Attribute("migration_status", at=NOT_IN_CREATE, seen_by=ADMINS),
+        Attribute("os-vol-host-attr:host", column="host", at=NOT_IN_CREATE, seen_by=ADMINS,
                   get=lambda row, req: row["host"] or HOST),
-        Attribute("os-vol-mig-status-attr:migstat", column="migration_status", at=SHOWN_LATER, seen_by=ADMINS),
-        Attribute("os-vol-mig-status-attr:name_id", column="name_id", at=SHOWN_LATER, seen_by=ADMINS),
-        Attribute("volume_image_metadata", column="", at=SHOWN_LATER,
+        Attribute("os-vol-mig-status-attr:migstat", column="migration_status", at=NOT_IN_CREATE, seen_by=ADMINS),
+        Attribute("os-vol-mig-status-attr:name_id", column="name_id", at=NOT_IN_CREATE, seen_by=ADMINS),
+        Attribute("volume_image_metadata", column="", at=NOT_IN_CREATE,
                   get=lambda row, req: row["image_metadata"] or ABSENT),
     ),
-    filters={"display_name": lambda names: columns_are({"name": names}, "display")},
+    filters={"display_name": lambda names: match_columns({"name": names}, "display")},
     derive=_derive,
 )  # fmt: skip
 _ONE = "/volumes/{id}"
 OPS: tuple[Op, ...] = (
-    Op("GET", "/volumes", handlers.listing(VOLUME, _BRIEF), policy="volume:get_all", **LIST),
-    Op("GET", "/volumes/detail", handlers.listing(VOLUME), policy="volume:get_all", **LIST),
-    Op("GET", _ONE, handlers.showing(VOLUME), task_on=_with_task),
-    Op("PUT", _ONE, handlers.updating(VOLUME), policy="volume:update", body=VOLUME.body("update")),
+    Op("GET", "/volumes", handlers.build_list_handler(VOLUME, _BRIEF), policy="volume:get_all", **LIST),
+    Op("GET", "/volumes/detail", handlers.build_list_handler(VOLUME), policy="volume:get_all", **LIST),
+    Op("GET", _ONE, handlers.build_show_handler(VOLUME), task_on=_get_id_if_busy),
+    Op("PUT", _ONE, handlers.build_update_handler(VOLUME), policy="volume:update", body=VOLUME.body("update")),
     Op("DELETE", _ONE, _delete, policy="volume:delete", also=("volume:force_delete",), query=Query(open=True), ok=202),
-    *metadata_ops(VOLUME),
+    *build_metadata_ops(VOLUME),
 )

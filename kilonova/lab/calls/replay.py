@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from kilonova.clients.rest import Body, NoAnswer, RemoteUnavailable, Response, Transport, query
+from kilonova.clients.rest import Body, RemoteUnavailable, Response, Transport, TransportError, format_query
 from kilonova.core import clock, ids, json
 from kilonova.core.errors import Unauthenticated
 from kilonova.http.masking import BASE64_KEYS, MASK, masked_json
@@ -100,7 +100,7 @@ class Replay:
             for old, name in self._names.get(kind, {}).items():
                 if old in request and old not in self._matcher.partners:
                     answer = self._send(
-                        "GET", path + query({"name": name}), _OWN_HEADERS | {"X-Auth-Token": token}, None
+                        "GET", path + format_query({"name": name}), _OWN_HEADERS | {"X-Auth-Token": token}, None
                     )
                     if answer.status == 200 and len(found := answer.json()[kind]) == 1:
                         self._matcher.pair(old, found[0]["id"])
@@ -108,7 +108,7 @@ class Replay:
     def _send(self, method: str, path: str, headers: Mapping[str, str], body: Body) -> Response:
         try:
             return Response(*self._transport.send(method, self._base_url + path, headers, body))
-        except NoAnswer as error:
+        except TransportError as error:
             raise RemoteUnavailable(service=path.split("/")[1], reason=str(error)) from error
 
 

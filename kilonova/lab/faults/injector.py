@@ -80,4 +80,4 @@ class FaultInjector:
         return str(found[0]["id"])
 
     def _names_of(self, server: str) -> list[str]:
-        return [found.display_name for found in lookup.in_cells(self._api, [server])]
+        return [found.display_name for found in lookup.load_from_cells(self._api, [server])]

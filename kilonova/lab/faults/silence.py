@@ -17,7 +17,7 @@ from kilonova.bus.calls import COMMANDS, HostsChanged, hosts_changed
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import clock
 from kilonova.core.context import Context
-from kilonova.db.queries.hosts import AgentDirectory, give_to_absent_agent
+from kilonova.db.queries.hosts import AgentDirectory, assign_to_offline_agent
 
 _ABSENT_AGENT: Final = "silent-agent"
 
@@ -56,8 +56,8 @@ class SilentHosts:
         self._agent.set_silent(hosts)
         long_ago = clock.after(-2 * self._api.settings.service_down_time)
         for cell in self._api.cells:
-            give_to_absent_agent(cell.database, _ABSENT_AGENT, hosts, long_ago)
-        self._directory.forget()
+            assign_to_offline_agent(cell.database, _ABSENT_AGENT, hosts, long_ago)
+        self._directory.clear_cache()
         self._api.bus.cast(hosts_changed, HostsChanged(tuple(hosts ^ self._queues.keys())))
         with self._lock:
             returned = self._queues

@@ -17,7 +17,7 @@ from kilonova.db.queries import hosts, region, services
 from kilonova.operate.doctor import databases
 from kilonova.operate.doctor.report import Caution, Problem, Report
 from kilonova.sql.engine import Database
-from kilonova.sql.shared_clock import database_time
+from kilonova.sql.shared_clock import read_database_time
 
 _MOST_NAMES = 10
 
@@ -62,7 +62,7 @@ def listed(names: Sequence[str]) -> str:
 
 
 def _registry(conf: Any, api: Database, found: Region) -> str:
-    found.cells, found.transport_url = registry.listed(api), region.transport_url(api)
+    found.cells, found.transport_url = registry.list_cells(api), region.get_transport_url(api)
     real = [cell for cell in found.cells if cell.uuid != CELL0]
     if len(real) == len(found.cells):
         raise Problem("cell0 is not registered.", "kilonova cell map_cell0")
@@ -76,7 +76,7 @@ def _registry(conf: Any, api: Database, found: Region) -> str:
 
 
 def _agents(conf: Any, api: Database, cell: Database, found: Region) -> str:
-    now, down_after = database_time(cell), liveness.down_after(conf.report_interval, conf.service_down_time)
+    now, down_after = read_database_time(cell), liveness.down_after(conf.report_interval, conf.service_down_time)
     with cell.read() as connection:
         known = services.list_services(connection, binary=hosts.COMPUTE)
     if not known:
@@ -84,9 +84,9 @@ def _agents(conf: Any, api: Database, cell: Database, found: Region) -> str:
     enabled = [one for one in known if not (one.disabled or one.forced_down)]
     if not enabled:
         raise Problem("All hosts are disabled or forced down.", "openstack compute service set --enable --up")
-    up = [one.host for one in enabled if one.up(now, down_after)]
+    up = [one.host for one in enabled if one.is_up(now, down_after)]
     found.hosts += up
-    mapped = {host for _, _, host in registry.hosts_of(api)}
+    mapped = {host for _, _, host in registry.list_hosts(api)}
     if unmapped := [host for host in up if host not in mapped]:
         fix = "kilonova cell discover_hosts, or [scheduler] discover_hosts_in_cells_interval"
         raise (Problem if unmapped == up else Caution)(f"These hosts are in no cell yet: {listed(unmapped)}.", fix)

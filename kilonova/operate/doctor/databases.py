@@ -13,9 +13,9 @@ from kilonova.operate.doctor.report import Caution, Finding, Problem, Report
 from kilonova.operate.placement import status
 from kilonova.placement.store.prepare import REVISIONS
 from kilonova.sql import connectivity, migrate, proxies
-from kilonova.sql.address import masked
+from kilonova.sql.address import mask_password
 from kilonova.sql.engine import Database
-from kilonova.sql.shared_clock import database_time
+from kilonova.sql.shared_clock import read_database_time
 
 
 def check(
@@ -33,7 +33,7 @@ def check(
         _connect(database, revisions)
         opened.append(database)
         _check_proxies(database)
-        return f"{masked(database.url)} at revision {migrate.stamp(database)}"
+        return f"{mask_password(database.url)} at revision {migrate.get_revision(database)}"
 
     if not report.check(f"database {name}", setting, look):
         return None
@@ -70,7 +70,7 @@ def _connect(database: Database, revisions: str) -> None:
 
 
 def _check_proxies(database: Database) -> None:
-    if len(nodes := proxies.galera_nodes(database.url)) > 1:
+    if len(nodes := proxies.list_galera_nodes(database.url)) > 1:
         raise Caution(f"Connections reach several nodes of Galera ({', '.join(nodes)}). It must have one writer.")
     if proxies.prepares_through_pooler(database):
         raise Caution("A pooler such as PgBouncer answers. In transaction mode it may need ?prepare_threshold=none.")
@@ -78,7 +78,7 @@ def _check_proxies(database: Database) -> None:
 
 def _clock(database: Database) -> str:
     before = clock.utcnow()
-    there = database_time(database)
+    there = read_database_time(database)
     skew = max(before - there, there - clock.utcnow())
     if skew > clock_skew.TOLERATED:
         raise Caution(f"It differs from that of this host by {skew.total_seconds():.0f} seconds.")

@@ -9,8 +9,8 @@ from functools import partial
 from typing import Any, Final
 
 from kilonova.clients import baremetal, compute, placement, shares, volumes
-from kilonova.clients.auth import catalog_endpoint
-from kilonova.clients.rest import EndpointNotFound, NoAnswer, Response, RestClient
+from kilonova.clients.auth import build_endpoint_lookup
+from kilonova.clients.rest import EndpointNotFound, Response, RestClient, TransportError
 from kilonova.operate.doctor import tls
 from kilonova.operate.doctor.report import Caution, Finding, Problem, Report
 from kilonova.operate.placement.status import Result
@@ -96,7 +96,7 @@ def _of_group(conf: Any, users: ServiceUsers, service: Service, owner: str) -> _
 def _of_compute(conf: Any, users: ServiceUsers, owner: str) -> _Access:
     """Kilonova's own API, to which Neutron and Cinder send their events."""
     tokens = users.tokens(owner)
-    endpoint = catalog_endpoint(tokens, ("compute",), region=conf.placement.region_name)
+    endpoint = build_endpoint_lookup(tokens, ("compute",), region=conf.placement.region_name)
     rest = RestClient("compute", endpoint, users.transport(owner), tokens, service_tokens=tokens)
     return _Access(COMPUTE, rest, owner, owner, "Start `kilonova api`, or: kilonova bootstrap --compute-url")
 
@@ -117,7 +117,7 @@ def _look(conf: Any, users: ServiceUsers, access: _Access, embedded: list[str]) 
     root = _VERSION_IN_PATH.sub("", url) + "/"
     try:
         response = Response(*users.transport(access.group).send("GET", root, {"Accept": "application/json"}, None))
-    except NoAnswer as error:
+    except TransportError as error:
         raise tls.no_answer(url, str(error), access.group, access.address) from error
     if embedded_process.HEADER.lower() in response.headers:
         embedded.append(service.name)

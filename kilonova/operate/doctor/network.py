@@ -32,7 +32,7 @@ def check(report: Report, conf: Any, rest: RestClient, hosts: Collection[str]) -
 
 
 def _extensions(rest: RestClient, present: set[str]) -> str:
-    present |= HttpNetwork(rest).extensions()
+    present |= HttpNetwork(rest).list_extensions()
     for alias, problem, use, fix in _EXTENSIONS:
         if alias not in present:
             raise problem(f"It lacks the extension {alias}, which {use} needs.", fix)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from kilonova.compute.servers.password_seal import PasswordSeal
+from kilonova.compute.servers.password_seal import PasswordCipher
 from kilonova.conf import load
 from kilonova.operate.doctor.report import Caution, Report
 
@@ -28,7 +28,7 @@ def check_secrets(report: Report, conf: Any) -> None:
 
 
 def _sealing_key(conf: Any) -> str:
-    if not PasswordSeal(conf.password_keys):
+    if not PasswordCipher(conf.password_keys):
         raise Caution(
             "There is no key. Servers get no administrator password, and workflows cannot act as the user: new volumes"
             " are created during the request, the project's image quota does not apply to snapshots, and Designate does"

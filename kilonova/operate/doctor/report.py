@@ -83,5 +83,5 @@ def describe(error: Exception) -> str:
     if isinstance(error, KilonovaError):
         return error.text
     if connectivity.is_database_error(error):
-        return connectivity.reason(error)
+        return connectivity.format_error(error)
     return str(error) if isinstance(error, ConfigError) else f"{type(error).__name__}: {error}"

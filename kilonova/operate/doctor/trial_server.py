@@ -131,7 +131,7 @@ class _Trial:
     def _waits_for_plugging(self) -> Iterator[float]:
         """Yield the seconds of each wait, from the timelines of the server's workflows."""
         for cell in self._cells:
-            for row in journal_history.latest(cell, journal.tables_in(cell_schema.metadata), self._server, 5):
+            for row in journal_history.list_latest(cell, journal.get_tables(cell_schema.metadata), self._server, 5):
                 log = state_machine.decode(row.log)
                 for period in (*log.timeline, state_machine.period(log, "", "", now_ms())):
                     waits = period.activity.waits if period.activity else ()

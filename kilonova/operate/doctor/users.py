@@ -7,7 +7,7 @@ from email.utils import parsedate_to_datetime
 from functools import partial
 from typing import Any, Final
 
-from kilonova.clients.auth import SERVICES, has_credentials, refused
+from kilonova.clients.auth import SERVICES, has_credentials, is_credentials_rejected
 from kilonova.clients.rest import RemoteUnavailable, RestClient
 from kilonova.core import clock, clock_skew
 from kilonova.operate.doctor import tls
@@ -62,7 +62,7 @@ def _login(conf: Any, users: ServiceUsers, group: str) -> str:
     try:
         tokens.headers()
     except RemoteUnavailable as error:
-        if refused(error) and getattr(error.__cause__, "http_status", None) in (400, 401):
+        if is_credentials_rejected(error) and getattr(error.__cause__, "http_status", None) in (400, 401):
             fix = f"[{section}] username, password, project_name and their domains"
             raise Problem(f"{url} refuses the credentials.", fix) from error
         raise tls.no_answer(url, error.details["reason"], group, f"[{section}] auth_url") from error
@@ -70,7 +70,7 @@ def _login(conf: Any, users: ServiceUsers, group: str) -> str:
 
 
 def _roles(users: ServiceUsers, group: str, needed: Collection[str]) -> str:
-    user, project, _ = users.tokens(group).assignment()
+    user, project, _ = users.tokens(group).get_role_assignment()
     if project is None:
         raise Problem("The token is not scoped to a project.", f"[{group}] project_name")
     if lack := service_roles.lack(users.tokens(group), needed):

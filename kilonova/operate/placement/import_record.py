@@ -50,7 +50,7 @@ def prepare(database: Database) -> None:
 
 def exists(database: Database) -> bool:
     """Return whether the table is there."""
-    with database.inspected() as connection:
+    with database.connect_for_inspection() as connection:
         return sa.inspect(connection).has_table(_import_marks.name)
 
 

@@ -97,18 +97,18 @@ def run(database: Database, address: str, options: ImportOptions, progress: Prog
     """Import from the database at `address`. Nothing has changed if the outcome is not `written`.
 
     Raises MadeHere, ChangedHere, SourceUnusable and NameTakenHere; AddressUnusable, DatabaseUnreachable and
-    DatabaseRefuses; and the errors of `migrate.require` if the local tables are not up to date.
+    DatabaseRejected; and the errors of `migrate.require` if the local tables are not up to date.
     """
-    with connectivity.translated_errors(database):
+    with connectivity.translate_errors(database):
         migrate.require(database, REVISIONS)
-    with external_database.snapshot(address) as connection:
+    with external_database.open_snapshot(address) as connection:
         origin = source.open_source(connection)
 
         def work(transaction: Transaction) -> Outcome:
             record = import_record.load(transaction.connection) if recorded else ImportRecord({}, None)
             return _import(transaction, origin, record, options, progress)
 
-        with connectivity.translated_errors(database):
+        with connectivity.translate_errors(database):
             if not options.dry_run:
                 import_record.prepare(database)
             recorded = import_record.exists(database)

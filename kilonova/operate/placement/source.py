@@ -15,8 +15,8 @@ import sqlalchemy as sa
 from sqlalchemy.engine import Connection
 
 from kilonova.core.errors import Invalid
-from kilonova.sql.address import masked
-from kilonova.sql.external_database import translated_errors
+from kilonova.sql.address import mask_password
+from kilonova.sql.external_database import translate_errors
 
 PAGE: Final = 1000
 
@@ -62,8 +62,8 @@ class Source:
     has_types: bool
 
     def all(self, statement: sa.Executable, **parameters: Any) -> Sequence[Any]:
-        """Execute a statement and return all rows. Raises DatabaseUnreachable and DatabaseRefuses."""
-        with translated_errors(self.connection.engine.url):
+        """Execute a statement and return all rows. Raises DatabaseUnreachable and DatabaseRejected."""
+        with translate_errors(self.connection.engine.url):
             return self.connection.execute(statement, parameters).all()
 
 
@@ -192,7 +192,7 @@ def open_source(connection: Connection) -> Source:
             old = not has_types and (table == "consumer_types" or column in _SINCE_TYPES.get(table, ()))
             if column not in there[table] and not old:
                 reason = f"it has no column {column} in a table {table}, so it is not OpenStack Placement's"
-                raise SourceUnusable(database=masked(connection.engine.url), reason=reason)
+                raise SourceUnusable(database=mask_password(connection.engine.url), reason=reason)
     return Source(connection, has_types)
 
 

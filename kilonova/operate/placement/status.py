@@ -22,7 +22,7 @@ from kilonova.placement.store.schema import (
 )
 from kilonova.placement.store.schema import changes as change_rows
 from kilonova.sql import connectivity, migrate
-from kilonova.sql.address import masked
+from kilonova.sql.address import mask_password
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
@@ -62,13 +62,13 @@ def checks(database: Database, nobody: str) -> list[Check]:
     found: list[Check] = []
     for name, check in (("Database", _database), ("Revision", _revision)):
         try:
-            with connectivity.translated_errors(database):
+            with connectivity.translate_errors(database):
                 found.append(Check(name, Result.SUCCESS, check(database)))
         except KilonovaError as error:
             return [*found, Check(name, Result.FAILURE, error.text)]
     steps: Sequence[Callable[[Connection, str], list[Check]]] = (_names, _counts, _trees, _incomplete, _log)
     try:
-        with connectivity.translated_errors(database), database.read() as connection:
+        with connectivity.translate_errors(database), database.read() as connection:
             for step in steps:
                 found += step(connection, nobody)
     except KilonovaError as error:
@@ -78,12 +78,12 @@ def checks(database: Database, nobody: str) -> list[Check]:
 
 def _database(database: Database) -> str:
     connectivity.wait(database)
-    return masked(database.url)
+    return mask_password(database.url)
 
 
 def _revision(database: Database) -> str:
     migrate.require(database, REVISIONS)
-    return f"{migrate.stamp(database)}, the newest"
+    return f"{migrate.get_revision(database)}, the newest"
 
 
 def _names(connection: Connection, _nobody: str) -> list[Check]:

@@ -22,7 +22,7 @@ def prepare(database: Database) -> None:
 
 
 def first_rows(connection: Connection) -> None:
-    """Insert the change log counters and standard names into a new database, for `sql.migrate.template`."""
+    """Insert the change log counters and standard names into a new database, for `sql.migrate.build_template`."""
     changes.create_counters(connection)
     _add_standard_names(connection)
 

@@ -16,7 +16,7 @@ from kilonova.placement.store.schema import allocations, change_heads, consumers
 from kilonova.sql.connection import Connection
 from kilonova.sql.derived import DerivedTable
 from kilonova.sql.engine import Database
-from kilonova.sql.upsert import adding
+from kilonova.sql.upsert import build_increment
 
 CONSUMERS: Final = 0
 """A pseudo resource class id, under which the number of consumers with allocations is stored."""
@@ -47,7 +47,7 @@ def add(connection: Connection, slot: int, changed: Changes) -> None:
         if amount
     ]
     if rows:
-        connection.execute(adding(project_usages, ("used",), connection.dialect.name), rows)
+        connection.execute(build_increment(project_usages, ("used",), connection.dialect.name), rows)
 
 
 def _counted() -> sa.Select[Any]:

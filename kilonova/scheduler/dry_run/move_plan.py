@@ -30,8 +30,8 @@ class _PlannedPlacement(DryRunPlacement):
         super().__init__(client)
         self.planned: Counter[tuple[str, str]] = Counter()
 
-    def allocation_candidates(self, query: str, version: str = VERSION) -> Candidates | None:
-        response = super().allocation_candidates(query, version)
+    def get_allocation_candidates(self, query: str, version: str = VERSION) -> Candidates | None:
+        response = super().get_allocation_candidates(query, version)
         self.answers.clear()
         if response is None:
             return None

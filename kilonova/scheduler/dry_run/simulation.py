@@ -28,9 +28,9 @@ class DryRunPlacement:
         self._free: dict[tuple[str, str], int] = {}  # (provider, resource class) to free amount
         self.answers: list[Answer] = []
 
-    def allocation_candidates(self, query: str, version: str = VERSION) -> Answer | None:
+    def get_allocation_candidates(self, query: str, version: str = VERSION) -> Answer | None:
         """Query Placement and record the free amounts in its response."""
-        response = self._client.allocation_candidates(query, version)
+        response = self._client.get_allocation_candidates(query, version)
         if response is not None:
             self.answers.append(response)
             for uuid, summary in response.provider_summaries.items():
@@ -60,7 +60,7 @@ class DryRunPlacement:
         if not self.take(requested):
             raise AllocationRefused(consumer=", ".join(body), reason="there is no room for all of them")
 
-    def allocations(self, consumer: str) -> dict[str, Any]:
+    def get_allocations(self, consumer: str) -> dict[str, Any]:
         """Return empty allocations, because a simulated server has none."""
         return {"allocations": {}}
 

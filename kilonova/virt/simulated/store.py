@@ -14,7 +14,7 @@ import msgspec
 
 from kilonova.bus.guest import GuestSpec
 from kilonova.core import clock
-from kilonova.sql.local_store import OwnFile
+from kilonova.sql.local_store import LocalStore
 from kilonova.virt.host import Held, Usage
 
 FORMAT = 1  # of guests.db; raise it with a change that earlier releases would misread
@@ -86,13 +86,13 @@ class GuestStore:
     """
 
     def __init__(self, path: str, synchronous: str = "normal") -> None:
-        self._file = OwnFile(path, _SCHEMA, synchronous, version=FORMAT)
+        self._file = LocalStore(path, _SCHEMA, synchronous, version=FORMAT)
         with self._file.connection() as db:
             db.execute("INSERT OR IGNORE INTO first_start VALUES (1, ?)", (clock.iso_z(clock.utcnow()),))
             self.created_at: str = db.execute("SELECT moment FROM first_start").fetchone()[0]
 
     @property
-    def file(self) -> OwnFile:
+    def file(self) -> LocalStore:
         """The underlying SQLite file, for modules that run their own queries on it."""
         return self._file
 

@@ -25,7 +25,7 @@ from kilonova.compute import journaled_call
 from kilonova.compute import settings as compute_settings
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.bootstrap import bootstrap_cells, bootstrap_flavors
-from kilonova.compute.servers.password_seal import PasswordSeal
+from kilonova.compute.servers.password_seal import PasswordCipher
 from kilonova.conductor.heartbeat import CONDUCTOR, SCHEDULER, Heartbeat
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.network_cache import NetworkCache
@@ -114,7 +114,7 @@ def assemble(settings: AllInOne, conf: Any, dbs: Databases, shared: Shared, cont
     process_meters = meters(conf)
     embedded = Embedded(_embedded_settings(settings, dbs, process_meters), conf, route, policy)
     clients = embedded.clients()
-    seal = PasswordSeal((*conf.password_keys, settings.secrets.password_key))
+    seal = PasswordCipher((*conf.password_keys, settings.secrets.password_key))
     # With a seed, one thread handles all messages and workflow steps, so that none can overtake another.
     in_order = None if settings.seed is None else Pool("in-order", 1, service="conductor")
     api, cell1, directory = _api_context(conf, dbs, clients, seal, LocalBus(in_order))
@@ -180,7 +180,7 @@ def _embedded_settings(settings: AllInOne, dbs: Databases, process_meters: Meter
 
 
 def _api_context(
-    conf: Any, dbs: Databases, clients: Clients, passwords: PasswordSeal, bus: LocalBus
+    conf: Any, dbs: Databases, clients: Clients, passwords: PasswordCipher, bus: LocalBus
 ) -> tuple[ApiContext, str, AgentDirectory]:
     cells, cell1 = _cells(dbs)
     directory = AgentDirectory(lambda: [cell.database for cell in cells], _down_after(conf))
@@ -197,7 +197,7 @@ def _api_context(
         accelerators=clients.accelerators,
         baremetal=clients.baremetal,
         shares=clients.shares,
-        agent_of=directory.agent_of,
+        agent_of=directory.find_agent,
         resources_of=resource_amounts,
         passwords=passwords,
         notifications=notifications.from_conf(conf),
@@ -259,7 +259,7 @@ def _control_plane(
         directory,
         resume_guests=api.settings.resume_guests_state_on_host_boot,
     )
-    drives = config_drive.handlers(api, metadata_settings.from_conf(conf))
+    drives = config_drive.build_handlers(api, metadata_settings.from_conf(conf))
     polled = conf.volume_usage_poll_interval
     period, reconcilers = api.settings.usage_audit_period, ReconcilerLoop(api, meters=process_meters)
     more = reports.handlers() | drives | reconcilers.handlers()
@@ -325,8 +325,8 @@ def _cells(dbs: Databases) -> tuple[Cells, str]:
     cell1 = bootstrap_cells(api, databases.cell0_address(dbs.conf), cell1_url, "local:///")
     bootstrap_flavors(api)
     cells = Cells(api, dbs.of_cell)
-    for cell in cells.every():
+    for cell in cells.list_all():
         connectivity.wait(cell.database)
         prepare(cell.database, cell_schema.metadata, "kilonova.db.migrations.cell")
-    derived.correct_at_start(derived_tables.of_region(cells))
+    derived.correct_at_start(derived_tables.list_all_tables(cells))
     return cells, cell1

@@ -42,4 +42,4 @@ def create_missing(path: Path, schema: str, *, durable: bool) -> None:
 
 @cache
 def _content(schema: str) -> bytes:
-    return migrate.template(*_SCHEMAS[schema])
+    return migrate.build_template(*_SCHEMAS[schema])

@@ -17,7 +17,7 @@ from kilonova.core import ids
 from kilonova.core.concurrency import threads
 from kilonova.core.errors import Conflict, Unavailable
 from kilonova.sql import connectivity, file_integrity
-from kilonova.sql.address import masked, parse
+from kilonova.sql.address import mask_password, parse
 from kilonova.sql.engine import Database
 from kilonova.sql.file_integrity import DatabaseFileDamaged
 from kilonova.wiring.standalone import database_templates
@@ -57,10 +57,10 @@ class Databases:
         self._check_directories()
         files = self._files()
         existing = [path for path in files if path.is_file() and path.stat().st_size]
-        marks = {path: file_integrity.cloud_id(path) for path in existing}
+        marks = {path: file_integrity.read_cloud_id(path) for path in existing}
         if files[-1].exists() or any(marks.values()):  # the first start was completed, so all files must exist
             for path in files:
-                file_integrity.cloud_id(path)
+                file_integrity.read_cloud_id(path)
         known = Counter(filter(None, marks.values())).most_common()
         self._cloud_id = known[0][0] if known else int(ids.new_hex()[:7], 16) + 1
         for path, number in marks.items():
@@ -88,7 +88,7 @@ class Databases:
     def elsewhere(self) -> list[str]:
         """Return the addresses of the databases that are not files in the cloud's own directory of databases."""
         own = set(self._settings.database_dir.absolute().glob("*.db"))
-        return [masked(one.url) for one in self.opened if Path(one.url.database or "") not in own]
+        return [mask_password(one.url) for one in self.opened if Path(one.url.database or "") not in own]
 
     def _files(self) -> list[Path]:
         """Return all SQLite files of the cloud. The last one is that which a first start creates last."""
@@ -111,7 +111,7 @@ class Databases:
             try:
                 os.scandir(path).close()
             except OSError as error:
-                raise DirectoryUnusable(path=str(path), reason=connectivity.reason(error).lower()) from error
+                raise DirectoryUnusable(path=str(path), reason=connectivity.format_error(error).lower()) from error
             if not os.access(path, os.W_OK | os.X_OK):
                 raise DirectoryUnusable(path=str(path), reason="permission denied")
             free = shutil.disk_usage(path).free

@@ -16,7 +16,7 @@ from typing import Any
 from kilonova.conf.all_in_one import HOSTS_DIR, MAX_REAL_HOSTS, YARD_DIR, AllInOne
 from kilonova.conf.load import ConfigError
 from kilonova.embedded.network.dataplane.metadata_proxy import MetadataProxy
-from kilonova.embedded.network.dataplane.service import Wires
+from kilonova.embedded.network.dataplane.service import DataPlane
 from kilonova.metadata.lookup import sign
 from kilonova.rootless import libvirtd, machine
 from kilonova.rootless.client import KeeperDied, Yard
@@ -52,7 +52,7 @@ class RealHosts:
     def parts(self, embedded: Embedded, metadata: WsgiApp, secret: str) -> list[Any]:
         """What starts after the embedded services and before the agent. secret: signs requests for metadata."""
         proxy = MetadataProxy(self.yard, metadata, partial(sign, secret))
-        wires = Wires(self.yard, embedded.network, proxy, {host.name: host.tap_prefix for host in self._hosts})
+        wires = DataPlane(self.yard, embedded.network, proxy, {host.name: host.tap_prefix for host in self._hosts})
         return [wires, Part(self.resume_guests, lambda: None)]
 
     def is_migrating(self) -> bool:

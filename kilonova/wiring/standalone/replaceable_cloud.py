@@ -27,7 +27,7 @@ from kilonova.http.gate import Gate
 from kilonova.lab.controls import Clouds, Controls
 from kilonova.lab.repeatable import Repeatable
 from kilonova.lab.state_files import Snapshot, StateFiles
-from kilonova.sql.connectivity import reason
+from kilonova.sql.connectivity import format_error
 from kilonova.wiring.parts import WsgiApp, refuse
 from kilonova.wiring.standalone.all_in_one import assemble
 from kilonova.wiring.standalone.databases import Databases
@@ -223,7 +223,7 @@ class ReplaceableCloud:
                 self._exchange_files()
                 self._files.prepare(replacement.snapshot)
             self._context.run(self._assemble, lambda: None)
-            tokens.adopt(self.current.embedded.databases["identity"], replacement.issued)
+            tokens.restore(self.current.embedded.databases["identity"], replacement.issued)
             self._context.run(self.start)
         except Exception as error:
             LOG.exception("The cloud at %s could not start; its next request tries again", self._settings.base_url)
@@ -262,4 +262,4 @@ def _refuse_migration(hosts: RealHosts) -> None:
 
 def not_running(error: Exception) -> CloudNotRunning:
     """Return the error for the client of a cloud that could not start."""
-    return CloudNotRunning(reason=(error.text if isinstance(error, KilonovaError) else reason(error)).rstrip("."))
+    return CloudNotRunning(reason=(error.text if isinstance(error, KilonovaError) else format_error(error)).rstrip("."))

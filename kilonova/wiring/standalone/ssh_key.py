@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
-from kilonova.compute.keypairs import fingerprint_of
+from kilonova.compute.keypairs import compute_fingerprint
 from kilonova.conf.all_in_one import KEY_PAIR, SSH_KEY
 from kilonova.conf.load import ConfigError
 from kilonova.db.queries import keypairs
@@ -19,7 +19,7 @@ from kilonova.sql.engine import Database
 def register(state_dir: Path, identity: Database, api: Database) -> None:
     """Create the key and the key pairs where they are missing. Raises ConfigError for a damaged key."""
     public = _public_key(state_dir / SSH_KEY)
-    pair = {"name": KEY_PAIR, "type": "ssh", "public_key": public, "fingerprint": fingerprint_of("ssh", public)}
+    pair = {"name": KEY_PAIR, "type": "ssh", "public_key": public, "fingerprint": compute_fingerprint("ssh", public)}
     with identity.read() as connection:
         users = [row["id"] for name in ("demo", "admin") for row in USERS.find(connection, {"name": name})]
     for user in users:

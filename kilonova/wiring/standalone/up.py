@@ -63,7 +63,7 @@ def all_in_one(settings: AllInOne) -> Cloud:
         streamed=streamed_operations(*_PREFIXES),
         mounted={prefix + OWN_PATH: clouds.consoles for prefix in _PREFIXES},
         waits=shared.waits,
-        waits_for_others=openstack.waits_for_others,
+        waits_for_others=openstack.calls_vendor_services,
     )
     parts: list[Any] = [lab_clouds, main]
     if settings.real_guests:

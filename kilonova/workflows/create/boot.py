@@ -26,12 +26,12 @@ from kilonova.bus.calls import SelectDestinations, select_destinations
 from kilonova.cells import group_hosts
 from kilonova.cells.cells import CELL0
 from kilonova.clients.placement import ConsumerConflict
-from kilonova.compute.accelerators import profile_of
+from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.availability import zone_of_host
+from kilonova.compute.availability import get_host_zone
 from kilonova.compute.servers import boot_volumes, device_volumes
 from kilonova.compute.servers.actions import CREATE
-from kilonova.compute.servers.create import Boot
+from kilonova.compute.servers.create import BootParams
 from kilonova.compute.waking import wake
 from kilonova.core import clock, ids, states
 from kilonova.core.context import Context
@@ -40,7 +40,7 @@ from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import GroupSpec, RequestSpec, Selection
 from kilonova.core.server import Server
 from kilonova.db.queries import actions, block_devices, journal, requests, servers
-from kilonova.db.queries.new_workflow import NewWorkflow, Order
+from kilonova.db.queries.new_workflow import ActionRecord, NewWorkflow
 from kilonova.sql.connection import Connection
 from kilonova.workflows.create.build_parameters import Build
 from kilonova.workflows.engine.step import NOTHING, Done, Run, Step, Workflow, declare
@@ -69,15 +69,15 @@ class BootState(msgspec.Struct, frozen=True, omit_defaults=True):
     fault: dict[str, Any] | None = None
 
 
-BootRun = Run[Boot, BootState]
+BootRun = Run[BootParams, BootState]
 
 
 @declare
-def boot() -> Workflow[Boot, BootState]:
+def boot() -> Workflow[BootParams, BootState]:
     """Schedule the servers of one request, and hand each server over to the cell of its host."""
     return Workflow(
         "boot",
-        Boot,
+        BootParams,
         BootState,
         (
             Step(
@@ -110,14 +110,14 @@ def schedule(api: ApiContext, run: BootRun) -> Done[BootState]:
     if not run.order.answered:
         return Done(BootState(fault={"code": 500, "text": RequestLost().text}))
     run.on_fenced(lambda: _release_unused_claims(api, uuids), at_end=True)
-    pending = requests.several(api.cells.api, uuids)
+    pending = requests.get_many(api.cells.api, uuids)
     placed = _in_cells(api, pending)
     if run.epoch > 1 or run.tries:  # an earlier call may have claimed hosts without storing them
         _release_claims(api, [uuid for uuid in uuids if uuid not in placed])
     unplaced = [uuid for uuid in uuids if uuid in pending and uuid not in placed]
     if not unplaced:
         return Done(BootState(placed))
-    specs = requests.specs(api.cells.api, unplaced[:1]) or requests.specs(api.cells.api, unplaced)
+    specs = requests.get_specs(api.cells.api, unplaced[:1]) or requests.get_specs(api.cells.api, unplaced)
     if not specs:  # all servers were deleted meanwhile
         return Done(BootState(placed))
     spec = next(iter(specs.values()))
@@ -152,8 +152,8 @@ def _in_cells(api: ApiContext, pending: Mapping[str, requests.BuildRequest]) -> 
     """
     old = [uuid for uuid, request in pending.items() if request.server.created_at < clock.after(-_OLD_S)]
     placed: dict[str, tuple[Selection, ...]] = {}
-    for cell in api.cells.every() if old else ():
-        for server in servers.several(cell.database, old):
+    for cell in api.cells.list_all() if old else ():
+        for server in servers.get_many(cell.database, old):
             host, node, provider = server.host or "", server.node or "", server.compute_id or ""
             placed[server.uuid] = (Selection(host, node, provider, cell.uuid, allocation_request=""),)
     return placed
@@ -168,21 +168,21 @@ def _release_claims(api: ApiContext, uuids: Collection[str]) -> None:
 
 def _with_hosts(api: ApiContext, group: GroupSpec) -> GroupSpec:
     """Return the group with the hosts of its members."""
-    hosts = {host for _, host in group_hosts.held(api.cells, group.uuid)}
+    hosts = {host for _, host in group_hosts.list_member_hosts(api.cells, group.uuid)}
     return msgspec.structs.replace(group, hosts=tuple(sorted(hosts)))
 
 
 def hand_over(api: ApiContext, run: BootRun) -> Done[BootState]:
     """Move every server to its host's cell, or to cell0 when it has no host. Servers deleted meanwhile are removed."""
     selections, fault = run.state.selections, run.state.fault
-    pending = requests.several(api.cells.api, run.params.servers)
-    specs = requests.specs(api.cells.api, list(pending))
+    pending = requests.get_many(api.cells.api, run.params.servers)
+    specs = requests.get_specs(api.cells.api, list(pending))
     by_cell: dict[str, list[requests.BuildRequest]] = {}
     for uuid, request in pending.items():
         if uuid in specs and (uuid in selections or fault is not None):  # else deleted meanwhile
             by_cell.setdefault(_cell_of(selections.get(uuid)), []).append(request)
     for request in by_cell.get(CELL0, ()):
-        boot_volumes.give_back(api, run.ctx, request.server, request.devices)
+        boot_volumes.release_volumes(api, run.ctx, request.server, request.devices)
     for cell, build_requests in by_cell.items():
         _insert_servers(api, run, cell, build_requests, selections, specs, fault)
     mapped = _map_to_cells(api, run, selections)
@@ -214,7 +214,7 @@ def _insert_servers(
     database, tables = api.database(cell)
     sealed = _sealed_password(api, run)
     zones = {
-        request.server.uuid: zone_of_host(api, selections[request.server.uuid][0].host)
+        request.server.uuid: get_host_zone(api, selections[request.server.uuid][0].host)
         for request in build_requests
         if request.server.uuid in selections
     }
@@ -240,7 +240,7 @@ def _insert_servers(
             servers.insert(connection, server, request.extra, request.tags)
             block_devices.insert(connection, uuid, request.devices)
             actions.start(connection, uuid, "create", run.ctx)
-            volumes = bool(device_volumes.volumes_of(request.devices))
+            volumes = bool(device_volumes.select_volume_devices(request.devices))
             row = _new_build(run, server, specs[uuid], selections[uuid], sealed, has_volumes=volumes)
             journal.insert(connection, tables, row, held=True)
 
@@ -248,7 +248,7 @@ def _insert_servers(
         with database.write() as connection:
             insert(connection)
     except Exception as error:
-        if not servers.taken(error):
+        if not servers.is_duplicate(error):
             raise
         # A conductor that has lost the workflow without knowing it has inserted some of them: insert the others.
         with database.write() as connection:
@@ -265,7 +265,7 @@ def _new_build(
     has_volumes: bool,
 ) -> NewWorkflow:
     """Return the workflow that builds a server on its selected hosts."""
-    profile = profile_of(spec.flavor.extra_specs)
+    profile = get_profile_name(spec.flavor.extra_specs)
     params = Build(
         selections,
         interfaces=spec.requested_networks,
@@ -276,7 +276,9 @@ def _new_build(
         project_id=server.project_id if profile else "",
         has_volumes=has_volumes,
     )
-    order = Order(CREATE.name, CREATE.action, CREATE.event, selections[0].host, sealed_token=run.order.sealed_token)
+    order = ActionRecord(
+        CREATE.name, CREATE.action, CREATE.event, selections[0].host, sealed_token=run.order.sealed_token
+    )
     return NewWorkflow(
         id=build_id(run.id, server.uuid),
         name="build" if profile is None else "build_with_accelerators",
@@ -329,7 +331,7 @@ def _map_to_cells(api: ApiContext, run: BootRun, selections: Mapping[str, tuple[
     uuids = run.params.servers
     mapped: set[str] = set()
     with api.cells.api.write() as connection:
-        mappings = requests.mappings(connection, uuids)
+        mappings = requests.get_mappings(connection, uuids)
         for uuid in uuids:
             mapping = mappings.get(uuid)
             if mapping is None:
@@ -338,7 +340,7 @@ def _map_to_cells(api: ApiContext, run: BootRun, selections: Mapping[str, tuple[
             if mapping.cell_uuid is not None:
                 if mapping.cell_uuid == cell:  # set by an earlier try
                     mapped.add(uuid)
-            elif requests.drop_request(connection, uuid):
+            elif requests.delete_request(connection, uuid):
                 requests.set_cell(connection, uuid, cell)
                 mapped.add(uuid)
                 if cell == CELL0:
@@ -361,7 +363,7 @@ def _remove_from_cell(api: ApiContext, run: BootRun, cell: str, uuid: str) -> No
         journal.discard(connection, tables, build_id(run.id, uuid))
         if not servers.mark_deleted(connection, uuid, clock.utcnow()):
             return
-        block_devices.delete_of(connection, uuid)
+        block_devices.delete_for_server(connection, uuid)
         text = "The server was not handed over to this cell."
         action = actions.close_events(connection, uuid, "create", run.ctx.request_id, traceback=text, details=text)
         if action is not None:
@@ -387,15 +389,17 @@ def failed(api: ApiContext, run: BootRun, failure: Any) -> None:
     fault = {"code": 500, "text": failure.text}
     uuids = run.params.servers
     LOG.error("Failed to schedule instances %s: %s", ", ".join(uuids), failure.text)
-    pending = requests.several(api.cells.api, uuids)
+    pending = requests.get_many(api.cells.api, uuids)
     selections = run.state.selections
     if pending:
         _insert_servers(api, run, CELL0, list(pending.values()), {}, {}, fault)
     # This commit decides where each server is, also if a conductor that has lost the workflow still runs its hand-over.
     in_cell0 = _map_to_cells(api, run, {})
     _remove_unmapped(api, run, {}, in_cell0)
-    for server in servers.several(api.cells.database(CELL0), sorted(in_cell0)):
-        boot_volumes.give_back(api, run.ctx, server, block_devices.of(api.cells.database(CELL0), server.uuid))
+    for server in servers.get_many(api.cells.database(CELL0), sorted(in_cell0)):
+        boot_volumes.release_volumes(
+            api, run.ctx, server, block_devices.list_for_server(api.cells.database(CELL0), server.uuid)
+        )
     for uuid in in_cell0 & set(selections):
         _remove_from_cell(api, run, _cell_of(selections[uuid]), uuid)
     _release_builds(api, run, _cells_of(api, uuids))
@@ -405,7 +409,7 @@ def failed(api: ApiContext, run: BootRun, failure: Any) -> None:
 def _cells_of(api: ApiContext, uuids: Sequence[str]) -> dict[str, str]:
     """Return the cell uuid by server uuid, for the servers that are mapped to a cell other than cell0."""
     with api.cells.api.read() as connection:
-        mappings = requests.mappings(connection, uuids)
+        mappings = requests.get_mappings(connection, uuids)
     return {uuid: row.cell_uuid for uuid, row in mappings.items() if row.cell_uuid and row.cell_uuid != CELL0}
 
 

@@ -12,7 +12,7 @@ import msgspec
 
 from kilonova.bus.guest_commands import Destroy, Power, Spawn, Ticket, guest_destroy, guest_power, guest_spawn
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.availability import zone_of_host
+from kilonova.compute.availability import get_host_zone
 from kilonova.core import clock, json, states
 from kilonova.core.errors import KilonovaError
 from kilonova.core.pci.placement import providers_of
@@ -147,7 +147,7 @@ def claim(api: ApiContext, run: BuildRun) -> Done[BuildState]:
     )
     if not claimed:
         raise NoMoreHosts(host=selection.host)
-    zone = zone_of_host(api, selection.host)
+    zone = get_host_zone(api, selection.host)
     values = {
         "host": selection.host,
         "node": selection.node,
@@ -174,7 +174,7 @@ def unclaim(api: ApiContext, run: BuildRun) -> Done[BuildState]:
 
 
 def _set(connection: Connection, uuid: str, values: dict[str, Any]) -> None:
-    servers.change(connection, uuid, values)
+    servers.update(connection, uuid, values)
 
 
 # -- networking ----------------------------------------------------------------------------------------------------
@@ -211,7 +211,7 @@ def undo_networking(api: ApiContext, run: BuildRun) -> Done[BuildState]:
 def _spawn(api: ApiContext, run: BuildRun, ticket: Ticket) -> Spawn:
     database = api.cells.database(run.database)
     server = server_of(api, run)
-    extra = servers.extras(database, [run.subject]).get(run.subject, ServerExtra())
+    extra = servers.get_extras(database, [run.subject]).get(run.subject, ServerExtra())
     vifs = run.state.vifs
     guest = guest_of(server, extra, vifs, run.state.disks, _password(api, run))
     selection = _selection(run)
@@ -282,9 +282,9 @@ def complete(api: ApiContext, run: BuildRun) -> Write:
             "progress": 0,
             "launched_at": clock.utcnow(),
         }
-        if not servers.change(connection, run.subject, values, not_tasks=_BEING_DELETED):
+        if not servers.update(connection, run.subject, values, not_tasks=_BEING_DELETED):
             values.pop("task_state")  # a delete is under way and keeps its task_state
-            servers.change(connection, run.subject, values)
+            servers.update(connection, run.subject, values)
         compute_nodes.count_build(connection, host, failed=False)
 
     return write
@@ -307,7 +307,7 @@ def failed(api: ApiContext, run: BuildRun, failure: Failure) -> Write:
             "node": None,
             "compute_id": None,
         }
-        servers.change(connection, run.subject, values, not_tasks=_BEING_DELETED)
+        servers.update(connection, run.subject, values, not_tasks=_BEING_DELETED)
 
     return write
 

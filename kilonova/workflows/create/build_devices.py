@@ -9,7 +9,7 @@ import msgspec
 from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import boot_volumes, device_volumes
-from kilonova.compute.servers.device_volumes import BEING_CREATED
+from kilonova.compute.servers.device_volumes import CREATING_STATUSES
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import BlockDevice, Server
 from kilonova.db.queries import block_devices, servers
@@ -36,15 +36,15 @@ def local_disks(api: ApiContext, run: BuildRun) -> Done[BuildState] | None:
     """Finish the step `block_devices` at once for a server without volumes. Returns None if it has volumes."""
     if run.params.has_volumes:
         return None
-    mapped = block_devices.of(api.cells.database(run.database), run.subject)
+    mapped = block_devices.list_for_server(api.cells.database(run.database), run.subject)
     return Done(BuildState(disks=tuple(disks.disk_of(device, None) for device in mapped)))
 
 
 def devices(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
     """Create the missing volumes, wait until all are available, and attach them."""
     database = api.cells.database(run.database)
-    mapped = block_devices.of(database, run.subject)
-    volume_devices = device_volumes.volumes_of(mapped)
+    mapped = block_devices.list_for_server(database, run.subject)
+    volume_devices = device_volumes.select_volume_devices(mapped)
     if not volume_devices:
         return Done(BuildState(disks=tuple(disks.disk_of(device, None) for device in mapped)))
     server = server_of(api, run)
@@ -60,10 +60,10 @@ def devices(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
         volume = volumes[device.uuid] = _volume_of(api, run, server, device, may_exist=may_exist)
         if device.volume_id is None:
             created[device.uuid] = volume["id"]
-        if volume["status"] not in ("available", "in-use", "reserved", "attaching", *BEING_CREATED):
+        if volume["status"] not in ("available", "in-use", "reserved", "attaching", *CREATING_STATUSES):
             raise VolumeNotMade(volume=volume["id"], state=volume["status"])
     for volume in volumes.values():
-        if volume["status"] in BEING_CREATED or not _reserve_shared(api, run, volume):
+        if volume["status"] in CREATING_STATUSES or not _reserve_shared(api, run, volume):
             interval = api.settings.block_device_allocate_retries_interval
             if run.elapsed > api.settings.block_device_allocate_retries * interval:
                 raise VolumeNotMade(volume=volume["id"], state=volume["status"])
@@ -80,7 +80,7 @@ def _volume_of(
     """
     if device.volume_id:
         return api.volumes.show(run.ctx, device.volume_id)
-    if may_exist and (volume := device_volumes.created_for(api, run.ctx, device)) is not None:
+    if may_exist and (volume := device_volumes.find_created_volume(api, run.ctx, device)) is not None:
         return volume
     with user_token.as_user(api, run) as user:
         if user.auth_token is None:
@@ -90,7 +90,7 @@ def _volume_of(
 
 def _reserve_shared(api: ApiContext, run: BuildRun, volume: dict[str, Any]) -> bool:
     """Reserve a multiattach volume. Returns False while the volume service attaches it to another server."""
-    if not volume.get("multiattach") or device_volumes.attachments_of(api, volume["id"], run.subject):
+    if not volume.get("multiattach") or device_volumes.list_attachments(api, volume["id"], run.subject):
         return True
     try:
         api.volumes.create_attachment(run.ctx, volume["id"], run.subject)
@@ -110,7 +110,7 @@ def _attach_volumes(
     may_exist: bool,
 ) -> Done[BuildState]:
     attachments: dict[str, dict[str, Any]] = {}
-    for device in device_volumes.volumes_of(mapped):
+    for device in device_volumes.select_volume_devices(mapped):
         volume = volumes[device.uuid]
         reserved = may_exist or device.source_type == "volume" or bool(volume.get("multiattach"))
         new_attachment = disks.attach(api, run.ctx, server, volume["id"], device.device_name, may_exist=reserved)
@@ -129,14 +129,14 @@ def _attach_volumes(
 
     def write(connection: Connection) -> None:
         for uuid, attachment in attachments.items():
-            block_devices.change(
+            block_devices.update(
                 connection,
                 uuid,
                 volume_id=volumes[uuid]["id"],
                 attachment_id=attachment["id"],
                 connection_info=disks.connection_text(attachment),
             )
-        servers.change(connection, run.subject, {"attachments": summaries})
+        servers.update(connection, run.subject, {"attachments": summaries})
 
     return Done(BuildState(disks=tuple(documents), attachments=tuple(attached)), write)
 
@@ -151,21 +151,23 @@ def undo_devices(api: ApiContext, run: BuildRun) -> Done[BuildState]:
 
     Volumes that the API request created remain for the next host, because the build could not create them again.
     """
-    volume_devices = device_volumes.volumes_of(block_devices.of(api.cells.database(run.database), run.subject))
+    volume_devices = device_volumes.select_volume_devices(
+        block_devices.list_for_server(api.cells.database(run.database), run.subject)
+    )
     if not volume_devices:
         return Done()
-    deleted = device_volumes.to_create(volume_devices) if run.order.sealed_token else []
+    deleted = device_volumes.select_new_volume_devices(volume_devices) if run.order.sealed_token else []
     for device in volume_devices:
         if device not in deleted:
             device_volumes.detach(api, run.ctx, run.subject, device)
-    finished = device_volumes.give_back(api, run.ctx, run.subject, deleted)
+    finished = device_volumes.release_volumes(api, run.ctx, run.subject, deleted)
 
     def write(connection: Connection) -> None:
         for device in volume_devices:
-            block_devices.change(connection, device.uuid, attachment_id=None, connection_info=None)
+            block_devices.update(connection, device.uuid, attachment_id=None, connection_info=None)
         for device in deleted if finished else ():  # the others are left to `release_volumes`
-            block_devices.change(connection, device.uuid, volume_id=None)
-        servers.change(connection, run.subject, {"attachments": []})
+            block_devices.update(connection, device.uuid, volume_id=None)
+        servers.update(connection, run.subject, {"attachments": []})
 
     return Done(write=write)
 
@@ -177,12 +179,12 @@ def give_back_volumes(api: ApiContext, run: BuildRun) -> Write:
     """
     database = api.cells.database(run.database)
     server = servers.get(database, run.subject, deleted=True) if run.params.has_volumes else None
-    mapped = block_devices.of(database, run.subject) if server is not None else []
+    mapped = block_devices.list_for_server(database, run.subject) if server is not None else []
     if server is not None:
-        boot_volumes.give_back(api, run.ctx, server, mapped)
+        boot_volumes.release_volumes(api, run.ctx, server, mapped)
 
     def write(connection: Connection) -> None:
-        for device in device_volumes.to_create(mapped):
-            block_devices.change(connection, device.uuid, volume_id=None)
+        for device in device_volumes.select_new_volume_devices(mapped):
+            block_devices.update(connection, device.uuid, volume_id=None)
 
     return write

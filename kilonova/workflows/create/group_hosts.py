@@ -41,7 +41,7 @@ def reserve(api: ApiContext, run: AnyRun, host: str) -> None:
     if group is None:
         return
     try:
-        group_hosts.take(api.cells, group, {run.subject: host})
+        group_hosts.reserve(api.cells, group, {run.subject: host})
     except HostRefused as error:
         run.note(_FORBIDDEN_HOSTS, {**run.notes.get(_FORBIDDEN_HOSTS, {}), host: error.details["reason"]})
         policy = error.details["policy"]
@@ -65,7 +65,7 @@ def keep_decision(api: ApiContext, run: AnyRun, failure: Failure) -> None:
     if _FORBIDDEN_HOSTS not in run.notes or failure.code == "cancelled" or not api.settings.decisions_kept:
         return
     try:
-        spec = requests.specs(api.cells.api, [run.subject]).get(run.subject)
+        spec = requests.get_specs(api.cells.api, [run.subject]).get(run.subject)
         if spec is not None and spec.group is not None:
             decisions.insert(api.cells.api, [_decision(run, failure, spec, spec.group.policy)])
     except Exception:

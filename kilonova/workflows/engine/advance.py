@@ -16,7 +16,7 @@ from typing import Any
 from kilonova.core import seeds
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.db.queries import journal as sql
-from kilonova.sql.transient_errors import shortage
+from kilonova.sql.transient_errors import to_try_again
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.compensations import Compensations
 from kilonova.workflows.engine.context import Recorder
@@ -52,7 +52,7 @@ class Services:
     on_parked: Callable[[ActiveRun, Sequence[tuple[str, str]], float, bool], None]
     close_commands: Callable[[ActiveRun], None]
     compensations: Compensations
-    on_ended: Callable[[ActiveRun, list[sql.Live]], None]
+    on_ended: Callable[[ActiveRun, list[sql.WorkflowSummary]], None]
     unjournaled_s: float
 
 
@@ -331,7 +331,7 @@ def engine_retries(error: Exception, failures: int) -> bool:
 
     failures: the number of consecutive such errors so far.
     """
-    return shortage(error) is not None or (sql.transient(error) and failures < WRITE_TRIES)
+    return to_try_again(error) is not None or (sql.is_transient(error) and failures < WRITE_TRIES)
 
 
 def _to_failure(error: Exception, step: Step[Any, Any]) -> Failure:

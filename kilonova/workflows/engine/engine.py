@@ -26,7 +26,7 @@ from kilonova.core.context import current, preserved
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import journal as sql
 from kilonova.db.queries.new_workflow import NewWorkflow
-from kilonova.sql.transient_errors import log_failure, shortage
+from kilonova.sql.transient_errors import log_failure, to_try_again
 from kilonova.workflows.engine import advance, state_machine
 from kilonova.workflows.engine.command_outbox import CommandOutbox
 from kilonova.workflows.engine.commands import payload_of
@@ -135,12 +135,12 @@ class Engine:
             by_database.setdefault(event.database, []).append(event)
         for database, batch in by_database.items():
             journal = self.journal(database)
-            deliveries: list[tuple[Event, list[sql.Live]]] = []
+            deliveries: list[tuple[Event, list[sql.WorkflowSummary]]] = []
             with journal.database.write() as connection:
                 for event in batch:
                     payload = {"status": event.status}
                     if sql.add_event(connection, journal.tables, event.server, event.name, event.key, payload):
-                        deliveries.append((event, sql.live_of(connection, journal.tables, event.server)))
+                        deliveries.append((event, sql.list_live(connection, journal.tables, event.server)))
                     else:
                         LOG.info("unexpected event %s %s for %s", event.name, event.key, event.server)
             for event, live in deliveries:
@@ -204,7 +204,7 @@ class Engine:
         for name in self._api.databases():
             journal = self.journal(name)
             with journal.database.read() as connection:
-                ids = journal.orphans(connection, limit)
+                ids = journal.list_orphans(connection, limit)
             for id_ in ids:
                 if (name, id_) not in self._entries and (name, id_) not in self._without_plan:
                     count += 1
@@ -216,7 +216,7 @@ class Engine:
         for name in self._api.databases():
             journal = self.journal(name)
             with journal.database.read() as connection:
-                ids = journal.parked_with_events(connection)
+                ids = journal.list_parked_with_events(connection)
             for id_ in ids:
                 self.wake(name, id_)
 
@@ -251,7 +251,7 @@ class Engine:
         journal = self.journal(database)
         with journal.database.write() as connection:
             live = [
-                receiver for receiver in sql.live_of(connection, journal.tables, subject) if receiver.id == workflow
+                receiver for receiver in sql.list_live(connection, journal.tables, subject) if receiver.id == workflow
             ]
             if live:
                 sql.add_event(connection, journal.tables, subject, event.name, event.key, event.payload)
@@ -311,7 +311,7 @@ class Engine:
             # It is unknown whether the last commit succeeded. A new claim raises the epoch, which tells the steps to
             # look for their earlier work.
             entry.run, entry.epoch, entry.stale = None, None, True
-            transient_cause = shortage(error)
+            transient_cause = to_try_again(error)
             wait = min(4.0 if transient_cause else 60.0, 0.25 * 2.0 ** min(entry.failures, 10))
             LOG.warning(
                 "workflow %s: trying again in %.1f s: %s",
@@ -426,12 +426,12 @@ class Engine:
     def _close_commands(self, run: ActiveRun) -> None:
         self.outbox.close_all(run.entry.key)
 
-    def _on_ended(self, run: ActiveRun, others: list[sql.Live]) -> None:
+    def _on_ended(self, run: ActiveRun, others: list[sql.WorkflowSummary]) -> None:
         LOG.info("workflow %s %s of %s ended: %s", run.name, run.id, run.subject, run.checkpoint.state)
         self._drop(run.entry)
         self._wake_receivers(run.database, others, "ended", run.id)
 
-    def _wake_receivers(self, database: str, live: Iterable[sql.Live], name: str, key: str) -> None:
+    def _wake_receivers(self, database: str, live: Iterable[sql.WorkflowSummary], name: str, key: str) -> None:
         """Wake workflows for which an event was stored. Workflows of other conductors are woken over the bus."""
         for receiver in live:
             with self._lock:
@@ -457,7 +457,7 @@ class Engine:
     def _read_events(self, run: ActiveRun) -> list[sql.StoredEvent]:
         journal = self.journal(run.database)
         with journal.database.read() as connection:
-            return journal.events(connection, run.subject)
+            return journal.list_events(connection, run.subject)
 
     def _commit_note(self, run: ActiveRun, checkpoint: Checkpoint) -> None:
         commit(self.journal(run.database), run, checkpoint)
@@ -492,7 +492,7 @@ class Engine:
         journal, before = self.journal(name), clock.monotonic()
         length = self.settings.lease_s if seconds is None else seconds
         with journal.database.write() as connection:
-            remaining_ms = journal.lease(connection, self.host, int(length * 1000))
+            remaining_ms = journal.renew_lease(connection, self.host, int(length * 1000))
         if remaining_ms < 0 and name in self._lease_ends:
             self._lease_lapses[name] = self._lease_lapses.get(name, 0) + 1
         self._lease_ends[name] = before + length  # last, so that a thread that sees the new lease sees the lapse too
@@ -501,7 +501,7 @@ class Engine:
     def _adopt_own(self, name: str) -> None:
         journal = self.journal(name)
         with journal.database.read() as connection:
-            ids = journal.mine(connection)
+            ids = journal.list_owned(connection)
         for id_ in ids:
             if (name, id_) not in self._entries:
                 self.wake(name, id_)

@@ -34,7 +34,7 @@ def commit(
     consume: Sequence[int] = (),
     keep_events: bool = True,
     writes: Sequence[Write | None] = (),
-) -> list[sql.Live]:
+) -> list[sql.WorkflowSummary]:
     """Store a run's next checkpoint, with `writes` in the same transaction.
 
     wake_ms: the deadline of a parked run, in milliseconds from now. consume: ids of events to delete. When the workflow
@@ -48,7 +48,7 @@ def commit(
             _write_checkpoint(journal, connection, run, checkpoint, wake_ms)
             journal.consume(connection, consume)
             if not keep_events:
-                journal.forget_events(connection, run.subject, keep=("cancel", "ended"))
+                journal.delete_events(connection, run.subject, keep=("cancel", "ended"))
             for write in writes:
                 _execute(write, connection)
             if checkpoint.ended:
@@ -79,7 +79,7 @@ def claim(
             else state_machine.adopted(run.plan, run.checkpoint, now_ms())
         )
         checkpoint = run.checkpoint
-        epoch = journal.take(
+        epoch = journal.take_ownership(
             connection, row, state=checkpoint.state, step=checkpoint.step, log=state_machine.encode(checkpoint.log)
         )
         entry.epoch = epoch  # the recorder may read it; the caller resets it after an error
@@ -147,11 +147,11 @@ def _execute(write: Write | None, connection: Connection) -> None:
         raise WriteFailed(error) from error
 
 
-def _publish_end(journal: sql.Journal, connection: Connection, run: ActiveRun) -> list[sql.Live]:
+def _publish_end(journal: sql.Journal, connection: Connection, run: ActiveRun) -> list[sql.WorkflowSummary]:
     """Send the event ENDED to the subject's other unfinished workflows, and return those workflows."""
-    others = [live for live in sql.live_of(connection, journal.tables, run.subject) if live.id != run.id]
+    others = [live for live in sql.list_live(connection, journal.tables, run.subject) if live.id != run.id]
     if others:
         sql.add_event(connection, journal.tables, run.subject, ENDED, run.id, {"state": run.checkpoint.state})
     elif run.may_have_events:
-        journal.forget_events(connection, run.subject)
+        journal.delete_events(connection, run.subject)
     return others

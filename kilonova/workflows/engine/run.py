@@ -17,7 +17,7 @@ from kilonova.bus.guest_commands import Ticket
 from kilonova.core import clock, json, seeds
 from kilonova.core.context import Context, from_message
 from kilonova.db.queries import journal as sql
-from kilonova.db.queries.new_workflow import Order
+from kilonova.db.queries.new_workflow import ActionRecord
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.state_machine import Checkpoint, Plan
 from kilonova.workflows.engine.step import COMMAND, MOVED_TO, Delivered, Failure
@@ -117,7 +117,7 @@ class ActiveRun:
         self._document: dict[str, Any] = json.loads(row.params)
         self._params: Any = None
         self._state: tuple[Any, Any] = (None, None)
-        self._order = msgspec.convert(self._document, Order)
+        self._order = msgspec.convert(self._document, ActionRecord)
         self.ctx: Context = from_message(json.loads(row.context), overwrite=False)
         self.expired = row.state == "parked" and row.wake_in is not None and row.wake_in <= 0
         self.inbox_seen = 0
@@ -147,7 +147,7 @@ class ActiveRun:
         return self.plan.steps[max(0, self.checkpoint.step)].name
 
     @property
-    def order(self) -> Order:
+    def order(self) -> ActionRecord:
         host = self.notes.get(MOVED_TO)
         return self._order if host is None else msgspec.structs.replace(self._order, host=host)
 

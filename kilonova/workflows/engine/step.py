@@ -30,8 +30,8 @@ from kilonova.bus.guest_commands import Ticket
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries.journal import CANCEL as CANCEL
+from kilonova.db.queries.new_workflow import ActionRecord
 from kilonova.db.queries.new_workflow import NoParams as NoParams
-from kilonova.db.queries.new_workflow import Order
 from kilonova.sql.connection import Connection
 
 Params = TypeVar("Params")
@@ -179,7 +179,7 @@ class Run(Protocol[ParamsSeen, StateSeen]):
     @property
     def step(self) -> str: ...
     @property
-    def order(self) -> Order: ...
+    def order(self) -> ActionRecord: ...
     @property
     def params(self) -> ParamsSeen: ...
     @property

@@ -24,7 +24,7 @@ def assign(api: ApiContext, server: Server, desired: Mapping[str, Resources]) ->
     """
     body = {}
     for consumer, resources in desired.items():
-        current = api.placement.allocations(consumer)
+        current = api.placement.get_allocations(consumer)
         if amounts(current) != resources:
             body[consumer] = {
                 "allocations": {provider: {"resources": row} for provider, row in resources.items()},

@@ -15,9 +15,9 @@ from msgspec.structs import replace
 
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.move_batches import KINDS, obstacle
+from kilonova.compute.move_batches import KINDS, find_obstacle
 from kilonova.compute.servers import actions, moves, resize
-from kilonova.compute.servers.begin import accept
+from kilonova.compute.servers.begin import accept_action
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.compute.servers.moves import Move
 from kilonova.compute.waking import wake
@@ -79,8 +79,8 @@ def announce(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
     if not run.expired:
         hosts.notify_scheduler(api, [batch.host])
         hosts.request_report(api, batch.host)
-    node = hosts.node_of(api, batch.host) if KINDS[batch.kind].inwards and run.elapsed < _ENABLED_S else None
-    if node is not None and os_traits.COMPUTE_STATUS_DISABLED in api.placement.traits(node.uuid)[0]:
+    node = hosts.get_node(api, batch.host) if KINDS[batch.kind].inwards and run.elapsed < _ENABLED_S else None
+    if node is not None and os_traits.COMPUTE_STATUS_DISABLED in api.placement.get_traits(node.uuid)[0]:
         return Parked((), _SOON_S)
     return None
 
@@ -90,7 +90,7 @@ def move(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
     batch, database = _batch(api, run), api.cells.database(run.database)
     members = _with_new(api, run, batch)
     unfinished = [entry.server for entry in members if entry.status in ("waiting", "moving")]
-    by_uuid = {server.uuid: server for server in servers.several(database, unfinished) if not server.deleted}
+    by_uuid = {server.uuid: server for server in servers.get_many(database, unfinished) if not server.deleted}
     members = [
         _followed(api, run, entry, by_uuid.get(entry.server)) if entry.status == "moving" else entry
         for entry in members
@@ -118,14 +118,14 @@ def _with_new(api: ApiContext, run: BatchRun, batch: Batch) -> list[Member]:
 
 def _more_to_come(api: ApiContext, run: BatchRun, batch: Batch) -> bool:
     """Return whether a server that was scheduled before the host was disabled is still arriving on that host."""
-    node = None if KINDS[batch.kind].inwards else hosts.node_of(api, batch.host)
+    node = None if KINDS[batch.kind].inwards else hosts.get_node(api, batch.host)
     if node is None:
         return False
     try:
-        claimed = set(api.placement.provider_allocations(node.uuid)) - {entry.server for entry in batch.servers}
+        claimed = set(api.placement.get_provider_allocations(node.uuid)) - {entry.server for entry in batch.servers}
     except Unavailable:
         return True
-    incoming = servers.several(api.cells.database(run.database), sorted(claimed))
+    incoming = servers.get_many(api.cells.database(run.database), sorted(claimed))
     return any(
         entry.task_state or entry.host == batch.host for entry in incoming if not (entry.deleted or entry.hidden)
     )
@@ -141,9 +141,9 @@ def _examined(api: ApiContext, run: BatchRun, batch: Batch, member: Member, serv
         return replace(member, status="gone", reason=None)
     if server.task_state is not None:
         return _busy(member, f"Its task_state is {server.task_state}.")
-    reason = obstacle(api, run.ctx, kind, server)
+    reason = find_obstacle(api, run.ctx, kind, server)
     with api.cells.database(run.database).read() as connection:
-        if reason is None and migrations.unconfirmed(connection, server.uuid) is not None:
+        if reason is None and migrations.find_unconfirmed(connection, server.uuid) is not None:
             return _busy(member, moves.ResizeUnconfirmed(server=server.uuid).text)
     return replace(member, status="stays" if reason else "waiting", reason=reason)
 
@@ -157,7 +157,7 @@ def _busy(member: Member, reason: str) -> Member:
 def _followed(api: ApiContext, run: BatchRun, member: Member, server: Server | None) -> Member:
     """Return a moving member with its status updated from its migration. Confirms a finished cold migration."""
     with api.cells.database(run.database).read() as connection:
-        migration = migrations.by_uuid(connection, member.migration or "")
+        migration = migrations.get(connection, member.migration or "")
     if server is None or migration is None:
         return replace(member, status="gone", reason=None)
     member = replace(member, destination=migration.dest_compute)
@@ -175,7 +175,7 @@ def _followed(api: ApiContext, run: BatchRun, member: Member, server: Server | N
 
 def _why_not(api: ApiContext, run: BatchRun, migration: Migration) -> str:
     server = migration.instance_uuid
-    fault = servers.faults_of(api.cells.database(run.database), [server]).get(server)
+    fault = servers.get_faults(api.cells.database(run.database), [server]).get(server)
     if fault is None or fault.created_at < migration.created_at:
         return f"Its migration has ended as {migration.status}."
     return f"{_NO_HOST} {fault.details}" if fault.message.startswith(_NO_HOST) else fault.message
@@ -201,13 +201,13 @@ def _started(
     kind, ctx = KINDS[batch.kind], _request(run)
     method = kind.ways[server.vm_state]
     params = Move(ids.new_uuid(), batch.host if kind.inwards else None, stopped=server.vm_state == states.STOPPED)
-    if not servers.change(connection, server.uuid, {}, version=server.version):
+    if not servers.update(connection, server.uuid, {}, version=server.version):
         return member
     try:
         moves.add_record(connection, ctx, server, params, method.migration_type, method.status)
     except moves.ResizeUnconfirmed as error:
         return replace(member, status="stays", reason=error.text)
-    child = accept(connection, api, ctx, run.database, server, actions.ROWS[method.action], params)
+    child = accept_action(connection, api, ctx, run.database, server, actions.ROWS[method.action], params)
     connection.after_commit.append(partial(wake, api, run.database, child.id, ctx))
     return replace(member, status="moving", way=method.name, migration=params.migration, busy_since=None)
 

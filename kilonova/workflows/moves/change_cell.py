@@ -43,10 +43,10 @@ def freeze(api: ApiContext, run: CellRun) -> Done[NoState]:
     def write(connection: Connection) -> None:
         if overridden(api, run, connection):
             raise Cancelled
-        for other in journal.live_of(connection, api.database(run.database)[1], run.subject):
+        for other in journal.list_live(connection, api.database(run.database)[1], run.subject):
             if other.id != run.id:
                 raise InTheWay(name=other.name)
-        servers.change(connection, run.subject, {"task_state": states.CHANGING_CELL})
+        servers.update(connection, run.subject, {"task_state": states.CHANGING_CELL})
 
     return Done(write=write)
 
@@ -73,7 +73,7 @@ def map_server(api: ApiContext, run: CellRun) -> None:
 
     A revert may move the server back before this step is retried, and the retry must then change nothing.
     """
-    mapping = requests.mapping(api.cells.api, run.subject)
+    mapping = requests.get_mapping(api.cells.api, run.subject)
     server = servers.get(api.cells.database(run.database), run.subject)
     if mapping is None or mapping.cell_uuid != run.database or server is None:
         return
@@ -86,7 +86,7 @@ def map_server(api: ApiContext, run: CellRun) -> None:
 
 def finish(api: ApiContext, run: CellRun, _failure: Failure | None = None) -> Write:
     """Delete the server's rows from the cell that it is not mapped to, and start any queued user deletion."""
-    mapping = requests.mapping(api.cells.api, run.subject)
+    mapping = requests.get_mapping(api.cells.api, run.subject)
     moved = mapping is not None and mapping.cell_uuid != run.database
     if mapping is not None and not moved:
         with api.cells.api.write() as connection:  # so that a conductor that wakes up late cannot change it any more
@@ -99,7 +99,7 @@ def finish(api: ApiContext, run: CellRun, _failure: Failure | None = None) -> Wr
             delete.delete(api, owner, lookup.find(api, owner, run.subject))
 
     def write(connection: Connection) -> None:
-        if servers.change(connection, run.subject, {"task_state": None}, tasks=(states.CHANGING_CELL,)) and moved:
+        if servers.update(connection, run.subject, {"task_state": None}, tasks=(states.CHANGING_CELL,)) and moved:
             server_rows.delete(connection, run.subject)
 
     return write
@@ -117,12 +117,12 @@ def delete_unmapped(api: ApiContext, cell: str, uuid: str, besides: str = "") ->
     workflow to ignore.
     """
     copied = servers.get(api.cells.database(cell), uuid)
-    mapping = requests.mapping(api.cells.api, uuid)
+    mapping = requests.get_mapping(api.cells.api, uuid)
     if copied is None or mapping is None or mapping.cell_uuid is None or mapping.cell_uuid == cell:
         return False
     database, tables = api.database(mapping.cell_uuid)
     with database.read() as connection:
-        busy = any(workflow.id != besides for workflow in journal.live_of(connection, tables, uuid))
+        busy = any(workflow.id != besides for workflow in journal.list_live(connection, tables, uuid))
         if busy or servers.read(connection, uuid, deleted=True) is None:
             return False
     with api.cells.database(cell).write() as connection:

@@ -44,7 +44,7 @@ def confirm_resize() -> Workflow[NoParams, NoState]:
 
 def _unconfirmed(api: ApiContext, run: AnyRun) -> Migration | None:
     with api.cells.database(run.database).read() as connection:
-        return migrations.unconfirmed(connection, run.subject)
+        return migrations.find_unconfirmed(connection, run.subject)
 
 
 def _discard(migration: Migration) -> Build:
@@ -69,7 +69,7 @@ def _release(api: ApiContext, run: AnyRun, migration: Migration) -> None:
     server = servers.get(api.cells.database(run.database), run.subject)
     reservation = (run.subject, migration.source_compute or "")
     with api.cells.api.read() as connection:
-        held = reservation in group_hosts.held_by(connection, [run.subject])
+        held = reservation in group_hosts.list_for_servers(connection, [run.subject])
     if held and server is not None and server.host != migration.source_compute:
         with api.cells.api.write() as connection:
             group_hosts.release_one(connection, reservation)
@@ -80,9 +80,9 @@ def _confirmed(migration: Migration) -> Write:
         servers.lock(connection, migration.instance_uuid)
         server = servers.read(connection, migration.instance_uuid)
         if server is not None and server.vm_state == states.RESIZED:
-            servers.change(connection, server.uuid, {"vm_state": _VM_STATES.get(server.power_state, states.STOPPED)})
+            servers.update(connection, server.uuid, {"vm_state": _VM_STATES.get(server.power_state, states.STOPPED)})
             connection.announce(server.uuid)
-        migrations.change(connection, migration.uuid, {"status": "confirmed"})
+        migrations.update(connection, migration.uuid, {"status": "confirmed"})
 
     return write
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import boot_devices
-from kilonova.compute.servers.port_binding import Vif, with_current_networks
+from kilonova.compute.servers.port_binding import Vif, refresh_vif_networks
 from kilonova.core.server import BlockDevice, Server, ServerShare
 from kilonova.db.queries import block_devices
 from kilonova.workflows.engine.step import TRIES, Done, Outcome, Step
@@ -41,7 +41,7 @@ def connect(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
         return share_access.wait(api, run, pending[0], "not active yet")
     server = server_at_destination(api, run)
     devices = attach_volumes(api, run, server)
-    vifs = bind_ports(api, server, with_current_networks(api, server.network_info))
+    vifs = bind_ports(api, server, refresh_vif_networks(api, server.network_info))
     ports.check_bound(vifs)
     mounts = tuple(guest_shares.with_key(api, share) for share in shares)
     return Done(MoveState(vifs=tuple(vifs), devices=devices, shares=shares, mounts=mounts))
@@ -73,9 +73,9 @@ def _with_resources(vif: Vif, port: Vif) -> Vif:
 
 def attach_volumes(api: ApiContext, run: MoveRun, server: Server) -> tuple[BlockDevice, ...]:
     """Attach the volumes to `server.host`, or only reserve them if it is None. Returns the updated block devices."""
-    devices = block_devices.of(api.cells.database(run.database), run.subject)
+    devices = block_devices.list_for_server(api.cells.database(run.database), run.subject)
     if destination_of(run).flavor.swap != source_of(run).flavor.swap:
-        devices = boot_devices.with_swap(devices, destination_of(run).flavor.swap)
+        devices = boot_devices.replace_swap(devices, destination_of(run).flavor.swap)
     if server.host == source_host(run):  # the volume service refuses a second attachment to the same host
         return tuple(devices)
     align_volumes(api, run)  # an earlier call may have left attachments

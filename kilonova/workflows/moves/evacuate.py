@@ -89,7 +89,7 @@ class LeftAlready(Conflict):
 def check_host(api: ApiContext, run: MoveRun) -> None:
     """Raise AlreadyMigrated if the server is no longer on the host that is being evacuated."""
     with api.cells.database(run.database).read() as connection:
-        migration = migrations.by_uuid(connection, run.params.migration)
+        migration = migrations.get(connection, run.params.migration)
     if migration is not None and migration.source_compute != source_host(run):
         raise LeftAlready
 
@@ -106,7 +106,7 @@ def fence(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
 
     Raises CommandFailed if the agent fails to power it off.
     """
-    agent = hosts.agent_now(api, source_host(run) or "")
+    agent = hosts.get_agent_uncached(api, source_host(run) or "")
     outcome = _SWITCH_OFF(api, run) if agent is not None and agent.alive else None
     if isinstance(outcome, Parked):
         return Parked(outcome.waits, _CHECK_EACH_S)

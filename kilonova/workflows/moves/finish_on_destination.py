@@ -13,7 +13,7 @@ import msgspec
 
 from kilonova.bus.guest import Disk, GuestSpec, Image
 from kilonova.bus.guest_commands import Destroy, Power, Spawn, Ticket, guest_destroy, guest_power, guest_spawn
-from kilonova.compute.accelerators import profile_of
+from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import device_volumes
 from kilonova.core import json, states
@@ -55,7 +55,7 @@ def disks_at_destination(run: MoveRun) -> tuple[Disk, ...]:
 
 def guest_at_destination(api: ApiContext, run: MoveRun) -> GuestSpec:
     """Return the guest with the flavor and the connections that it has at the destination."""
-    extra = servers.extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
+    extra = servers.get_extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
     extra = msgspec.structs.replace(extra, pci_requests=destination_of(run).pci_requests)
     password = api.passwords.open(run.params.sealed_password) if run.params.sealed_password else None
     guest = guest_of(server_at_destination(api, run), extra, run.state.vifs, disks_at_destination(run), password)
@@ -89,7 +89,7 @@ def _run_or_stop(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Power:
 
 
 def _device_profile(run: MoveRun) -> str | None:
-    return profile_of(source_of(run).flavor.extra_specs)
+    return get_profile_name(source_of(run).flavor.extra_specs)
 
 
 def _bind_accelerators(api: ApiContext, run: MoveRun) -> Outcome[Any]:
@@ -135,16 +135,16 @@ def write_destination(connection: Connection, run: MoveRun) -> None:
         return
     bound = {vif["id"]: {key: vif[key] for key in _OF_BINDING} for vif in run.state.vifs}
     vifs = [vif | bound.get(vif["id"], {}) for vif in server.network_info]
-    servers.change(connection, run.subject, destination.columns | {"network_info": vifs})
+    servers.update(connection, run.subject, destination.columns | {"network_info": vifs})
     topology = run.state.numa_topology or destination.numa_topology
     if topology != source_of(run).numa_topology:
         servers.set_topology(connection, run.subject, topology)
     if destination.pci_requests != source_of(run).pci_requests:
-        servers.change_extra(connection, run.subject, {"pci_requests": destination.pci_requests})
+        servers.update_extra(connection, run.subject, {"pci_requests": destination.pci_requests})
     _write_devices(connection, run)
     for share in run.state.shares:
         shares.set_access(connection, share.uuid, share.access_to)
-    console_tokens.delete_of(connection, run.subject)
+    console_tokens.delete_for_server(connection, run.subject)
 
 
 def _write_devices(connection: Connection, run: MoveRun) -> None:
@@ -153,8 +153,8 @@ def _write_devices(connection: Connection, run: MoveRun) -> None:
     for uuid in before - {device.uuid for device in run.state.devices}:
         block_devices.delete(connection, uuid)
     block_devices.insert(connection, run.subject, [device for device in run.state.devices if device.uuid not in before])
-    for device in device_volumes.volumes_of(list(run.state.devices)):
-        block_devices.change(
+    for device in device_volumes.select_volume_devices(list(run.state.devices)):
+        block_devices.update(
             connection, device.uuid, attachment_id=device.attachment_id, connection_info=device.connection_info
         )
 
@@ -186,7 +186,7 @@ def end_task(api: ApiContext, run: AnyRun, values: dict[str, Any], *more: Write)
 
     def write(connection: Connection) -> None:
         task = {} if overridden(api, run, connection) else {"task_state": None}
-        servers.change(connection, run.subject, values | task | {"progress": 0})
+        servers.update(connection, run.subject, values | task | {"progress": 0})
         for extra_write in more:
             extra_write(connection)
 

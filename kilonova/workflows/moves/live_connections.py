@@ -66,7 +66,9 @@ def awaited_vifs(run: MoveRun) -> list[Vif]:
 
 def _check_agents(api: ApiContext, run: MoveRun) -> None:
     if run.epoch == 1:  # after a restart the first heartbeats may be late, and the commands wait for them
-        source, destination = (hosts.agent_now(api, host or "") for host in (source_host(run), destination_host(run)))
+        source, destination = (
+            hosts.get_agent_uncached(api, host or "") for host in (source_host(run), destination_host(run))
+        )
         if source is None or not source.up:
             raise HostDown(server=run.subject)
         if destination is None or not destination.up:
@@ -74,7 +76,7 @@ def _check_agents(api: ApiContext, run: MoveRun) -> None:
 
 
 def _compare_hypervisors(api: ApiContext, run: MoveRun) -> None:
-    source, destination = (hosts.node_of(api, host or "") for host in (source_host(run), destination_host(run)))
+    source, destination = (hosts.get_node(api, host or "") for host in (source_host(run), destination_host(run)))
     if source is None or destination is None or destination.hypervisor_type != source.hypervisor_type:
         raise DestinationUnfit(why="the destination has another type of hypervisor")
     if destination.hypervisor_version < source.hypervisor_version:
@@ -84,14 +86,14 @@ def _compare_hypervisors(api: ApiContext, run: MoveRun) -> None:
 def _prepare_port(api: ApiContext, server: Server, vif: Vif, port: dict[str, Any] | None) -> Vif:
     """Return the vif on the destination, `server.host`. port: None if the network service does not list it."""
     if port is None:
-        return port_binding.updated(vif, None)
+        return port_binding.refresh_vif(vif, None)
     host, kind = server.host or "", vif.get("vnic_type", "normal")
     try:
         binding = api.network.create_binding(vif["id"], host, vnic_type=kind, profile=vif.get("profile"))
         if "ovn" not in (port["binding:vif_details"].get("bound_drivers") or {}).values():
             port_binding.announce_migration(api, port, host)  # Neutron's agents read it when the tap appears
     except PortNotFound:
-        return port_binding.updated(vif, None)
+        return port_binding.refresh_vif(vif, None)
     except BindingRefused as error:
         raise DestinationUnfit(why=f"Neutron cannot bind port {vif['id']} on the destination") from error
     return vif | {"vif_type": binding["vif_type"], "details": binding["vif_details"], _AWAITED: port["admin_state_up"]}
@@ -117,7 +119,7 @@ def disconnect_other_host(api: ApiContext, run: MoveRun) -> None:
 def _align_bindings(api: ApiContext, server: Server) -> None:
     for vif in server.network_info:
         with suppress(PortNotFound):
-            port_binding.align_bindings(api, server, vif["id"])
+            port_binding.sync_bindings(api, server, vif["id"])
 
 
 def _align_if_fenced(api: ApiContext, run: MoveRun) -> None:

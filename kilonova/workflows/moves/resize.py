@@ -28,7 +28,7 @@ from kilonova.bus.guest_commands import (
 )
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.begin import follow
+from kilonova.compute.servers.begin import start_follow_up
 from kilonova.compute.servers.moves import ChangeCell, Move
 from kilonova.core import clock, states
 from kilonova.core.errors import Invalid
@@ -222,7 +222,7 @@ def restart_source(version: Version, api: ApiContext, run: MoveRun) -> Outcome[M
         return Activate(ticket, run.params.migration, version, guest, if_packed=True)
 
     def set_error(connection: Connection) -> None:
-        servers.change(connection, run.subject, {"vm_state": states.ERROR})
+        servers.update(connection, run.subject, {"vm_state": states.ERROR})
 
     try:
         return guests.host_command(guest_activate, request, source_host, guests.fail)(api, run)
@@ -296,13 +296,13 @@ def not_reverted(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
 
 def _into_cell(api: ApiContext, run: MoveRun) -> Write:
     """Return the SQL callback that starts workflow `change_cell` if the server's new host is in another cell."""
-    cell = hosts.cell_of(api, destination_host(run) or "").uuid if run.params.cross_cell else run.database
+    cell = hosts.get_cell(api, destination_host(run) or "").uuid if run.params.cross_cell else run.database
 
     def write(connection: Connection) -> None:
         server = servers.read(connection, run.subject) if cell != run.database else None
         if server is not None and server.task_state is None:
             record(run, cross_cell_move=True)(connection)
-            follow(connection, api, run.ctx, run.database, server, run.order, "change-cell", ChangeCell(cell))
+            start_follow_up(connection, api, run.ctx, run.database, server, run.order, "change-cell", ChangeCell(cell))
 
     return write
 
@@ -316,4 +316,4 @@ def _count_flavor(api: ApiContext, run: MoveRun, reached: Location | None = None
         requests.set_size(connection, run.subject, server.vcpus, server.memory_mb)
         if reached is not None:
             devices = from_text(reached.pci_requests) if reached.pci_requests else ()
-            requests.change_spec(connection, run.subject, flavor=reached.flavor, pci_requests=devices)
+            requests.update_spec(connection, run.subject, flavor=reached.flavor, pci_requests=devices)

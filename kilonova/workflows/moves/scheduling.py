@@ -39,15 +39,15 @@ def settle(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     if isinstance(waiting, Parked):
         return waiting
     database, server = api.cells.database(run.database), server_of(api, run)
-    extra = servers.extras(database, [run.subject]).get(run.subject, ServerExtra())
-    spec = requests.specs(api.cells.api, [run.subject]).get(run.subject)
+    extra = servers.get_extras(database, [run.subject]).get(run.subject, ServerExtra())
+    spec = requests.get_specs(api.cells.api, [run.subject]).get(run.subject)
     source = Location(
         msgspec.convert(server.flavor, FlavorSpec),
         server.host,
         server.node,
         server.compute_id,
         server.availability_zone,
-        allocations.amounts(api.placement.allocations(run.subject)) if server.host else {},
+        allocations.amounts(api.placement.get_allocations(run.subject)) if server.host else {},
         {
             vif["id"]: {"allocation": vif["profile"].get("allocation"), "resources": vif["resources"]}
             for vif in server.network_info
@@ -56,7 +56,7 @@ def settle(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
         extra.numa_topology,
         extra.pci_requests,
     )
-    attached = tuple(share for share in shares.of(database, run.subject) if share.access_to)
+    attached = tuple(share for share in shares.list_for_server(database, run.subject) if share.access_to)
     group = spec.group.uuid if spec is not None and spec.group is not None else None
     return Done(MoveState(source, guest_spec.disks_on_record(api, run), attached, group))
 
@@ -64,7 +64,7 @@ def settle(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
 def schedule(api: ApiContext, run: MoveRun) -> Done[MoveState]:
     """Give the source's allocations to the migration, and have the scheduler claim a host. Raises NoValidHost."""
     server, source = server_of(api, run), source_of(run)
-    spec = moves.request_spec(api, server, run.database, run.params)
+    spec = moves.build_request_spec(api, server, run.database, run.params)
     migration_allocations = {run.params.migration: source.allocations} if run.params.migration else {}
     allocations.assign(api, server, migration_allocations | {server.uuid: {}})
     if run.epoch > 1 or run.tries:  # an earlier call may have reserved a host in the group
@@ -91,14 +91,14 @@ def claim(api: ApiContext, run: MoveRun) -> Done[MoveState]:
         hold_hosts(api, group, run.subject, source_of(run).host)
     try:
         if group is not None:
-            group_hosts.take(api.cells, group, {run.subject: selection.host})
+            group_hosts.reserve(api.cells, group, {run.subject: selection.host})
         if run.attempt > 1:
             allocations.assign(api, server_of(api, run), {run.subject: _destination(run).allocations})
     except HostRefused as error:
         raise GroupForbidsHosts(policy=error.details["policy"], group=group, explanation=error.text) from error
     except AllocationRefused as error:
         raise NoMoreHosts(host=selection.host) from error
-    node = hosts.node_of(api, selection.host) if run.params.migration else None
+    node = hosts.get_node(api, selection.host) if run.params.migration else None
     write = record(run, dest_compute=selection.host, dest_node=selection.node, dest_host=node.host_ip if node else None)
     return Done(MoveState(destination=_destination(run)), write)
 

@@ -12,9 +12,9 @@ import msgspec
 
 from kilonova.bus.guest_commands import Destroy, Power, Ticket, guest_destroy, guest_power
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.begin import follow
+from kilonova.compute.servers.begin import start_follow_up
 from kilonova.compute.servers.moves import Move
-from kilonova.compute.servers.shelve import SHELVED_AT, SHELVED_IMAGE, Shelve, offloading
+from kilonova.compute.servers.shelve import SHELVED_AT, SHELVED_IMAGE, ShelveParams, build_offload_params
 from kilonova.core import clock, states
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
@@ -41,11 +41,11 @@ class ShelveState(msgspec.Struct, frozen=True, omit_defaults=True):
     off: bool = False
 
 
-ShelveRun = Run[Shelve, ShelveState]
+ShelveRun = Run[ShelveParams, ShelveState]
 
 
 @declare
-def shelve() -> Workflow[Shelve, ShelveState]:
+def shelve() -> Workflow[ShelveParams, ShelveState]:
     """Power a guest off and upload its root disk as an image. After a failure a guest that was running is restarted."""
     steps = (
         Step("settle", earlier_ones_end, NOTHING, why="Volumes and interfaces finish coming or going first."),
@@ -72,7 +72,7 @@ def shelve() -> Workflow[Shelve, ShelveState]:
             tries=TRIES,
         ),
     )
-    return Workflow("shelve", Shelve, ShelveState, steps, on_done=shelved, on_failed=not_shelved)
+    return Workflow("shelve", ShelveParams, ShelveState, steps, on_done=shelved, on_failed=not_shelved)
 
 
 @declare
@@ -135,10 +135,12 @@ def shelved(api: ApiContext, run: ShelveRun) -> Write:
         metadata = server.system_metadata | {SHELVED_AT: clock.utcnow().isoformat(), SHELVED_IMAGE: run.params.image}
         values = {"vm_state": states.SHELVED, "power_state": states.SHUTDOWN, "system_metadata": metadata}
         if run.params.image is None or api.settings.shelved_offload_time == 0:
-            follow(connection, api, run.ctx, run.database, server, run.order, "shelveOffload", offloading(server))
-            servers.change(connection, run.subject, values)
+            start_follow_up(
+                connection, api, run.ctx, run.database, server, run.order, "shelveOffload", build_offload_params(server)
+            )
+            servers.update(connection, run.subject, values)
         else:
-            servers.change(connection, run.subject, values | {"task_state": None})
+            servers.update(connection, run.subject, values | {"task_state": None})
 
     return write
 

@@ -84,6 +84,6 @@ def record(run: MoveRun, **values: Any) -> Write:
 
     def write(connection: Connection) -> None:
         if run.params.migration:
-            migrations.change(connection, run.params.migration, values)
+            migrations.update(connection, run.params.migration, values)
 
     return write

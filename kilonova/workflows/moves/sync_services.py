@@ -35,7 +35,7 @@ def bind_ports(api: ApiContext, server: Server, vifs: Iterable[Vif]) -> list[Vif
         if vif["id"] in ports:
             with suppress(PortNotFound):
                 port = port_binding.move(api, server, ports[vif["id"]], vif.get("profile", {}).get("allocation"))
-        bound.append(port_binding.updated(vif, port))
+        bound.append(port_binding.refresh_vif(vif, port))
     return bound
 
 
@@ -51,7 +51,9 @@ def align_volumes(
     if not any(disk.volume_id for disk in run.state.source_disks) and check is None:
         return
     attachments = api.volumes.list_attachments(None, all_tenants=True, instance_id=run.subject)
-    devices = device_volumes.volumes_of(block_devices.of(api.cells.database(run.database), run.subject))
+    devices = device_volumes.select_volume_devices(
+        block_devices.list_for_server(api.cells.database(run.database), run.subject)
+    )
     used = {device.attachment_id for device in devices}
     moved = {disk.volume_id for disk in devices} | {disk.volume_id for disk in before or run.state.source_disks}
     unused = [row["id"] for row in attachments if row["id"] not in used and row["volume_id"] in moved]
@@ -92,7 +94,7 @@ def _align_all(api: ApiContext, run: MoveRun, earlier: MoveState) -> None:
     check_idle(api, run)
     with database.read() as connection:
         server = servers.read(connection, run.subject, deleted=True)
-        unconfirmed = migrations.unconfirmed(connection, run.subject)
+        unconfirmed = migrations.find_unconfirmed(connection, run.subject)
     if server is None:
         return
     host = None if server.deleted else server.host
@@ -114,7 +116,7 @@ def _own_allocations(api: ApiContext, server: Server, known: Iterable[Location |
     """
     if server.deleted or server.host is None:
         return {server.uuid: {}}
-    if server.compute_id in api.placement.allocations(server.uuid)["allocations"]:
+    if server.compute_id in api.placement.get_allocations(server.uuid)["allocations"]:
         return {}
     current = (server.host, server.instance_type_id)
     matches = [
@@ -126,5 +128,5 @@ def _own_allocations(api: ApiContext, server: Server, known: Iterable[Location |
 def check_idle(api: ApiContext, run: MoveRun) -> None:
     """Raise TryAgain if a workflow is running for the server."""
     with api.cells.database(run.database).read() as connection:
-        if any(row.attended for row in leftovers.standing(connection, [run.subject]).values()):
+        if any(row.attended for row in leftovers.get_server_states(connection, [run.subject]).values()):
             raise TryAgain(f"Another workflow works on server {run.subject}.")

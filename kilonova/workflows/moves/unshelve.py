@@ -112,7 +112,7 @@ def _delete_image(api: ApiContext, run: AnyRun) -> None:
 def release(api: ApiContext, run: MoveRun) -> None:
     """Pin the server to the requested zone, and delete its volume reservations and its shelved image."""
     with api.cells.api.write() as connection:
-        requests.change_spec(connection, run.subject, availability_zone=run.params.zone or None)
+        requests.update_spec(connection, run.subject, availability_zone=run.params.zone or None)
     finish_on_destination.disconnect_source(api, run)
     _delete_image(api, run)
 
@@ -123,7 +123,7 @@ def _forget_shelving(uuid: str, connection: Connection) -> None:
         metadata = {
             key: value for key, value in server.system_metadata.items() if key not in (SHELVED_AT, SHELVED_IMAGE)
         }
-        servers.change(connection, uuid, {"system_metadata": metadata})
+        servers.update(connection, uuid, {"system_metadata": metadata})
 
 
 def unshelved(api: ApiContext, run: MoveRun) -> Write:

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from kilonova.clients.accelerators import BOUND, FAILED, INITIAL, Binding
 from kilonova.clients.rest import Doc, EndpointNotFound, RemoteInvalid
-from kilonova.compute.accelerators import requester
+from kilonova.compute.accelerators import format_requester_id
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import json
 from kilonova.core.errors import Conflict, KilonovaError
@@ -59,7 +59,7 @@ def bind(api: ApiContext, run: AnyRun, profile: str, project: str, selection: Se
 
 def release(api: ApiContext, run: AnyRun, profile: str) -> Outcome[Any]:
     """Delete the server's ARQs, including unbound and orphaned ones."""
-    api.accelerators.delete_of(run.subject)
+    api.accelerators.delete_for_server(run.subject)
     for arq in run.notes.get(_CREATED) or ():
         api.accelerators.delete_request(arq["uuid"])
     pause = None if _CREATED in run.notes else _remove_orphans(api, run, profile)
@@ -83,7 +83,7 @@ def describe_bound(api: ApiContext, server: str) -> list[dict[str, Any]]:
 def delete_bound(api: ApiContext, server: str) -> None:
     """Delete the ARQs that are bound to a server. Does nothing in a cloud without an accelerator service."""
     try:
-        api.accelerators.delete_of(server)
+        api.accelerators.delete_for_server(server)
     except EndpointNotFound:
         return
 
@@ -142,11 +142,11 @@ def _start_binding(
 ) -> list[Doc]:
     """Ask the accelerator service to bind the ARQs. Returns the server's ARQs."""
     mappings = json.loads(selection.allocation_request)["mappings"]
-    unplaced = [arq["uuid"] for arq in created if not mappings.get(requester(arq["group"]))]
+    unplaced = [arq["uuid"] for arq in created if not mappings.get(format_requester_id(arq["group"]))]
     if unplaced:
         raise AcceleratorsNotBound(arqs=", ".join(unplaced), why="have no provider: the device profile was changed")
     bindings = [
-        Binding(arq["uuid"], selection.node, mappings[requester(arq["group"])][0], run.subject, project)
+        Binding(arq["uuid"], selection.node, mappings[format_requester_id(arq["group"])][0], run.subject, project)
         for arq in created
     ]
     try:

@@ -10,7 +10,7 @@ from kilonova.bus.calls import Connector, ConnectorOf, host_connector
 from kilonova.bus.guest import Disk
 from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.device_volumes import attachments_of, delete_created, detach, volumes_of
+from kilonova.compute.servers.device_volumes import delete_created, detach, list_attachments, select_volume_devices
 from kilonova.core import json
 from kilonova.core.context import Context
 from kilonova.core.errors import TryAgain, Unavailable
@@ -39,7 +39,7 @@ def keep_choice(devices: Iterable[BlockDevice], volumes: Mapping[str, dict[str, 
 
     def write(connection: Connection) -> None:
         for uuid, volume in volume_ids.items():
-            block_devices.change(connection, uuid, volume_id=volume)
+            block_devices.update(connection, uuid, volume_id=volume)
 
     return write
 
@@ -49,7 +49,7 @@ def delete_replaced(api: ApiContext, database: Database, server: str, created: d
 
     created: volume ids by block device uuid. Deleted volumes are removed from this dict.
     """
-    volume_ids = {device.uuid: device.volume_id for device in block_devices.of(database, server)}
+    volume_ids = {device.uuid: device.volume_id for device in block_devices.list_for_server(database, server)}
     for uuid, volume in list(created.items()):
         if volume_ids.get(uuid) not in (None, volume):
             _delete_unused_volume(api, volume)
@@ -81,14 +81,14 @@ def attach(
     device: the name in the guest, like /dev/vdb. may_exist: the request or an earlier call may have created the
     attachment. For a server without a host the volume is only reserved.
     """
-    existing = attachments_of(api, volume, server.uuid) if may_exist else []
+    existing = list_attachments(api, volume, server.uuid) if may_exist else []
     if not existing:
         try:
             return api.volumes.create_attachment(
                 ctx, volume, server.uuid, connector=_connector(api, ctx, server, device)
             )
         except VolumeUnusable:  # a conductor that has lost the workflow may just have created it
-            existing = attachments_of(api, volume, server.uuid) if may_exist else []
+            existing = list_attachments(api, volume, server.uuid) if may_exist else []
             if not existing:
                 raise
     return connect(api, ctx, server, existing[0]["id"], device)
@@ -129,7 +129,7 @@ def release(api: ApiContext, ctx: Context, server: str, devices: list[BlockDevic
 
     ctx: of the server's project. A volume that cannot be deleted, for example because it has snapshots, is logged.
     """
-    for device in volumes_of(devices):
+    for device in select_volume_devices(devices):
         volume = detach(api, ctx, server, device)
         if volume is not None and device.delete_on_termination:
             try:

@@ -21,7 +21,9 @@ _USABLE: Final = (INACTIVE, ACTIVE, ERROR)
 def find(api: ApiContext, run: AnyRun) -> None:
     """Load the server's mountable shares into a note of the workflow, unless they are loaded already."""
     if _NOTE not in run.notes:
-        granted = [share for share in rows.of(api.cells.database(run.database), run.subject) if share.access_to]
+        granted = [
+            share for share in rows.list_for_server(api.cells.database(run.database), run.subject) if share.access_to
+        ]
         usable = [with_key(api, share) for share in granted if share.status in _USABLE]
         if usable:
             run.note(_NOTE, msgspec.to_builtins(usable))
@@ -47,5 +49,5 @@ def with_key(api: ApiContext, share: ServerShare) -> Share:
     described = describe(share)
     if share.share_proto != "CEPHFS" or share.access_to is None:
         return described
-    rule = api.shares.access_rule(share.share_id, ACCESS_TYPES[share.share_proto], share.access_to) or {}
+    rule = api.shares.find_access_rule(share.share_id, ACCESS_TYPES[share.share_proto], share.access_to) or {}
     return msgspec.structs.replace(described, user=share.access_to, key=rule.get("access_key"))

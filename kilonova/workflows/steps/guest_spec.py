@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from kilonova.bus.guest import Disk, GuestSpec, Image, Vif
-from kilonova.compute.accelerators import profile_of
+from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.lookup import ServerNotFound
 from kilonova.core.pci.requests import from_text
@@ -84,7 +84,7 @@ def refresh_connections(api: ApiContext, run: AnyRun) -> None:
     server = servers.get(database, run.subject)
     if server is None:
         return
-    mapped = block_devices.of(database, run.subject)
+    mapped = block_devices.list_for_server(database, run.subject)
     attachments = {
         device.uuid: api.volumes.show_attachment(None, device.attachment_id)  # an administrator's project has no rights
         for device in mapped
@@ -95,7 +95,7 @@ def refresh_connections(api: ApiContext, run: AnyRun) -> None:
         "disks": msgspec.to_builtins([disks.disk_of(device, attachments.get(device.uuid)) for device in mapped]),
         "volumes": {uuid: disks.connection_text(attachment) for uuid, attachment in attachments.items()},
     }
-    if profile_of(server.flavor.get("extra_specs") or {}) is not None:
+    if get_profile_name(server.flavor.get("extra_specs") or {}) is not None:
         connections["accelerators"] = accelerators.describe_bound(api, server.uuid)
     guest_shares.find(api, run)
     run.note(_NOTE, connections)
@@ -116,7 +116,7 @@ def current_guest(api: ApiContext, run: AnyRun, password: str | None = None) -> 
     """Return the guest with the connections that `refresh_connections` has read."""
     database = api.cells.database(run.database)
     server = server_of(api, run)
-    extra = servers.extras(database, [run.subject]).get(run.subject, ServerExtra())
+    extra = servers.get_extras(database, [run.subject]).get(run.subject, ServerExtra())
     connections = run.notes[_NOTE]
     guest = guest_of(
         server, extra, connections["vifs"], msgspec.convert(connections["disks"], tuple[Disk, ...]), password
@@ -132,7 +132,7 @@ def guest_on_record(api: ApiContext, run: AnyRun) -> GuestSpec:
     With these it can be restarted while other services are unreachable.
     """
     server = server_of(api, run)
-    extra = servers.extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
+    extra = servers.get_extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
     guest_shares.find(api, run)
     guest = guest_of(server, extra, server.network_info, disks_on_record(api, run))
     return msgspec.structs.replace(guest, shares=guest_shares.found(run))
@@ -140,7 +140,7 @@ def guest_on_record(api: ApiContext, run: AnyRun) -> GuestSpec:
 
 def disks_on_record(api: ApiContext, run: AnyRun) -> tuple[Disk, ...]:
     """Return the guest's disks with the stored connections of its last start, which are needed to destroy it."""
-    mapped = block_devices.of(api.cells.database(run.database), run.subject)
+    mapped = block_devices.list_for_server(api.cells.database(run.database), run.subject)
     return tuple(disks.disk_of(device) for device in mapped)
 
 
@@ -148,4 +148,4 @@ def store_connections(run: AnyRun, connection: Connection) -> None:
     """Store the networks and the volume connections with which the guest was started."""
     ports.store_networks(connection, run.subject, run.notes.get(_NOTE, {}).get("vifs", ()))
     for device, text in run.notes.get(_NOTE, {}).get("volumes", {}).items():
-        block_devices.change(connection, device, connection_info=text)
+        block_devices.update(connection, device, connection_info=text)

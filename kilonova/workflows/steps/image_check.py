@@ -25,7 +25,7 @@ class ImageRefused(KilonovaError):
 def check_host(api: ApiContext, run: AnyRun, server: Server, image: ImageSpec) -> None:
     """Raise ImageRefused if the server's host must not run this image. The scheduler records its decision as usual."""
     _check_traits(api, server, image)
-    stored = requests.specs(api.cells.api, [server.uuid]).get(server.uuid)
+    stored = requests.get_specs(api.cells.api, [server.uuid]).get(server.uuid)
     spec = stored or RequestSpec(server.project_id, server.user_id, msgspec.convert(server.flavor, FlavorSpec))
     pinned_spec = msgspec.structs.replace(
         spec,
@@ -57,8 +57,8 @@ def _check_traits(api: ApiContext, server: Server, image: ImageSpec) -> None:
     if forbidden:
         raise ImageRefused(reason=f"The image requires traits that the flavor forbids: {', '.join(forbidden)}")
     available: set[str] = set()
-    for provider in api.placement.allocations(server.uuid).get("allocations", {}):
-        available |= set(api.placement.traits(provider)[0])
+    for provider in api.placement.get_allocations(server.uuid).get("allocations", {}):
+        available |= set(api.placement.get_traits(provider)[0])
     if not required <= available:
         missing = ", ".join(sorted(required - available))
         raise ImageRefused(reason=f"The image requires traits that the server's host does not have: {missing}")

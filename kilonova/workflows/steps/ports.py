@@ -1,7 +1,7 @@
 """Creates, binds, unbinds and deletes the ports of a server. All functions are idempotent.
 
 A port that was created for a server has the server's uuid in its binding profile, which only services can write
-(`compute.servers.ports.MADE_FOR`). A retried step finds it by this mark and its network. Other ports that only name
+(`compute.servers.ports.SERVER_PROFILE_KEY`). A retried step finds it by this mark and its network. Other ports that only name
 the server as their device are ignored.
 
 The server's row describes each port as a vif (`compute.servers.port_binding`).
@@ -15,7 +15,7 @@ from typing import Any
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import port_binding, port_names
 from kilonova.compute.servers.port_binding import Vif
-from kilonova.compute.servers.ports import MADE_FOR, made_for
+from kilonova.compute.servers.ports import SERVER_PROFILE_KEY, is_created_for
 from kilonova.core import json
 from kilonova.core.context import Context
 from kilonova.core.scheduling.port_resources import with_allocation
@@ -63,14 +63,14 @@ def ensure(
         ports.append(port_binding.bind(api, server, port, entry) if port else None)
     missing = [index for index, port in enumerate(ports) if port is None]
     new = port_binding.create_ports(
-        api, server, [port_binding.new_port(server, interfaces[index], groups) for index in missing]
+        api, server, [port_binding.build_port_body(server, interfaces[index], groups) for index in missing]
     )
     if made is not None:
         made += [port["id"] for port in new]
     for index, port in zip(missing, new, strict=True):
         ports[index] = port
     bound = [(port, entry) for port, entry in zip(ports, interfaces, strict=True) if port is not None]
-    vifs = [port_binding.vif_of(port, entry) for port, entry in bound]
+    vifs = [port_binding.to_vif(port, entry) for port, entry in bound]
     check_bound(vifs)
     for port, entry in bound:
         port_names.publish(api, ctx, server, port, entry)
@@ -81,7 +81,9 @@ def _ports_of_build(api: ApiContext, server: Server, interfaces: Sequence[dict[s
     """Return the ports that an earlier attempt of the server's build has created."""
     ports = api.network.list_ports(device_id=server.uuid)
     return [
-        port for port in ports if made_for(port, server.uuid) or _is_of_old_build(port, server.project_id, interfaces)
+        port
+        for port in ports
+        if is_created_for(port, server.uuid) or _is_of_old_build(port, server.project_id, interfaces)
     ]
 
 
@@ -91,7 +93,7 @@ def _is_of_old_build(port: dict[str, Any], project: str, interfaces: Sequence[di
     Only services and administrators can bind a port to a host, and nobody can attach one to a server in a build.
     """
     return (
-        MADE_FOR not in (port.get("binding:profile") or {})
+        SERVER_PROFILE_KEY not in (port.get("binding:profile") or {})
         and bool(port.get("binding:host_id"))
         and port.get("project_id") == project
         and all(entry["port"] != port["id"] for entry in interfaces)
@@ -120,9 +122,9 @@ def vifs_of(api: ApiContext, server: Server) -> list[Vif]:
             port = ports.get(vif["id"])
             if port is not None and port.get("binding:vif_type") == port_binding.BINDING_FAILED:
                 port = port_binding.move(api, server, port, vif["profile"].get("allocation"))
-            vifs.append(port_binding.updated(vif, port))
+            vifs.append(port_binding.refresh_vif(vif, port))
     check_bound(vifs)
-    return port_binding.with_current_networks(api, vifs)
+    return port_binding.refresh_vif_networks(api, vifs)
 
 
 def store_networks(connection: Connection, server: str, started: Sequence[Vif]) -> None:
@@ -159,7 +161,7 @@ def release(
     for port in ports.values():
         if port["id"] in given:
             port_binding.unbind(api, port)
-        elif port["id"] in made or made_for(port, server) or _is_of_old_build(port, project, building):
+        elif port["id"] in made or is_created_for(port, server) or _is_of_old_build(port, project, building):
             api.network.delete_port(port["id"])
         elif port.get("binding:host_id") and port.get("project_id") == project:
             port_binding.unbind(api, port)

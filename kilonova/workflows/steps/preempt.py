@@ -104,7 +104,7 @@ def overridden(api: Any, run: AnyRun, connection: Connection) -> bool:
     Call it in the writing transaction: it locks the server's row, which blocks later actions until the commit.
     """
     servers.lock(connection, run.subject)
-    return sql.cancelled(connection, api.database(run.database)[1], run.subject, run.id)
+    return sql.is_cancelled(connection, api.database(run.database)[1], run.subject, run.id)
 
 
 def change_unless_overridden(api: Any, run: AnyRun, values: Mapping[str, Any], more: Write | None = None) -> Write:
@@ -112,7 +112,7 @@ def change_unless_overridden(api: Any, run: AnyRun, values: Mapping[str, Any], m
 
     def write(connection: Connection) -> None:
         if not overridden(api, run, connection):
-            servers.change(connection, run.subject, dict(values))
+            servers.update(connection, run.subject, dict(values))
             if more is not None:
                 more(connection)
 
@@ -122,31 +122,31 @@ def change_unless_overridden(api: Any, run: AnyRun, values: Mapping[str, Any], m
 def _follow_server(api: Any, run: AnyRun) -> None:
     """Redirect this workflow's commands to the server's new host if a cancelled live migration completed anyway."""
     if run.order.overrides and run.order.host:
-        host = servers.hosts_of(api.database(run.database)[0], [run.subject]).get(run.subject)
+        host = servers.get_hosts(api.database(run.database)[0], [run.subject]).get(run.subject)
         if host and host != run.order.host:
             run.note(MOVED_TO, host)
 
 
-def _left(api: Any, run: AnyRun, all_before: bool) -> list[sql.Live]:
+def _left(api: Any, run: AnyRun, all_before: bool) -> list[sql.WorkflowSummary]:
     live = _live(api, run)
     if run.order.overrides is not None or not all_before:
         return [other for other in live if other.id in (run.order.overrides or ())]
     return live[: next((index for index, other in enumerate(live) if other.id == run.id), len(live))]
 
 
-def _changing_devices(api: Any, run: AnyRun) -> list[sql.Live]:
+def _changing_devices(api: Any, run: AnyRun) -> list[sql.WorkflowSummary]:
     """Return the workflows that attach or detach devices. No new ones begin, because the server has a task_state."""
     return [other for other in _live(api, run) if other.name in _DEVICES]
 
 
-def _live(api: Any, run: AnyRun) -> list[sql.Live]:
+def _live(api: Any, run: AnyRun) -> list[sql.WorkflowSummary]:
     """Return the unfinished workflows of the server, this one included."""
     database, tables = api.database(run.database)
     with database.read() as connection:
-        return sql.live_of(connection, tables, run.subject)
+        return sql.list_live(connection, tables, run.subject)
 
 
-def _wake(api: Any, run: AnyRun, others: list[sql.Live]) -> None:
+def _wake(api: Any, run: AnyRun, others: list[sql.WorkflowSummary]) -> None:
     cancelled = {event.key for event in run.events if event.name == CANCEL}
     try:
         for other in others:

@@ -14,7 +14,7 @@ from kilonova.bus.guest_commands import Snapshot, Ticket, guest_snapshot
 from kilonova.clients.images import ImageConflict
 from kilonova.clients.rest import RemoteUnauthorized, RemoteUnavailable
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.image_record import record_of
+from kilonova.compute.servers.image_record import build_image_record
 from kilonova.compute.servers.lookup import ServerNotFound
 from kilonova.db.queries import servers
 from kilonova.workflows.engine.step import AnyRun, CommandFailed, Outcome, StepFunction
@@ -30,7 +30,7 @@ def create(api: ApiContext, run: AnyRun, image: str, name: str) -> None:
         raise ServerNotFound(server=run.subject)
     with suppress(ImageConflict), user_token.as_user(api, run) as user:
         images = api.images.as_user(user) if user.project_id == server.project_id else api.images
-        images.create(record_of(api, server, image, name))
+        images.create(build_image_record(api, server, image, name))
 
 
 def upload(image: Callable[[AnyRun], str | None], owner: Callable[[ApiContext, AnyRun], str]) -> StepFunction[Any, Any]:

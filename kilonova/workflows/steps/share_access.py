@@ -51,12 +51,12 @@ def grant(api: ApiContext, share: ServerShare) -> bool:
     """Request access to a share, and return whether the rule is active yet. Raises AccessRefused if it has failed."""
     assert share.access_to is not None
     kind = ACCESS_TYPES[share.share_proto]
-    rule = api.shares.access_rule(share.share_id, kind, share.access_to)
+    rule = api.shares.find_access_rule(share.share_id, kind, share.access_to)
     if rule is None:
         try:
             rule = api.shares.allow(share.share_id, kind, share.access_to)
         except RemoteInvalid:
-            rule = api.shares.access_rule(share.share_id, kind, share.access_to)
+            rule = api.shares.find_access_rule(share.share_id, kind, share.access_to)
             if rule is None:  # else another server of the host was faster
                 raise
     if rule["state"] == "error":
@@ -73,7 +73,7 @@ def revoke(api: ApiContext, database: Database, share: ServerShare) -> bool:
         return True
     kind = ACCESS_TYPES[share.share_proto]
     try:
-        rule = api.shares.access_rule(share.share_id, kind, share.access_to)
+        rule = api.shares.find_access_rule(share.share_id, kind, share.access_to)
         if _used_by_others(database, share):
             return grant(api, share)
         if rule is None or (rule["state"] not in _LEAVING and not api.shares.deny(share.share_id, rule)):
@@ -89,7 +89,7 @@ def release(api: ApiContext, database: Database, server: str) -> None:
     The shares' rows remain until `conductor.reconcilers.shares` finds the access revoked, so that a server can be
     deleted while the service is unreachable.
     """
-    for share in rows.of(database, server):
+    for share in rows.list_for_server(database, server):
         try:
             revoke(api, database, share)
         except KilonovaError as error:
@@ -99,5 +99,5 @@ def release(api: ApiContext, database: Database, server: str) -> None:
 def _used_by_others(database: Database, share: ServerShare) -> bool:
     return any(
         other.uuid != share.uuid and other.access_to == share.access_to and other.status != DETACHING
-        for other in rows.of_share(database, share.share_id)
+        for other in rows.list_for_share(database, share.share_id)
     )

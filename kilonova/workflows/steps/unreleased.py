@@ -18,7 +18,7 @@ def record(connection: Connection, server: str, resource: str) -> None:
     """Record a port or volume attachment as detached but not released. Does nothing if the server is deleted."""
     servers.lock(connection, server)
     if (row := servers.read(connection, server)) is not None:
-        servers.change(connection, server, {"system_metadata": row.system_metadata | {_PREFIX + resource: ""}})
+        servers.update(connection, server, {"system_metadata": row.system_metadata | {_PREFIX + resource: ""}})
 
 
 def forget(connection: Connection, server: str, resource: str) -> None:
@@ -26,7 +26,7 @@ def forget(connection: Connection, server: str, resource: str) -> None:
     servers.lock(connection, server)
     if (row := servers.read(connection, server)) is not None and is_recorded(row, resource):
         metadata = {key: value for key, value in row.system_metadata.items() if key != _PREFIX + resource}
-        servers.change(connection, server, {"system_metadata": metadata})
+        servers.update(connection, server, {"system_metadata": metadata})
 
 
 def is_recorded(server: Server, resource: str) -> bool:

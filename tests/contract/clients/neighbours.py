@@ -4,7 +4,7 @@ import os
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from kilonova.clients.auth import catalog_endpoint, password_tokens, rest_client
+from kilonova.clients.auth import build_endpoint_lookup, create_password_tokens, create_rest_client
 from kilonova.clients.rest import RestClient
 from kilonova.conf.load import load
 from kilonova.core.context import Context
@@ -53,14 +53,14 @@ class Neighbours:
         self.real, self._login, self._conf = real, login, load(warn=False)
         self._transport = Recording(login.transport)
         self._service = self.tokens("nova", "service", login.service_password)
-        self.clients = clients_over(lambda group: rest_client(self._conf, group, self._transport, self._service))
+        self.clients = clients_over(lambda group: create_rest_client(self._conf, group, self._transport, self._service))
         self.without_service_token = clients_over(self.rest)
         self.member, self.other, self.admin = (self.context(name, name) for name in ("demo", login.other, "admin"))
 
     def tokens(self, user, project, password=None):
         login = self._login
         password = password or login.password
-        return password_tokens(
+        return create_password_tokens(
             login.transport, auth_url=login.auth_url, username=user, password=password, project_name=project
         )
 
@@ -74,11 +74,13 @@ class Neighbours:
 
     def rest(self, group, ctx=None):
         """A plain client without a service token, for set-up. group: `cinder`, `neutron`, `glance` or `keystone`."""
-        return rest_client(self._conf, group, self._transport, self._service).without_service_token().as_user(ctx)
+        return (
+            create_rest_client(self._conf, group, self._transport, self._service).without_service_token().as_user(ctx)
+        )
 
     def compute(self, ctx):
         """A plain client of the Compute API."""
-        endpoint = catalog_endpoint(self._service, ("compute",))
+        endpoint = build_endpoint_lookup(self._service, ("compute",))
         return RestClient("compute", endpoint, self._transport, self._service).as_user(ctx)
 
     @property

@@ -57,8 +57,8 @@ def test_a_revoked_token_is_not_valid(cloud, service, call):
 
 @covers(HttpIdentity, "tokens_url")
 def test_users_log_in_at_the_url_of_tokens(service):
-    assert service.tokens_url().endswith("/v3/auth/tokens")
-    assert service.tokens_url().count("/v3") == 1
+    assert service.get_tokens_url().endswith("/v3/auth/tokens")
+    assert service.get_tokens_url().count("/v3") == 1
 
 
 @covers(HttpIdentity, "project", "project_exists", "list_projects")
@@ -67,14 +67,14 @@ def test_the_service_sees_all_projects_and_a_member_its_own(cloud, service, memb
     key = create("project", name=name, domain_id="default", tags=["a"], compute_zones="one,two")
     expected = {"id": key, "name": name, "domain_id": "default", "enabled": True, "tags": ["a"]}
     (listed,) = service.list_projects(name)
-    for shown in (listed, service.project(key)):
+    for shown in (listed, service.get_project(key)):
         fields(shown, expected | {"compute_zones": "one,two"})
     assert {key, cloud.member.project_id} <= {project["id"] for project in service.list_projects()}
-    assert (service.project(ABSENT), cloud.status) == (None, 404)
+    assert (service.get_project(ABSENT), cloud.status) == (None, 404)
     asked = [(service, key), (service, ABSENT), (member, cloud.member.project_id), (member, key), (member, ABSENT)]
     found = [(client.project_exists(project), cloud.status) for client, project in asked]
     assert found == [(True, 200), (False, 404), (True, 200), (True, 403), (True, 403)]
-    assert member.project(cloud.member.project_id)["name"] == "demo"
+    assert member.get_project(cloud.member.project_id)["name"] == "demo"
     assert refusal(cloud, member.project, key) == (403, RemoteForbidden)
     assert refusal(cloud, member.list_projects) == (403, RemoteForbidden)
 
@@ -87,9 +87,9 @@ def test_a_projects_limit_overrides_the_registered_one_of_its_service_and_region
     create("registered_limit", default_limit=2, region_id="RegionOne", **place)
     create("limit", resource_limit=-1, region_id="RegionOne", project_id=cloud.member.project_id, **place)
     for client in (service, member):
-        registered = [client.registered_limits(region, "image")[RESOURCE] for region in ("RegionOne", "Elsewhere")]
+        registered = [client.get_registered_limits(region, "image")[RESOURCE] for region in ("RegionOne", "Elsewhere")]
         assert registered == [2, 1]
-        assert client.limits(cloud.member.project_id, "RegionOne", "image")[RESOURCE] == -1
-        assert client.limits(cloud.other.project_id, "RegionOne", "image")[RESOURCE] == 2
-        assert RESOURCE not in client.limits(cloud.member.project_id, "RegionOne", "compute")
-    assert service.as_user(cloud.other).limits(cloud.member.project_id, "RegionOne")[RESOURCE] == 2
+        assert client.get_limits(cloud.member.project_id, "RegionOne", "image")[RESOURCE] == -1
+        assert client.get_limits(cloud.other.project_id, "RegionOne", "image")[RESOURCE] == 2
+        assert RESOURCE not in client.get_limits(cloud.member.project_id, "RegionOne", "compute")
+    assert service.as_user(cloud.other).get_limits(cloud.member.project_id, "RegionOne")[RESOURCE] == 2

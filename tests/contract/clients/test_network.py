@@ -100,7 +100,11 @@ def test_a_network_and_its_subnets_have_what_a_guest_needs(cloud, nets, service,
 @covers(HttpNetwork, "extensions")
 def test_the_extensions_that_compute_uses_are_listed(service, member):
     used = {"binding-extended", "dns-integration", "quota_details", "router", "security-groups-shared-filtering"}
-    assert used | {"port-resource-request-groups", "ip_allocation"} <= service.extensions() == member.extensions()
+    assert (
+        used | {"port-resource-request-groups", "ip_allocation"}
+        <= service.list_extensions()
+        == member.list_extensions()
+    )
 
 
 def test_a_path_that_is_not_served_has_a_404_in_json(cloud):
@@ -469,10 +473,12 @@ def test_refusals_of_a_new_floating_ip(cloud, nets, member, other, limit, undo):
 def test_a_project_reads_only_its_own_quotas(cloud, nets, service, member, other, limit, undo):
     project = cloud.other.project_id
     limit(port=77, floatingip=-1)
-    _, used = other.quota_usage(project, "port")
+    _, used = other.get_quota_usage(project, "port")
     undo(other.delete_port, other.create_port({"network_id": nets.foreign})["id"])
     for client in (service, other):
-        fields(client.quotas(project), {"port": 77, "floatingip": -1, "security_group": 10, "security_group_rule": 100})
-        assert client.quota_usage(project, "port") == (77, used + 1)
+        fields(
+            client.get_quotas(project), {"port": 77, "floatingip": -1, "security_group": 10, "security_group_rule": 100}
+        )
+        assert client.get_quota_usage(project, "port") == (77, used + 1)
     assert refusal(cloud, member.quotas, project) == (403, RemoteForbidden)
-    assert refusal(cloud, member.quota_usage, project, "port") == (403, RemoteForbidden)
+    assert refusal(cloud, member.get_quota_usage, project, "port") == (403, RemoteForbidden)

@@ -119,7 +119,7 @@ def test_the_service_user_cannot_act_in_the_url_of_another_project(cloud, volume
 
 @covers(HttpVolumes, "create", "absolute_limits")
 def test_what_a_new_volume_is_refused_for(cloud, volumes):
-    limits = volumes.absolute_limits(cloud.member)
+    limits = volumes.get_absolute_limits(cloud.member)
     fields(limits, dict.fromkeys(("maxTotalVolumes", "totalVolumesUsed", "maxTotalVolumeGigabytes"), int))
     too_large = limits["maxTotalVolumeGigabytes"] + 1
     assert refusal(cloud, volumes.create, cloud.member, size=too_large) == (413, VolumeQuotaExceeded)
@@ -270,7 +270,7 @@ def test_only_an_administrator_lists_the_attachments_of_all_projects(cloud, volu
     assert volumes.list_attachments(None, all_tenants=True, volume_id=volume, instance_id=ABSENT) == []
     assert volumes.list_attachments(None, volume_id=volume) == []
     assert volumes.list_attachments(cloud.other, all_tenants=True, volume_id=volume) == []
-    assert made <= {one["id"] for page in volumes.attachment_pages(None, all_tenants=True) for one in page}
+    assert made <= {one["id"] for page in volumes.iter_attachment_pages(None, all_tenants=True) for one in page}
 
 
 def test_an_attachment_that_a_server_uses_is_deleted_only_with_a_service_token(cloud, volumes, volume, image, undo):

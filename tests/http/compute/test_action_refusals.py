@@ -66,7 +66,7 @@ def test_a_refusal_says_why_and_changes_nothing(
 
 def _become(cell: Database, uuid: str, vm_state: str, task: str | None) -> Server:
     with cell.write() as connection:
-        assert servers.change(connection, uuid, {"vm_state": vm_state, "task_state": task})
+        assert servers.update(connection, uuid, {"vm_state": vm_state, "task_state": task})
         found = servers.read(connection, uuid)
     assert found is not None
     return found

@@ -9,7 +9,7 @@ import pytest
 from kilonova.bus.bus import BrokerAway, NobodyServes
 from kilonova.clients.network import HttpNetwork
 from kilonova.clients.rest import RemoteInvalid, RemoteUnavailable
-from kilonova.compute.servers.fault_text import for_owner
+from kilonova.compute.servers.fault_text import redact
 from kilonova.db.queries import servers
 from kilonova.sql.engine import Database
 from kilonova.virt.driver import HostUnknown, ShareFailed
@@ -75,9 +75,9 @@ def test_a_refusal_is_stored_without_a_traceback_and_one_of_an_earlier_release_i
     ],
 )
 def test_internals_are_removed_from_a_message(message: str) -> None:
-    assert "internal" not in for_owner(message)
+    assert "internal" not in redact(message)
 
 
 def test_a_reason_that_the_owner_can_act_on_stays() -> None:
     message = RemoteInvalid(service="network", reason="IP address 10.0.0.5 is allocated already.").text
-    assert for_owner(message) == message
+    assert redact(message) == message

@@ -171,14 +171,14 @@ def test_volumes_of_shelved_servers_change_from_2_20_on(
     """The state is written to the database, because servers cannot be shelved yet."""
     path = f"/servers/{ids['server']}/os-volume_attachments"
     with cell.write() as connection:
-        servers.change(connection, ids["server"], {"vm_state": state})
+        servers.update(connection, ids["server"], {"vm_state": state})
     try:
         said = demo.refused(409, "POST", path, {"volumeAttachment": {"volumeId": ids["other"]}})
         assert said.endswith(f"while it is in vm_state {state}")
         assert demo.refused(409, "DELETE", f"{path}/{ids['volume']}").endswith(f"while it is in vm_state {state}")
     finally:
         with cell.write() as connection:
-            servers.change(connection, ids["server"], {"vm_state": "active"})
+            servers.update(connection, ids["server"], {"vm_state": "active"})
 
 
 def test_a_server_is_not_rescued_while_one_of_its_volumes_is_changed(
@@ -199,7 +199,7 @@ def test_an_interface_is_detached_once(demo: Client, cell: Database) -> None:
     assert found is not None
     (vif,) = found.network_info
     with cell.write() as connection:
-        servers.change(connection, server, {"network_info": [vif | {"detaching": True}]})
+        servers.update(connection, server, {"network_info": [vif | {"detaching": True}]})
     said = demo.refused(409, "DELETE", f"/servers/{server}/os-interface/{vif['id']}")
     assert said == f"Port {vif['id']} is already being detached from instance {server}."
     remove(demo, server)

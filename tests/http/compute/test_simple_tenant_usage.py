@@ -27,7 +27,7 @@ def ran(demo: Client, alt: Client, cell: Database) -> Iterator[list[str]]:
     made = [boot(client, name=f"ran-{number}")["id"] for number, (client, _, _) in enumerate(times)]
     with cell.write() as connection:
         for uuid, (_, launched, terminated) in zip(made, times, strict=True):
-            servers.change(connection, uuid, {"launched_at": launched, "terminated_at": terminated})
+            servers.update(connection, uuid, {"launched_at": launched, "terminated_at": terminated})
     yield made
     for uuid, (client, _, _) in zip(made, times, strict=True):
         remove(client, uuid)

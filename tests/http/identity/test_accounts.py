@@ -10,7 +10,7 @@ from kilonova.embedded.identity.app import NOT_SERVED
 from kilonova.embedded.identity.bootstrap import bootstrap
 from kilonova.embedded.identity.model import Identity
 from kilonova.embedded.identity.tables import USERS
-from kilonova.embedded.resource.absent import Absent
+from kilonova.embedded.resource.absent import UnimplementedApi
 from tests.http.identity.account import BASE, PASSWORD, SERVICE_PASSWORD, Client, id_of, login, password_login
 
 
@@ -288,7 +288,7 @@ def test_passwords_are_kept_as_hashes_and_shown_to_nobody(admin: Client, identit
 
 
 @pytest.mark.parametrize("row", [row for row in NOT_SERVED if row.key], ids=lambda row: row.path)
-def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(admin: Client, row: Absent) -> None:
+def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(admin: Client, row: UnimplementedApi) -> None:
     path = row.path.replace("{user_id}", id_of(admin, "users", "demo"))
     shown = admin.get(path)
     assert (shown[row.key], shown["links"]["next"]) == ([], None)

@@ -272,7 +272,7 @@ def test_an_unscoped_token_has_no_catalogue(nobody: Client) -> None:
 def test_only_the_newest_tokens_of_a_user_are_kept(identity: Identity, admin: Client) -> None:
     few = make_app(replace(identity, settings=IdentitySettings(tokens=10)))
     made = [login(Client(few), "demo", scope="demo") for _ in range(15)]
-    identity.revoked(Revocation())  # nothing is remembered
+    identity.apply_revocation(Revocation())  # nothing is remembered
     held = [client.ask("GET", "/v3/auth/projects").status == 200 for client in made]
     assert held == [False] * 5 + [True] * 10
     assert admin.ask("GET", "/v3/auth/projects").status == 200

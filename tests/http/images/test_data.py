@@ -54,7 +54,7 @@ def test_bytes_come_back_as_they_went(demo: Client, chunked: bool) -> None:
 
 
 def test_the_header_of_a_disk_is_read_however_small_the_pieces_are(demo: Client) -> None:
-    image, data = demo.create(disk_format="qcow2")["id"], bootstrap.empty_qcow2(16 * 2**20)
+    image, data = demo.create(disk_format="qcow2")["id"], bootstrap.build_empty_qcow2(16 * 2**20)
     assert demo.upload(image, Pieces([data[:3], data[3:30], data[30:]])).status == 204
     assert demo.get(f"/v2/images/{image}")["virtual_size"] == 16 * 2**20
 
@@ -70,7 +70,7 @@ def test_an_image_is_never_whole_in_memory(demo: Client, api: ImageContext) -> N
     body = Pieces(b"\0" * 1_000_000 for _ in range(20))
     assert demo.upload(image, body).status == 204
     assert 0 < body.largest <= 2**20
-    assert max(len(piece) for piece in api.files.pieces(image)) <= 2**20
+    assert max(len(piece) for piece in api.files.read_chunks(image)) <= 2**20
 
 
 def test_only_a_queued_image_is_filled(demo: Client, other: Client, admin: Client) -> None:

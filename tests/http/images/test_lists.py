@@ -13,7 +13,7 @@ from urllib.parse import urlencode
 import pytest
 
 from kilonova.core import clock
-from kilonova.embedded.images.app import make_app, make_context, new_row
+from kilonova.embedded.images.app import build_image_row, make_app, make_context
 from kilonova.embedded.images.tables import IMAGES, MEMBERS, metadata
 from kilonova.sql.engine import Database
 from tests.databases import KINDS, Shared
@@ -31,7 +31,7 @@ def add(database: Database, random: Random, owner: str, count: int, **values: An
     """Images of a project, made in the last two weeks of 2025; their ids."""
     rows = []
     for _ in range(count):
-        row = new_row({"disk_format": "raw", **values}, owner)
+        row = build_image_row({"disk_format": "raw", **values}, owner)
         moment = START - timedelta(seconds=random.random() * 1e6)
         rows.append({**row, "created_at": moment, "updated_at": moment})
     with database.write() as connection:

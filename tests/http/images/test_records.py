@@ -9,7 +9,7 @@ import pytest
 from kilonova.core import clock, ids
 from kilonova.embedded.images import records
 from kilonova.embedded.images.app import NOT_SERVED
-from kilonova.embedded.resource.absent import Absent
+from kilonova.embedded.resource.absent import UnimplementedApi
 from tests.http.images.picture import V20, V21, Client
 
 
@@ -368,7 +368,7 @@ def test_what_is_not_served_is_a_clear_404(demo: Client, path: str) -> None:
 
 
 @pytest.mark.parametrize("row", [row for row in NOT_SERVED if row.key], ids=lambda row: row.path)
-def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(admin: Client, row: Absent) -> None:
+def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(admin: Client, row: UnimplementedApi) -> None:
     assert admin.get(row.path)[row.key] == []
     answer = admin.ask("POST", row.path, {})
     assert answer.status == 404
@@ -400,11 +400,11 @@ def test_a_change_of_an_image_that_another_request_has_changed_is_refused(
 ) -> None:
     """On database servers, the other request can come between reading and writing. Here, the reader gets old times."""
     made = demo.ask("POST", "/v2/images", {}).body["id"]
-    read = records.current
+    read = records.reload_image
 
     def outdated(*arguments: Any) -> Any:
         return read(*arguments) | {"updated_at": clock.after(-60)}
 
-    monkeypatch.setattr("kilonova.embedded.images.app.current", outdated)
+    monkeypatch.setattr("kilonova.embedded.images.app.reload_image", outdated)
     answer = demo.ask("PUT", f"/v2/images/{made}/tags/new")
     assert (answer.status, b"was changed by another request; read it again" in answer.data) == (409, True)

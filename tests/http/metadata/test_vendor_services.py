@@ -17,7 +17,7 @@ from kilonova.http.server.settings import ServerSettings
 from kilonova.http.transport import SocketTransport
 from kilonova.metadata import config_drive, openstack
 from kilonova.metadata.app import MetadataApp
-from kilonova.metadata.server_data import Reading
+from kilonova.metadata.server_data import ServerMetadata
 from kilonova.metadata.settings import MetadataSettings
 from tests.http.compute.cloud import PASSWORD
 from tests.http.metadata.conftest import USER_DATA, Guest, Place
@@ -36,7 +36,7 @@ def front(place: Place, guest: Guest, settings: MetadataSettings, **limits: Any)
     def come(environ: dict[str, Any], start_response: Callable[..., Any]) -> Any:
         return app(environ | {"REMOTE_ADDR": address}, start_response)
 
-    return listening(come, ServerSettings(**limits), waits_for_others=openstack.waits_for_others)
+    return listening(come, ServerSettings(**limits), waits_for_others=openstack.calls_vendor_services)
 
 
 def get(port: int, path: str = PATH) -> tuple[int, bytes]:
@@ -63,7 +63,7 @@ def test_each_service_is_asked_about_the_server_once_while_its_data_are_cached(
         "project-id": guest.project,
         "instance-id": guest.server["id"],
         "image-id": image,
-        "user-data": instance_metadata.by_id(place.api, guest.server["id"]).extra.user_data,
+        "user-data": instance_metadata.load(place.api, guest.server["id"]).extra.user_data,
         "hostname": "web-server",
         "metadata": {"role": "web"},
         "boot-roles": "member,reader",
@@ -121,7 +121,9 @@ def test_a_service_gets_a_token_of_the_configured_user(place: Place, guest: Gues
 def test_the_config_drive_has_the_same_data_after_one_request(place: Place, guest: Guest, tmp_path: Path) -> None:
     with serving() as service:
         settings = configured(tmp_path, f"vendordata_dynamic_targets = v@http://127.0.0.1:{service.port}")
-        files = config_drive.files(Reading(place.api, settings, instance_metadata.by_id(place.api, guest.server["id"])))
+        files = config_drive.build_files(
+            ServerMetadata(place.api, settings, instance_metadata.load(place.api, guest.server["id"]))
+        )
     assert json.loads(files["openstack/latest/vendor_data2.json"]) == {"static": {}, "v": {"role": "web"}}
     assert len(service.asked) == 1
 

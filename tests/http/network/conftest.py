@@ -101,7 +101,7 @@ def app(database: Database, notifier: Remembered) -> Iterator[AppWithEvents]:
     topology.bootstrap(database, admin_project="padmin", demo_project="pdemo")
     yield make_app(database, notifier=notifier)
     with database.read() as c:
-        assert USAGE.differences(c) == []
+        assert USAGE.find_mismatches(c) == []
 
 
 @pytest.fixture

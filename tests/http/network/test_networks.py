@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from kilonova.embedded.network.app import NOT_SERVED
-from kilonova.embedded.resource.absent import Absent
+from kilonova.embedded.resource.absent import UnimplementedApi
 
 
 def test_a_project_has_exactly_one_usable_network_from_the_start(demo: Any, other: Any) -> None:
@@ -193,7 +193,7 @@ def test_documents_name_what_is_served_and_unknown_paths_are_neutrons_404(demo: 
 
 
 @pytest.mark.parametrize("row", [row for row in NOT_SERVED if row.key], ids=lambda row: row.path)
-def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(admin: Any, row: Absent) -> None:
+def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(admin: Any, row: UnimplementedApi) -> None:
     public = admin.get("/networks?name=public")["networks"][0]["id"]
     address = admin.make("floatingip", floating_network_id=public)["id"]
     path = row.path.removeprefix("/v2.0").replace("{id}", address)

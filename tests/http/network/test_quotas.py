@@ -69,7 +69,7 @@ def test_a_wrong_usage_is_corrected_when_the_service_starts(
     make_app(database, notifier=notifier)
     assert demo.get("/quotas/pdemo/details") == right
     with database.read() as c:
-        assert USAGE.of(c, "gone")["port"] == 0
+        assert USAGE.get_usage(c, "gone")["port"] == 0
 
 
 def test_a_new_port_reads_none_of_the_others_of_its_project(database: Database, demo: Any) -> None:

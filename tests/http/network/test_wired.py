@@ -76,8 +76,8 @@ def test_an_older_router_of_another_project_gets_no_floating_ips(demo: Client, o
 def test_the_members_of_a_group_are_not_repeated_for_each_rule(demo: Client, database: Database) -> None:
     member = server_port(demo, range(0))
     server_port(demo, range(1, 11), remote_group_id=member["security_groups"][0])
-    ports = [port for one in desired_state.topology(desired_state.read(database)).networks for port in one.ports]
-    rules = str(group_rules.chains(ports, tracked=True))
+    ports = [port for one in desired_state.build_topology(desired_state.read(database)).networks for port in one.ports]
+    rules = str(group_rules.build_chains(ports, tracked=True))
     assert rules.count(member["fixed_ips"][0]["ip_address"]) == 2  # as source and as destination
 
 
@@ -88,7 +88,7 @@ def test_one_project_cannot_take_all_ports_on_the_loopback(
     for client, numbers in ((other, range(1, 6)), (demo, range(22, 23))):
         port = server_port(client, numbers)
         client.make("floatingip", floating_network_id=network(client, "public"), port_id=port["id"])
-    forwards = loopback.wanted(desired_state.topology(desired_state.read(database)))
+    forwards = loopback.list_desired_forwards(desired_state.build_topology(desired_state.read(database)))
     assert {forward.port for forward in forwards[:2]} == {5, 22}
 
 

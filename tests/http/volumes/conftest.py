@@ -92,7 +92,7 @@ def app(database: Database) -> Iterator[AppWithEvents]:
     """After each test, the usage of quotas agrees with the volumes and snapshots."""
     yield make_app(database, images=_image)
     with database.read() as c:
-        assert USAGE.differences(c) == []
+        assert USAGE.find_mismatches(c) == []
 
 
 @pytest.fixture

@@ -70,7 +70,7 @@ def test_a_second_server_needs_multiattach_and_the_same_server_does_not(service:
 def test_a_users_own_delete_of_a_servers_attachment_is_a_conflict(database: Any, service: Any, demo: Any) -> None:
     key = demo.make()["id"]
     made = _reserve(service, key)
-    compute = SimpleNamespace(swap_volume=None, attachment_of=lambda _server, _volume: made["id"])
+    compute = SimpleNamespace(swap_volume=None, get_attachment_id=lambda _server, _volume: made["id"])
     demo = replace(demo, app=make_app(database, images=None, compute=compute))
     admin = replace(service, app=demo.app)  # the role service is not a service token
     _complete(service, made["id"])
@@ -173,7 +173,7 @@ def test_of_many_servers_at_once_one_reserves_the_volume(service: Any, demo: Any
 
 
 def test_a_volume_has_so_many_attachments_and_no_more(service: Any, demo: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(attachments, "MOST_ATTACHMENTS", 2)
+    monkeypatch.setattr(attachments, "MAX_ATTACHMENTS", 2)
     key = demo.make()["id"]
     for _ in range(2):
         _reserve(service, key)

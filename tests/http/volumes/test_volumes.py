@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from kilonova.embedded.resource.absent import Absent
+from kilonova.embedded.resource.absent import UnimplementedApi
 from kilonova.embedded.volumes.app import NOT_SERVED
 from tests.http.volumes.conftest import IMAGE
 
@@ -274,7 +274,9 @@ def test_what_is_not_served_says_so(demo: Any) -> None:
 
 
 @pytest.mark.parametrize("row", [row for row in NOT_SERVED if row.key], ids=lambda row: row.path)
-def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(demo: Any, admin: Any, row: Absent) -> None:
+def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(
+    demo: Any, admin: Any, row: UnimplementedApi
+) -> None:
     path = row.path.removeprefix("/v3")
     client = replace(admin, prefix=f"/v3/{admin.project}")
     assert [client.ok("GET", path + below) for below in ("", *row.below)] == [{row.key: []}] * (1 + len(row.below))

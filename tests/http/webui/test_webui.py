@@ -123,7 +123,7 @@ def test_the_map_is_sent_only_after_a_change(admin: Client, monkeypatch: pytest.
 
 
 def test_the_map_of_a_large_cloud_lists_hosts_only_on_request(admin: Client, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(host_map, "MOST_HOSTS", 2)
+    monkeypatch.setattr(host_map, "MAX_HOSTS", 2)
     wanted = {"": "", "hosts=sim-0003,x": "3", "zone=nova": "12", "zone=nova&offset=2": "3", "search=M-0002": "2"}
     for query, numbers in wanted.items():
         found = admin.get(f"/map?{query}", service="/scheduler")["map"]

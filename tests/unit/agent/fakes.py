@@ -61,10 +61,10 @@ class Placement:
     def ensure_trait(self, name: str) -> None:
         self.writes.append(("trait", name))
 
-    def inventory(self, uuid: str) -> tuple[dict[str, Any], int]:
+    def get_inventory(self, uuid: str) -> tuple[dict[str, Any], int]:
         return self.providers[uuid]["inventory"], self.providers[uuid]["generation"]
 
-    def traits(self, uuid: str) -> tuple[list[str], int]:
+    def get_traits(self, uuid: str) -> tuple[list[str], int]:
         return self.providers[uuid]["traits"], self.providers[uuid]["generation"]
 
     def set_inventory(self, uuid: str, inventory: dict[str, Any], generation: int) -> int:

@@ -68,7 +68,7 @@ class Cloud:
 
     def node(self, host: str = "sim-0001") -> compute_nodes.ComputeNode:
         with self.cell.read() as connection:
-            return compute_nodes.nodes_of(connection, [host])[0]
+            return compute_nodes.list_for_hosts(connection, [host])[0]
 
     def disable(self, host: str, *, disabled: bool = True) -> None:
         with self.cell.write() as connection:
@@ -130,7 +130,7 @@ def test_more_hosts_after_a_restart_are_told_and_the_old_ones_not(cloud: Cloud, 
 
 
 def test_a_process_whose_agent_was_started_again_elsewhere_takes_no_more_commands(cloud: Cloud, agent: Agent) -> None:
-    hosts.agent_beat(cloud.cell, "a1", agent.epoch + 1)
+    hosts.record_heartbeat(cloud.cell, "a1", agent.epoch + 1)
     agent._beat()
     with pytest.raises(NobodyServes):
         cloud.bus.cast(guest_commands.guest_spawn, spawn("s1"), to="a1")

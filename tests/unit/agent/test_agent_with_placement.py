@@ -65,7 +65,7 @@ def bring(app: Counting, directory: Path, count: int = 3, disabled: tuple[str, .
 
 def test_placement_offers_new_hosts_and_a_restart_writes_nothing(app: Counting, tmp_path: Path) -> None:
     driver = bring(app, tmp_path)
-    found = client(app).allocation_candidates("resources=VCPU:8,MEMORY_MB:16384,DISK_GB:160&required=COMPUTE_NODE")
+    found = client(app).get_allocation_candidates("resources=VCPU:8,MEMORY_MB:16384,DISK_GB:160&required=COMPUTE_NODE")
     assert found is not None
     assert set(found.provider_summaries) == {driver.identity(host).uuid for host in driver.hosts()}
     assert app.writes == 9
@@ -79,10 +79,10 @@ def test_an_agent_that_lost_its_memory_finds_its_providers_and_keeps_what_others
     uuid = bring(app, tmp_path, 1).identity("sim-0001").uuid
     placement = client(app)
     placement.ensure_trait("CUSTOM_FAST")
-    names, generation = placement.traits(uuid)
+    names, generation = placement.get_traits(uuid)
     placement.set_traits(uuid, [*names, "CUSTOM_FAST"], generation)
     for path in tmp_path.glob("agent.db*"):
         path.unlink()
     bring(app, tmp_path, 1, disabled=("sim-0001",))
-    assert {"CUSTOM_FAST", "COMPUTE_STATUS_DISABLED", "OWNER_NOVA"} <= set(placement.traits(uuid)[0])
-    assert placement.inventory(uuid)[0]["MEMORY_MB"]["reserved"] == 512
+    assert {"CUSTOM_FAST", "COMPUTE_STATUS_DISABLED", "OWNER_NOVA"} <= set(placement.get_traits(uuid)[0])
+    assert placement.get_inventory(uuid)[0]["MEMORY_MB"]["reserved"] == 512

@@ -11,7 +11,7 @@ import pytest
 
 from kilonova.cells import registry
 from kilonova.cells.cells import Cells, CellUnknown
-from kilonova.cells.discovery import Discovery
+from kilonova.cells.discovery import HostDiscovery
 from kilonova.core import clock, ids
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import hosts, services
@@ -72,10 +72,10 @@ class Site:
     def mapped(self) -> dict[str, str]:
         """Hosts with the cell they are in."""
         with self.api.read() as connection:
-            return hosts.cells_of(connection, ["h1", "h2", "h3"])
+            return hosts.get_cells(connection, ["h1", "h2", "h3"])
 
-    def discovery(self, me: str = "s1") -> Discovery:
-        return Discovery(self.cells, Database, me, interval=3600, down_time=60)
+    def discovery(self, me: str = "s1") -> HostDiscovery:
+        return HostDiscovery(self.cells, Database, me, interval=3600, down_time=60)
 
 
 @pytest.fixture
@@ -126,7 +126,7 @@ def test_a_cell_that_is_away_keeps_no_other_from_its_hosts(site: Site, caplog: p
             raise OSError("away")
         return Database(url)
 
-    Discovery(site.cells, opened, "s1", interval=3600, down_time=60).run_once()
+    HostDiscovery(site.cells, opened, "s1", interval=3600, down_time=60).run_once()
     assert site.mapped() == {"h2": site.uuids[1]}
     assert any("cell one could not be looked for" in record.getMessage() for record in caplog.records)
 

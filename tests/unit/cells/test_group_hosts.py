@@ -13,16 +13,16 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.cells import group_hosts
-from kilonova.cells.group_hosts import MembersUnknown
+from kilonova.cells.group_hosts import GroupMembersUnavailable
 from kilonova.core import ids, json
 from kilonova.core.scheduling.group_policy import HostRefused
 from kilonova.core.server import ServerExtra
 from kilonova.db.api_schema import instance_groups, instance_mappings
 from kilonova.db.queries import group_hosts as queries
 from kilonova.db.queries import server_groups, servers
-from kilonova.db.queries.group_hosts import Held
+from kilonova.db.queries.group_hosts import MemberHost
 from kilonova.sql.connection import Connection
-from kilonova.sql.engine import Database, transaction_open
+from kilonova.sql.engine import Database, in_transaction
 from tests.unit.conftest import CELL
 from tests.unit.db.rows import server
 
@@ -68,7 +68,7 @@ class Region:
     def take(self, group: str, host: str, member: str = "") -> bool:
         """Whether a server got the host."""
         try:
-            group_hosts.take(self, group, {member or ids.new_uuid(): host})
+            group_hosts.reserve(self, group, {member or ids.new_uuid(): host})
         except HostRefused:
             return False
         return True
@@ -81,17 +81,17 @@ def region(api: Database, cell: Database) -> Region:
 
 def at_once(region: Region, group: str, hosts: list[str]) -> Counter[str]:
     """Several servers take a host each at the same moment; how many each host got."""
-    all_have_looked, look = threading.Barrier(len(hosts)), queries.held
+    all_have_looked, look = threading.Barrier(len(hosts)), queries.list_member_hosts
 
-    def look_together(connection: Connection, group_id: int) -> set[Held]:
+    def look_together(connection: Connection, group_id: int) -> set[MemberHost]:
         found = look(connection, group_id)
-        if transaction_open():
+        if in_transaction():
             with suppress(threading.BrokenBarrierError):  # one alone waits in vain, and the others no more
                 all_have_looked.wait(0.5)
         return found
 
     with pytest.MonkeyPatch.context() as patch, ThreadPoolExecutor(len(hosts)) as threads:
-        patch.setattr(queries, "held", look_together)
+        patch.setattr(queries, "list_member_hosts", look_together)
         taken = threads.map(partial(region.take, group), hosts)
         return Counter(host for host, got in zip(hosts, taken, strict=True) if got)
 
@@ -100,7 +100,7 @@ def at_once(region: Region, group: str, hosts: list[str]) -> Counter[str]:
 def test_a_host_gets_no_more_members_than_allowed_however_many_come_at_once(region: Region, most: int) -> None:
     group = region.group("anti-affinity", **({} if most == 1 else {"max_server_per_host": most}))
     assert at_once(region, group, ["a"] * AT_ONCE) == {"a": most}
-    assert Counter(host for _, host in group_hosts.held(region, group)) == {"a": most}
+    assert Counter(host for _, host in group_hosts.list_member_hosts(region, group)) == {"a": most}
 
 
 def test_members_that_are_to_be_together_agree_on_one_host(region: Region) -> None:
@@ -117,10 +117,10 @@ def test_soft_policies_refuse_nothing(region: Region) -> None:
 def test_servers_of_one_request_get_all_their_hosts_or_none(region: Region) -> None:
     group = region.group("anti-affinity")
     with pytest.raises(HostRefused, match=r"forbids host a: it has 1 of at most 1 members of the group"):
-        group_hosts.take(region, group, {"one": "a", "two": "b", "three": "a"})
-    assert group_hosts.held(region, group) == set()
-    group_hosts.take(region, group, {"one": "a", "two": "b"})
-    assert group_hosts.held(region, group) == {("one", "a"), ("two", "b")}
+        group_hosts.reserve(region, group, {"one": "a", "two": "b", "three": "a"})
+    assert group_hosts.list_member_hosts(region, group) == set()
+    group_hosts.reserve(region, group, {"one": "a", "two": "b"})
+    assert group_hosts.list_member_hosts(region, group) == {("one", "a"), ("two", "b")}
 
 
 def test_a_host_is_taken_again_without_harm_and_free_when_it_is_given_back(region: Region) -> None:
@@ -149,7 +149,7 @@ def test_a_group_that_is_gone_asks_for_nothing_and_takes_its_hosts_along(region:
     with region.api.write() as connection:
         server_groups.delete(connection, group)
     assert region.take(group, "a", "two")
-    assert group_hosts.held(region, group) == set()
+    assert group_hosts.list_member_hosts(region, group) == set()
     assert region.take(region.group("anti-affinity"), "a", "one")
 
 
@@ -158,11 +158,11 @@ def test_members_of_a_group_older_than_the_table_count_from_the_first_look(regio
     there, _nowhere = region.member(group, "a"), region.member(group, None)
     with region.api.write() as connection:
         connection.execute(sa.update(instance_groups).values(hosts_recorded=None))
-    assert group_hosts.held(region, group) == {(there, "a")}
+    assert group_hosts.list_member_hosts(region, group) == {(there, "a")}
     assert at_once(region, group, ["a", "b", "b", "a"]) == {"b": 1}
     with region.api.read() as connection:
         assert connection.execute(sa.select(instance_groups.c.hosts_recorded)).scalars() == [True]
-    assert {host for _, host in group_hosts.held(region, group)} == {"a", "b"}
+    assert {host for _, host in group_hosts.list_member_hosts(region, group)} == {"a", "b"}
 
 
 def test_an_older_group_whose_cell_does_not_answer_takes_nobody(region: Region) -> None:
@@ -171,6 +171,6 @@ def test_an_older_group_whose_cell_does_not_answer_takes_nobody(region: Region) 
     with region.api.write() as connection:
         connection.execute(sa.update(instance_groups).values(hosts_recorded=None))
     away = Region(region.api, Database("mysql+pymysql://nobody@127.0.0.1:9/none"))
-    with pytest.raises(MembersUnknown, match="Cell cell1 cannot be read"):
+    with pytest.raises(GroupMembersUnavailable, match="Cell cell1 cannot be read"):
         away.take(group, "b")
     assert region.take(group, "b")

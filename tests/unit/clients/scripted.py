@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from kilonova.clients.rest import Body, FixedToken, NoAnswer, RestClient, TokenSource
+from kilonova.clients.rest import Body, FixedToken, RestClient, TokenSource, TransportError
 from kilonova.core import json
 
 
@@ -22,8 +22,8 @@ class Scripted:
         document = json.loads(body) if body and "json" in headers.get("Content-Type", "") else body
         self.asked.append((method, url.removeprefix("http://svc"), headers, document))
         answer = self.answers.pop(0)
-        if answer is NoAnswer:
-            raise NoAnswer("connection refused")
+        if answer is TransportError:
+            raise TransportError("connection refused")
         status, content = answer
         return status, {}, content if isinstance(content, bytes) else json.dumps(content)
 

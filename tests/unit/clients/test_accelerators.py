@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kilonova.clients.accelerators import Binding, DeviceProfileNotFound, HttpAccelerators
-from kilonova.clients.rest import NoAnswer, RemoteInvalid, RemoteUnavailable
+from kilonova.clients.rest import RemoteInvalid, RemoteUnavailable, TransportError
 from kilonova.core.context import Context
 from tests.unit.clients.scripted import Scripted, rest
 
@@ -17,13 +17,13 @@ def client(transport: Scripted) -> HttpAccelerators:
 def test_profiles_are_those_of_exactly_the_name() -> None:
     profiles = [{"name": "a b", "groups": []}, {"name": "a", "groups": []}]
     transport = Scripted((200, {"device_profiles": profiles}))
-    assert client(transport).device_profiles("a b") == profiles[:1]
+    assert client(transport).list_device_profiles("a b") == profiles[:1]
     assert transport.lines == ["GET /v2/device_profiles?name=a+b"]
 
 
 def test_a_profile_is_read_with_the_users_token() -> None:
     transport = Scripted((200, {"device_profiles": []}))
-    assert client(transport).as_user(Context(auth_token="own")).device_profiles("a") == []
+    assert client(transport).as_user(Context(auth_token="own")).list_device_profiles("a") == []
     assert transport.asked[0][2]["X-Auth-Token"] == "own"
 
 
@@ -59,7 +59,7 @@ def test_all_requests_of_a_server_are_bound_by_one_call_that_names_the_project()
 
 
 def test_a_refused_binding_and_a_service_that_is_away_are_told_apart() -> None:
-    service = client(Scripted((400, {"message": "why"}), NoAnswer))
+    service = client(Scripted((400, {"message": "why"}), TransportError))
     with pytest.raises(RemoteInvalid, match="why"):
         service.bind([Binding("q", "node", "rp", "s", "p")])
     with pytest.raises(RemoteUnavailable):
@@ -69,7 +69,7 @@ def test_a_refused_binding_and_a_service_that_is_away_are_told_apart() -> None:
 def test_requests_are_deleted_by_server_or_singly_and_may_be_gone() -> None:
     transport = Scripted((204, b""), (204, b""), (404, {}))
     service = client(transport)
-    service.delete_of("s")
+    service.delete_for_server("s")
     assert [service.delete_request("q"), service.delete_request("q")] == [True, False]
     assert transport.lines[:2] == [
         "DELETE /v2/accelerator_requests?instance=s",

@@ -6,7 +6,13 @@ from typing import Any
 
 import pytest
 
-from kilonova.clients.auth import CredentialsUnusable, ServiceTokens, password_tokens, rest_client, service_tokens
+from kilonova.clients.auth import (
+    CredentialsUnusable,
+    ServiceTokens,
+    create_password_tokens,
+    create_rest_client,
+    load_service_tokens,
+)
 from kilonova.clients.rest import EndpointNotFound, RemoteUnavailable
 from kilonova.conf.load import load
 from kilonova.core import clock
@@ -22,7 +28,7 @@ def keystone() -> Keystone:
 
 @pytest.fixture
 def tokens(keystone: Keystone) -> ServiceTokens:
-    return password_tokens(
+    return create_password_tokens(
         WsgiTransport(keystone), auth_url=URL, username="nova", password="secret", project_name="service"
     )
 
@@ -87,13 +93,13 @@ LOGIN = f"auth_type = password\nauth_url = {URL}\nusername = nova\npassword = se
 
 def test_credentials_come_from_the_first_group_that_has_them(keystone: Keystone, tmp_path: Any) -> None:
     conf = configured(f"[service_user]\n{LOGIN}", tmp_path)
-    found = service_tokens(conf, ("placement", "service_user"), WsgiTransport(keystone))
+    found = load_service_tokens(conf, ("placement", "service_user"), WsgiTransport(keystone))
     assert found.headers() == {"X-Auth-Token": "service-1"}
 
 
 def test_no_credentials_at_all_names_the_groups_to_set(keystone: Keystone) -> None:
     with pytest.raises(CredentialsUnusable, match="placement, service_user"):
-        service_tokens(load(warn=False), ("placement", "service_user"), WsgiTransport(keystone))
+        load_service_tokens(load(warn=False), ("placement", "service_user"), WsgiTransport(keystone))
 
 
 @pytest.mark.parametrize(
@@ -115,16 +121,16 @@ def test_no_credentials_at_all_names_the_groups_to_set(keystone: Keystone) -> No
 def test_the_address_is_the_configured_one_or_the_catalogs(
     text: str, group: str, expected: str, tokens: ServiceTokens, keystone: Keystone, tmp_path: Any
 ) -> None:
-    client = rest_client(configured(text, tmp_path), group, WsgiTransport(keystone), tokens)
+    client = create_rest_client(configured(text, tmp_path), group, WsgiTransport(keystone), tokens)
     assert client.url("/x") == f"{expected}/x"
 
 
 def test_the_name_in_catalog_info_must_match(tokens, keystone, tmp_path):
     conf = configured("[cinder]\ncatalog_info = volumev3:another:publicURL\n", tmp_path)
     with pytest.raises(EndpointNotFound):
-        rest_client(conf, "cinder", WsgiTransport(keystone), tokens).url("/x")
+        create_rest_client(conf, "cinder", WsgiTransport(keystone), tokens).url("/x")
 
 
 def test_a_service_that_is_not_in_the_catalog_is_unavailable(tokens: ServiceTokens, keystone: Keystone) -> None:
     with pytest.raises(EndpointNotFound, match="network"):
-        rest_client(load(warn=False), "neutron", WsgiTransport(keystone), tokens).request("GET", "/x")
+        create_rest_client(load(warn=False), "neutron", WsgiTransport(keystone), tokens).request("GET", "/x")

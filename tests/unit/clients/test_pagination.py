@@ -38,7 +38,11 @@ LISTS = {
         "projects",
         {"links": {"next": NEXT}, "truncated": True},
     ),
-    "manila": (lambda client: HttpShares(client).exports("s"), "export_locations", {"export_locations_links": LINKS}),
+    "manila": (
+        lambda client: HttpShares(client).list_export_locations("s"),
+        "export_locations",
+        {"export_locations_links": LINKS},
+    ),
     "ironic": (lambda client: HttpBareMetal(client).list_ports("n"), "ports", {"next": NEXT}),
 }
 
@@ -89,7 +93,7 @@ def test_a_list_that_cannot_be_continued_is_an_error(more):
         lambda client: HttpVolumes(client).delete_attachment(None, "a"),
         lambda client: HttpNetwork(client).delete_port("p"),
         lambda client: HttpImages(client).download("i"),
-        lambda client: HttpShares(client).access_rule("s", "ip", "192.0.2.1"),
+        lambda client: HttpShares(client).find_access_rule("s", "ip", "192.0.2.1"),
     ],
 )
 def test_the_404_of_a_proxy_does_not_mean_that_something_is_gone(call, body):

@@ -15,7 +15,7 @@ from kilonova.clients.placement import (
     ProviderSummary,
     ProviderUsage,
 )
-from kilonova.clients.rest import NoAnswer, RemoteUnavailable
+from kilonova.clients.rest import RemoteUnavailable, TransportError
 from kilonova.core import clock, json
 from tests.unit.clients.scripted import Scripted, rest
 
@@ -82,7 +82,7 @@ def test_no_room_gives_the_host_up_without_another_try(caplog: pytest.LogCapture
 
 def test_an_unreachable_placement_is_not_a_full_host() -> None:
     with pytest.raises(RemoteUnavailable):
-        claim(Scripted(NoAnswer))
+        claim(Scripted(TransportError))
 
 
 def test_a_merged_claim_keeps_what_the_consumer_holds_with_its_generation() -> None:
@@ -101,18 +101,18 @@ def test_a_merged_claim_of_a_new_consumer_is_a_plain_one() -> None:
 
 
 def test_a_refused_query_is_no_candidates_at_all() -> None:
-    assert HttpPlacement(rest(Scripted((400, FULL)))).allocation_candidates("resources=X:1") is None
+    assert HttpPlacement(rest(Scripted((400, FULL)))).get_allocation_candidates("resources=X:1") is None
 
 
 def test_an_answer_that_is_none_is_no_candidates_at_all() -> None:
-    assert HttpPlacement(rest(Scripted((200, {"allocation_requests": 3})))).allocation_candidates("limit=1") is None
+    assert HttpPlacement(rest(Scripted((200, {"allocation_requests": 3})))).get_allocation_candidates("limit=1") is None
 
 
 def test_candidates_come_with_usages_and_requests_as_they_stand_on_the_wire() -> None:
     usage = {"VCPU": {"capacity": 4, "used": 1}}
     summary = {"resources": usage, "traits": ["A"], "parent_provider_uuid": None, "root_provider_uuid": "rp1"}
     transport = Scripted((200, {"allocation_requests": [REQUEST], "provider_summaries": {"rp1": summary}}))
-    found = HttpPlacement(rest(transport)).allocation_candidates("resources=VCPU:1&limit=5")
+    found = HttpPlacement(rest(transport)).get_allocation_candidates("resources=VCPU:1&limit=5")
     assert found is not None
     assert [json.loads(bytes(row)) for row in found.allocation_requests] == [REQUEST]
     assert found.provider_summaries == {"rp1": ProviderSummary({"VCPU": ProviderUsage(4, 1)}, "rp1")}

@@ -8,7 +8,6 @@ import pytest
 
 from kilonova.clients.rest import (
     FixedToken,
-    NoAnswer,
     RemoteBusy,
     RemoteConflict,
     RemoteForbidden,
@@ -17,10 +16,11 @@ from kilonova.clients.rest import (
     RemoteUnauthorized,
     RemoteUnavailable,
     Response,
-    explain,
-    failure,
-    query,
-    segment,
+    TransportError,
+    format_query,
+    parse_error,
+    quote_segment,
+    to_exception,
 )
 from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
@@ -106,7 +106,7 @@ def test_work_without_a_users_token_goes_on_with_the_services() -> None:
 
 def test_no_answer_is_unavailable_and_names_the_service() -> None:
     with pytest.raises(RemoteUnavailable, match="thing service does not answer: connection refused"):
-        rest(Scripted(NoAnswer)).request("GET", "/x")
+        rest(Scripted(TransportError)).request("GET", "/x")
 
 
 @pytest.mark.parametrize(
@@ -154,25 +154,25 @@ def test_the_type_in_the_body_decides_before_the_status() -> None:
     ],
 )
 def test_every_services_error_format_is_understood(body: bytes, expected: tuple[str, str]) -> None:
-    assert explain(Response(400, {}, body)) == expected
+    assert parse_error(Response(400, {}, body)) == expected
 
 
 @pytest.mark.parametrize("bad", ["", ".", "..", "..."])
 def test_an_id_that_could_mean_another_path_is_not_found(bad: str) -> None:
     with pytest.raises(NotFound):
-        segment(bad)
+        quote_segment(bad)
 
 
 def test_an_id_stays_one_segment_whatever_is_in_it() -> None:
-    assert segment("a/../b?c#d") == "a%2F..%2Fb%3Fc%23d"
+    assert quote_segment("a/../b?c#d") == "a%2F..%2Fb%3Fc%23d"
 
 
 def test_queries_repeat_lists_leave_out_none_and_write_booleans_small() -> None:
-    assert query({"id": ["a", "b"], "shared": True, "none": None, "n": 1}) == "?id=a&id=b&shared=true&n=1"
-    assert query({}) == ""
+    assert format_query({"id": ["a", "b"], "shared": True, "none": None, "n": 1}) == "?id=a&id=b&shared=true&n=1"
+    assert format_query({}) == ""
 
 
 def test_a_service_that_asks_for_patience_is_busy_and_not_away() -> None:
-    error = failure("thing", Response(503, {"retry-after": "1"}, b'{"x": {"message": "the disk is full"}}'))
+    error = to_exception("thing", Response(503, {"retry-after": "1"}, b'{"x": {"message": "the disk is full"}}'))
     assert isinstance(error, RemoteBusy)
     assert error.text == "The thing service cannot do this at the moment: HTTP 503 the disk is full"

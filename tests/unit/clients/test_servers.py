@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kilonova.clients.rest import RemoteForbidden, RemoteInvalid
-from kilonova.clients.servers import HttpServers, Migration, Size
+from kilonova.clients.servers import EmbeddedFlavor, HttpServers, Migration
 from tests.unit.clients.scripted import Scripted, rest
 
 FLAVOR = {
@@ -35,7 +35,7 @@ def row(**values: Any) -> dict[str, Any]:
 
 def test_servers_are_listed_to_the_end_whatever_a_page_holds() -> None:
     transport = Scripted((200, {"servers": [row()]}), (200, {"servers": [row(id="s2", image="")]}), NONE)
-    found = HttpServers(rest(transport)).every()
+    found = HttpServers(rest(transport)).list_all()
     assert transport.lines == [
         "GET /servers/detail?all_tenants=1",
         "GET /servers/detail?all_tenants=1&marker=s1",
@@ -43,7 +43,7 @@ def test_servers_are_listed_to_the_end_whatever_a_page_holds() -> None:
     ]
     assert transport.asked[0][2]["OpenStack-API-Version"] == "thing 2.69"
     one, two = found["s1"], found["s2"]
-    assert one.size == Size("m1", 2, 512, 10, 0, 0, (("a", "b"),))
+    assert one.size == EmbeddedFlavor("m1", 2, 512, 10, 0, 0, (("a", "b"),))
     assert (one.node, one.from_volume, one.created_at) == ("one", False, datetime(2024, 5, 6, 7, 8, 9))
     assert (one.settled, two.from_volume) == (True, True)
     assert one.size is two.size
@@ -51,9 +51,9 @@ def test_servers_are_listed_to_the_end_whatever_a_page_holds() -> None:
 
 def test_a_list_whose_marker_was_deleted_is_begun_anew() -> None:
     transport = Scripted((200, {"servers": [row()]}), (400, {}), (200, {"servers": [row(id="s2")]}), NONE)
-    assert HttpServers(rest(transport)).every().keys() == {"s2"}
+    assert HttpServers(rest(transport)).list_all().keys() == {"s2"}
     with pytest.raises(RemoteInvalid):
-        HttpServers(rest(Scripted((400, {}), (400, {}), (400, {})))).every()
+        HttpServers(rest(Scripted((400, {}), (400, {}), (400, {})))).list_all()
 
 
 def test_a_server_of_a_cell_that_is_away_is_there_and_not_settled() -> None:
@@ -88,11 +88,11 @@ def test_only_404_means_that_there_is_no_server() -> None:
 def test_migrations_are_read_page_by_page_and_none_where_the_service_has_none() -> None:
     rows = [{"uuid": "m1", "instance_uuid": "s1", "status": "running"}]
     transport = Scripted((200, {"migrations": rows}), (200, {"migrations": []}))
-    assert list(HttpServers(rest(transport)).migrations("s1")) == [Migration("m1", "s1", "running")]
+    assert list(HttpServers(rest(transport)).list_migrations("s1")) == [Migration("m1", "s1", "running")]
     assert transport.lines == [
         "GET /os-migrations?instance_uuid=s1",
         "GET /os-migrations?instance_uuid=s1&marker=m1",
     ]
-    assert list(HttpServers(rest(Scripted((404, {})))).migrations()) == []
+    assert list(HttpServers(rest(Scripted((404, {})))).list_migrations()) == []
     with pytest.raises(RemoteForbidden):
-        list(HttpServers(rest(Scripted((403, {})))).migrations())
+        list(HttpServers(rest(Scripted((403, {})))).list_migrations())

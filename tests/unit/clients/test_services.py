@@ -106,7 +106,7 @@ def test_a_long_filter_is_split_into_requests_that_a_proxy_accepts() -> None:
 
 def test_quota_usage_counts_reservations() -> None:
     answer = {"quota": {"port": {"limit": 10, "used": 3, "reserved": 2}}}
-    assert network.HttpNetwork(rest(Scripted((200, answer)))).quota_usage("p", "port") == (10, 5)
+    assert network.HttpNetwork(rest(Scripted((200, answer)))).get_quota_usage("p", "port") == (10, 5)
 
 
 def test_security_groups_come_from_a_path_with_a_hyphen_and_a_key_without() -> None:
@@ -211,8 +211,8 @@ def test_a_project_is_missing_only_when_identity_says_so() -> None:
 
 def test_events_for_servers_that_are_gone_are_no_error() -> None:
     client = compute.HttpCompute(rest(Scripted((404, {}), (207, {"events": [{"code": 422}]}))))
-    assert client.external_events([{"name": "x"}]) == []
-    assert client.external_events([{"name": "x"}]) == [{"code": 422}]
+    assert client.send_external_events([{"name": "x"}]) == []
+    assert client.send_external_events([{"name": "x"}]) == [{"code": 422}]
 
 
 def test_a_project_is_asked_for_once_an_hour_and_a_missing_one_is_remembered_too(
@@ -223,14 +223,19 @@ def test_a_project_is_asked_for_once_an_hour_and_a_missing_one_is_remembered_too
     row = {"id": "p", "tags": ["t"], "compute_zones": "east"}
     transport = Scripted((200, {"project": row}), (404, {}), (200, {"project": row}))
     service = identity.HttpIdentity(rest(transport))
-    assert [service.project("p"), service.project("p"), service.project("gone"), service.project("gone")] == [
+    assert [
+        service.get_project("p"),
+        service.get_project("p"),
+        service.get_project("gone"),
+        service.get_project("gone"),
+    ] == [
         row,
         row,
         None,
         None,
     ]
     now[0] += 3600
-    assert service.project("p") == row
+    assert service.get_project("p") == row
     assert len(transport.asked) == 3
 
 
@@ -249,7 +254,7 @@ def test_the_limits_of_a_project_are_its_own_before_the_registered_and_those_of_
     }
     own = {"limits": [limit("resource_limit", "b", 6, None, "p"), limit("resource_limit", "c", 7, None, "another")]}
     client = identity.HttpIdentity(rest(Scripted((200, registered), (200, own))))
-    assert client.limits("p", "here") == {"a": 1, "b": 6, "c": 5}
+    assert client.get_limits("p", "here") == {"a": 1, "b": 6, "c": 5}
 
 
 def test_limits_of_another_service_with_the_same_resource_name_do_not_apply() -> None:
@@ -260,14 +265,14 @@ def test_limits_of_another_service_with_the_same_resource_name_do_not_apply() ->
     catalog = {"catalog": [{"id": "ours", "type": "compute"}, {"id": "theirs", "type": "baremetal"}]}
     registered = (200, {"registered_limits": rows})
     client = identity.HttpIdentity(rest(Scripted(registered, (200, catalog), registered)))
-    assert [client.registered_limits(service="compute") for _ in range(2)] == [{"servers": 10}] * 2
+    assert [client.get_registered_limits(service="compute") for _ in range(2)] == [{"servers": 10}] * 2
 
 
 def test_a_project_that_may_not_be_looked_at_is_an_error_and_not_remembered() -> None:
     service = identity.HttpIdentity(rest(Scripted((500, {}), (200, {"project": {"id": "p"}}))))
     with pytest.raises(RemoteUnavailable):
-        service.project("p")
-    assert service.project("p") == {"id": "p"}
+        service.get_project("p")
+    assert service.get_project("p") == {"id": "p"}
 
 
 @pytest.mark.parametrize(
@@ -281,7 +286,7 @@ def test_a_project_that_may_not_be_looked_at_is_an_error_and_not_remembered() ->
     ],
 )
 def test_a_projects_zones_are_a_comma_list_and_all_is_no_restriction(attribute: dict[str, Any], zones: str) -> None:
-    assert identity.compute_zones(attribute) == frozenset(zones)
+    assert identity.parse_compute_zones(attribute) == frozenset(zones)
 
 
 def test_what_the_network_service_can_do_is_asked_now_and_then(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -289,9 +294,9 @@ def test_what_the_network_service_can_do_is_asked_now_and_then(monkeypatch: pyte
     monkeypatch.setattr(clock, "monotonic", lambda: now[0])
     transport = Scripted((200, {"extensions": [{"alias": "a"}]}), (200, {"extensions": [{"alias": "b"}]}))
     service = network.HttpNetwork(rest(transport))
-    assert [service.extensions(), service.extensions()] == [frozenset("a"), frozenset("a")]
+    assert [service.list_extensions(), service.list_extensions()] == [frozenset("a"), frozenset("a")]
     now[0] += 600
-    assert service.extensions() == frozenset("b")
+    assert service.list_extensions() == frozenset("b")
 
 
 def test_an_image_that_is_in_use_is_not_deleted() -> None:

@@ -428,7 +428,7 @@ def test_deleted_servers_are_archived_and_the_archive_is_emptied(synced: Site) -
     with api.write() as connection:
         requests.insert(connection, requests_of, RequestSpec("p", "u", FlavorSpec(1, "1", "f", 64, 1, 1)))
         for one in (kept, *gone):
-            requests.drop_request(connection, one.uuid)
+            requests.delete_request(connection, one.uuid)
             requests.set_cell(connection, one.uuid, uuid)
     with cell.write() as connection:
         for one in (kept, *gone):
@@ -441,8 +441,8 @@ def test_deleted_servers_are_archived_and_the_archive_is_emptied(synced: Site) -
     assert words == "2 deleted servers archived\n"
     site.manage("db", "archive_deleted_rows", code=0)
     with api.read() as connection:
-        assert set(requests.mappings(connection, [one.uuid for one in (kept, *gone)])) == {kept.uuid}
-        assert quota_usage.used(connection, "p").instances == 1
+        assert set(requests.get_mappings(connection, [one.uuid for one in (kept, *gone)])) == {kept.uuid}
+        assert quota_usage.get(connection, "p").instances == 1
     site.run("db", "purge", code=1)
     assert "--all" in site.err
     assert site.manage("db", "purge", "--all", "--verbose", code=0) == "6 archived rows deleted\n"

@@ -116,7 +116,7 @@ def test_a_clock_that_differs_is_a_warning(monkeypatch, seconds, result):
     def there(*_):
         return clock.utcnow() + timedelta(seconds=seconds)
 
-    monkeypatch.setattr(databases, "database_time", there)
+    monkeypatch.setattr(databases, "read_database_time", there)
     identity = SimpleNamespace(request=lambda *_: SimpleNamespace(headers={"date": format_datetime(there())}))
     assert finding_of("clock", "NTP", lambda: users._clock(identity)).result.name == result
     assert finding_of("clock", "NTP", lambda: databases._clock(None)).result.name == result

@@ -109,7 +109,7 @@ class Mirror:
     def __init__(self, busy: int = 0, **held: set[str]) -> None:
         self.held, self.busy, self.puts = held, busy, 0
 
-    def aggregates(self, uuid: str) -> tuple[list[str], int]:
+    def get_aggregates(self, uuid: str) -> tuple[list[str], int]:
         if uuid not in self.held:
             raise ProviderNotFound(provider=uuid, reason="gone")
         return sorted(self.held[uuid]), 1

@@ -16,7 +16,7 @@ import pytest
 
 from kilonova.cmd.cloud import down
 from kilonova.cmd.main import main
-from kilonova.sql.local_store import OwnFile
+from kilonova.sql.local_store import LocalStore
 
 
 @pytest.fixture(autouse=True)
@@ -175,4 +175,4 @@ def test_a_replay_changes_what_the_scheduler_has(
 def test_a_file_of_ones_own_must_be_a_database(tmp_path: Path) -> None:
     (tmp_path / "guests.db").write_text("no database, whatever its name says")
     with pytest.raises(Exception, match=r"guests.db cannot be used: file is not a database"):
-        OwnFile(tmp_path / "guests.db", "CREATE TABLE t (a)")
+        LocalStore(tmp_path / "guests.db", "CREATE TABLE t (a)")

@@ -9,11 +9,11 @@ from kilonova.compute import availability, hypervisors, services
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.hypervisors import HypervisorNotFound
 from kilonova.db.queries.services import ServiceNotFound
-from kilonova.sql.engine import unreachable
+from kilonova.sql.engine import is_unreachable
 
 
 def test_services_of_a_cell_that_is_down_are_bare_records(api: ApiContext) -> None:
-    assert [(one.binary, one.host, one.service is None) for one in services.every(api)] == [
+    assert [(one.binary, one.host, one.service is None) for one in services.list_all(api)] == [
         ("nova-compute", "here", False),
         ("nova-conductor", "controller", False),
         ("nova-compute", "there", True),
@@ -21,34 +21,34 @@ def test_services_of_a_cell_that_is_down_are_bare_records(api: ApiContext) -> No
 
 
 def test_filters_hold_for_bare_records_too(api: ApiContext) -> None:
-    assert [one.host for one in services.every(api, host="there")] == ["there"]
-    assert [one.host for one in services.every(api, host="there", binary="nova-compute")] == ["there"]
-    assert services.every(api, binary="nova-scheduler") == []
+    assert [one.host for one in services.list_all(api, host="there")] == ["there"]
+    assert [one.host for one in services.list_all(api, host="there", binary="nova-compute")] == ["there"]
+    assert services.list_all(api, binary="nova-scheduler") == []
 
 
 def test_the_api_s_own_service_is_never_listed(api: ApiContext) -> None:
-    assert "nova-osapi_compute" not in [one.binary for one in services.every(api)]
-    (internal,) = [zone for zone in availability.every_zone(api) if zone.name == "internal"]
+    assert "nova-osapi_compute" not in [one.binary for one in services.list_all(api)]
+    (internal,) = [zone for zone in availability.list_zones(api) if zone.name == "internal"]
     assert [service.binary for service in internal.hosts["controller"]] == ["nova-conductor"]
 
 
 def test_zones_and_hypervisors_are_those_of_the_other_cells(api: ApiContext) -> None:
-    assert [zone.name for zone in availability.every_zone(api)] == ["internal", "nova"]
-    assert [one.node.host for one in hypervisors.page(api, None, None)] == ["here"]
-    assert [one.node.host for one in hypervisors.matching(api, "er")] == ["here"]
-    assert hypervisors.statistics(api)["count"] == 1
+    assert [zone.name for zone in availability.list_zones(api)] == ["internal", "nova"]
+    assert [one.node.host for one in hypervisors.list_page(api, None, None)] == ["here"]
+    assert [one.node.host for one in hypervisors.search_by_hostname(api, "er")] == ["here"]
+    assert hypervisors.get_statistics(api)["count"] == 1
 
 
 def test_what_is_not_in_the_other_cells_is_not_found(api: ApiContext) -> None:
     with pytest.raises(ServiceNotFound):
-        services.by_number(api, "99")
+        services.get_by_id(api, "99")
     with pytest.raises(HypervisorNotFound):
-        hypervisors.by_number(api, "99")
+        hypervisors.get_by_id(api, "99")
 
 
 @pytest.mark.parametrize("wrong", ["INSERT INTO aggregates (id) VALUES (1)", "SELECT none FROM aggregates"])
 def test_only_a_database_that_does_not_answer_counts_as_down(api: ApiContext, wrong: str) -> None:
     with api.cells.api.read() as connection, pytest.raises(sa.exc.SQLAlchemyError) as refused:
         connection.execute(sa.text(wrong))
-    assert not unreachable(refused.value)
-    assert not unreachable(TypeError())
+    assert not is_unreachable(refused.value)
+    assert not is_unreachable(TypeError())

@@ -15,7 +15,7 @@ from kilonova.db.queries.hosts import COMPUTE
 
 def migrate(api: ApiContext, kind: str, status: str) -> None:
     """A migration from the host `here`."""
-    _, cell = services.on_host(api, "here", COMPUTE)
+    _, cell = services.get_by_host(api, "here", COMPUTE)
     with cell.database.write() as connection:
         connection.execute(
             migrations.insert(),
@@ -30,37 +30,37 @@ def migrate(api: ApiContext, kind: str, status: str) -> None:
 
 
 def test_a_host_comes_back_only_after_it_cleaned_up_its_evacuations(api: ApiContext) -> None:
-    service, cell = services.on_host(api, "here", COMPUTE)
+    service, cell = services.get_by_host(api, "here", COMPUTE)
     services.set_forced_down(api, service, cell, forced_down=True)
     migrate(api, "evacuation", "done")
-    fenced, _ = services.on_host(api, "here", COMPUTE)
+    fenced, _ = services.get_by_host(api, "here", COMPUTE)
     with pytest.raises(EvacuationsPending):
         services.update(api, fenced, cell, "disabled", None, False)
-    kept, _ = services.on_host(api, "here", COMPUTE)
+    kept, _ = services.get_by_host(api, "here", COMPUTE)
     assert (kept.forced_down, kept.disabled) == (True, False)  # nothing is half done
     services.set_forced_down(api, fenced, cell, forced_down=True)
 
 
 def test_a_cleaned_up_evacuation_stands_against_nothing(api: ApiContext) -> None:
-    service, cell = services.on_host(api, "here", COMPUTE)
+    service, cell = services.get_by_host(api, "here", COMPUTE)
     services.set_forced_down(api, service, cell, forced_down=True)
     migrate(api, "evacuation", "completed")
-    fenced, _ = services.on_host(api, "here", COMPUTE)
+    fenced, _ = services.get_by_host(api, "here", COMPUTE)
     services.set_forced_down(api, fenced, cell, forced_down=False)
-    assert not services.on_host(api, "here", COMPUTE)[0].forced_down
+    assert not services.get_by_host(api, "here", COMPUTE)[0].forced_down
 
 
 def test_a_host_is_not_removed_while_a_server_moves_from_it(api: ApiContext) -> None:
     migrate(api, "migration", "migrating")
-    service, cell = services.on_host(api, "here", COMPUTE)
+    service, cell = services.get_by_host(api, "here", COMPUTE)
     with pytest.raises(ServiceInUse, match="migrations"):
         services.delete(api, service, cell)
-    assert services.on_host(api, "here", COMPUTE)[0].uuid == service.uuid
+    assert services.get_by_host(api, "here", COMPUTE)[0].uuid == service.uuid
 
 
 def test_a_number_that_services_of_two_cells_have_names_none_of_them(api: ApiContext) -> None:
     cell_mappings.ensure(api.cells.api, ids.new_uuid(), "the same again", "local:///", "cell1")
     api.cells.refresh()
-    service, _ = services.on_host(api, "here", COMPUTE)
+    service, _ = services.get_by_host(api, "here", COMPUTE)
     with pytest.raises(services.ServiceIdAmbiguous, match=r"use its UUID with version 2\.53"):
-        services.by_number(api, str(service.id))
+        services.get_by_id(api, str(service.id))

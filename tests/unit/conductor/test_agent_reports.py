@@ -76,7 +76,7 @@ def test_a_new_host_is_a_node_is_mapped_and_the_scheduler_hears_of_it(rig: Rig) 
     rig.with_scheduler()
     assert rig.report("h1", "h2") == BeatReply(disabled=())
     with rig.cell.read() as connection:
-        node = compute_nodes.nodes_of(connection, ["h1"])[0]
+        node = compute_nodes.list_for_hosts(connection, ["h1"])[0]
     assert (node.free_ram_mb, node.free_disk_gb) == (3584, 100)
     assert node.cpu_info == {"arch": "x86_64"}
     assert node.supported_instances == [["x86_64", "fake", "hvm"]]
@@ -116,7 +116,7 @@ def test_a_new_service_may_start_disabled(cell: Database, api: Database) -> None
     rig = Rig(cell, api, new_hosts=NewHosts(enable=False))
     assert rig.report("h1", "h2").disabled == ("h2",)
     with cell.read() as connection:
-        found = services.services_of(connection, ["h1", "h2"])
+        found = services.get_by_host(connection, ["h1", "h2"])
     assert not found["h1"].disabled
     assert found["h2"].disabled
     assert "enable_new_services" in (found["h2"].disabled_reason or "")
@@ -211,7 +211,7 @@ def test_hosts_stay_up_while_the_database_takes_no_heartbeats(cell: Database, mo
     def fail(*_: object) -> None:
         raise MemoryError
 
-    monkeypatch.setattr(services, "beat_own", fail)
+    monkeypatch.setattr(services, "record_heartbeat", fail)
     with jumping_clock() as jumping:
         heartbeat, heard, dead = Heartbeat(cell, "here", SCHEDULER), clock.after(-5), clock.after(-100)
         jumping.seconds = 600

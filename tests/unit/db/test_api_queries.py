@@ -24,7 +24,7 @@ from kilonova.db.queries import (
 )
 from kilonova.db.queries.flavors import FlavorFilter
 from kilonova.db.queries.new_workflow import NewWorkflow
-from kilonova.db.queries.quota_usage import Used
+from kilonova.db.queries.quota_usage import Usage
 from kilonova.db.queries.requests import BuildRequest
 from kilonova.sql.engine import Database
 from tests.unit.db.rows import server
@@ -40,17 +40,17 @@ def test_an_aggregate_is_renamed_filled_emptied_and_removed(api: Database) -> No
         aggregates.rename(connection, west, "north")
     with pytest.raises(sa.exc.IntegrityError) as twice, api.write() as connection:
         aggregates.rename(connection, west, "east")
-    assert aggregates.taken(twice.value)
-    first, second = aggregates.every(api)
+    assert aggregates.is_duplicate(twice.value)
+    first, second = aggregates.list_all(api)
     assert (first.name, first.hosts, first.zone) == ("east", ("h1", "h2"), "east")
     assert dict(first.metadata) == {"availability_zone": "east", "more": "x"}
     assert (second.name, second.hosts) == ("north", ())
-    assert aggregates.with_host(api, "h2") == [east]
-    assert (zones.by_host(api), zones.of_host(api, "h3")) == ({"h1": "east", "h2": "east"}, None)
+    assert aggregates.list_ids_for_host(api, "h2") == [east]
+    assert (zones.get_all_by_host(api), zones.get_for_host(api, "h3")) == ({"h1": "east", "h2": "east"}, None)
     with api.write() as connection:
         assert not aggregates.delete(connection, east)
-        assert aggregates.drop_host(connection, east, "h1")
-        assert not aggregates.drop_host(connection, east, "h1")
+        assert aggregates.remove_host(connection, east, "h1")
+        assert not aggregates.remove_host(connection, east, "h1")
         assert aggregates.delete(connection, west)
         assert not aggregates.delete(connection, west)
 
@@ -68,14 +68,14 @@ def test_a_private_flavor_is_seen_by_those_whom_it_is_granted_to(api: Database) 
         flavors.grant(connection, private, "p")
     with pytest.raises(sa.exc.IntegrityError) as twice, api.write() as connection:
         flavors.grant(connection, private, "p")
-    assert flavors.taken(twice.value)
+    assert flavors.is_duplicate(twice.value)
 
     def seen(public: bool | None, project: str | None = None) -> list[str]:
-        return [row.name for row in flavors.page(api, FlavorFilter(public=public, project=project), 9, None)]
+        return [row.name for row in flavors.list_page(api, FlavorFilter(public=public, project=project), 9, None)]
 
     assert (seen(True), seen(False), seen(None)) == (["public"], ["private"], ["private", "public"])
     assert (seen(True, "p"), seen(True, "q")) == (["private", "public"], ["public"])
-    assert flavors.projects_of(api, private) == ["p"]
+    assert flavors.list_projects(api, private) == ["p"]
     with api.write() as connection:
         assert flavors.revoke(connection, private, "p")
         assert not flavors.revoke(connection, private, "p")
@@ -87,9 +87,9 @@ def test_a_flavor_changes_under_its_lock_and_takes_its_specs_along(api: Database
         assert flavors.lock(connection, number)
         flavors.set_specs(connection, number, {"a": "1", "b": "2"})
         flavors.set_specs(connection, number, {"b": "3"})
-        flavors.describe(connection, number, "words")
-        assert flavors.drop_spec(connection, number, "a")
-        assert not flavors.drop_spec(connection, number, "a")
+        flavors.set_description(connection, number, "words")
+        assert flavors.delete_spec(connection, number, "a")
+        assert not flavors.delete_spec(connection, number, "a")
     found = flavors.get(api, "f")
     assert found is not None
     assert (found.extra_specs, found.description, found.disabled) == ({"b": "3"}, "words", False)
@@ -104,9 +104,9 @@ def test_flavors_come_in_pages_by_any_column(api: Database, descending: bool) ->
     for number, ram in enumerate((64, 32, 64)):
         flavor(api, f"f{number}", memory_mb=ram)
     wanted = FlavorFilter(sort="memory_mb", descending=descending, min_ram=32)
-    whole = flavors.page(api, wanted, 9, None)
+    whole = flavors.list_page(api, wanted, 9, None)
     assert [row.name for row in whole] == (["f0", "f2", "f1"] if descending else ["f1", "f0", "f2"])
-    assert flavors.page(api, wanted, 1, whole[0]) == whole[1:2]
+    assert flavors.list_page(api, wanted, 1, whole[0]) == whole[1:2]
 
 
 def test_a_group_of_servers_counts_its_members_and_goes_with_them(api: Database) -> None:
@@ -129,19 +129,22 @@ def test_a_group_of_servers_counts_its_members_and_goes_with_them(api: Database)
                 for server in ("s1", "s2")
             ],
         )
-        assert (server_groups.count(connection, one), server_groups.count_of(connection, "p")) == (1, 1)
+        assert (server_groups.count_members(connection, one), server_groups.count_for_project(connection, "p")) == (
+            1,
+            1,
+        )
     found = server_groups.get(api, one)
     assert found is not None
     assert (found.policy, found.rules) == ("anti-affinity", '{"max_server_per_host": 2}')
-    assert server_groups.members(api, found.id) == ["s2", "s1"]
-    assert server_groups.members_of(api, [found.id]) == {found.id: ["s2", "s1"]}
-    assert (server_groups.group_of(api, "s1"), server_groups.group_of(api, "s3")) == (one, None)
-    assert [row.uuid for row in server_groups.every(api, None)] == [one, two]
-    assert [row.uuid for row in server_groups.every(api, "q")] == [two]
+    assert server_groups.list_members(api, found.id) == ["s2", "s1"]
+    assert server_groups.get_members_by_group(api, [found.id]) == {found.id: ["s2", "s1"]}
+    assert (server_groups.find_for_server(api, "s1"), server_groups.find_for_server(api, "s3")) == (one, None)
+    assert [row.uuid for row in server_groups.list_all(api, None)] == [one, two]
+    assert [row.uuid for row in server_groups.list_all(api, "q")] == [two]
     with api.write() as connection:
         assert server_groups.delete(connection, one)
         assert not server_groups.delete(connection, one)
-    assert server_groups.group_of(api, "s1") is None
+    assert server_groups.find_for_server(api, "s1") is None
 
 
 def test_limits_of_projects_users_and_classes_are_set_changed_and_dropped(api: Database) -> None:
@@ -151,14 +154,14 @@ def test_limits_of_projects_users_and_classes_are_set_changed_and_dropped(api: D
             quotas.set_limits(connection, "p", {"cores": number, "ram": 10})
             quotas.set_user_limits(connection, "p", "u", {"cores": number + 2})
             quotas.set_class_limits(connection, "default", {"cores": -number})
-        assert quotas.limits(connection, "p") == {"cores": 2, "ram": 10}
-        assert quotas.user_limits(connection, "p", "u") == {"cores": 4}
-        assert quotas.class_limits(connection, "default") == {"cores": -2}
-        quotas.drop_user_limits(connection, "p", "u")
-        assert quotas.user_limits(connection, "p", "u") == {}
+        assert quotas.get_limits(connection, "p") == {"cores": 2, "ram": 10}
+        assert quotas.get_user_limits(connection, "p", "u") == {"cores": 4}
+        assert quotas.get_class_limits(connection, "default") == {"cores": -2}
+        quotas.delete_user_limits(connection, "p", "u")
+        assert quotas.get_user_limits(connection, "p", "u") == {}
         quotas.set_user_limits(connection, "p", "u", {"cores": 1})
-        quotas.drop_limits(connection, "p")
-        assert (quotas.limits(connection, "p"), quotas.user_limits(connection, "p", "u")) == ({}, {})
+        quotas.delete_limits(connection, "p")
+        assert (quotas.get_limits(connection, "p"), quotas.get_user_limits(connection, "p", "u")) == ({}, {})
 
 
 FLAVOR = FlavorSpec(id=1, flavorid="f", name="f", memory_mb=64, vcpus=2, root_gb=1)
@@ -176,23 +179,23 @@ def test_a_server_without_a_cell_is_counted_changed_and_cancelled(api: Database)
     made = waiting(api, 2)
     first, second = (request.server.uuid for request in made)
     with api.write() as connection:
-        assert quota_usage.used(connection, "p") == Used(2, 4, 128)
-        assert quota_usage.used(connection, "p", "other") == Used(0, 0, 0)
+        assert quota_usage.get(connection, "p") == Usage(2, 4, 128)
+        assert quota_usage.get(connection, "p", "other") == Usage(0, 0, 0)
         assert requests.replace(connection, BuildRequest(made[0].server, ServerExtra(user_data="x"), [], []))
         requests.set_spec(connection, first, RequestSpec("p", "u", FLAVOR, num_instances=7))
     changed = requests.get(api, first)
     assert changed is not None
     assert (changed.extra.user_data, changed.tags) == ("x", [])
-    assert requests.specs(api, [first])[first].num_instances == 7
-    assert [one.server.uuid for one in requests.pending(api, "p")] == [second, first]
+    assert requests.get_specs(api, [first])[first].num_instances == 7
+    assert [one.server.uuid for one in requests.list_pending(api, "p")] == [second, first]
     with api.write() as connection:
-        assert requests.drop_request(connection, first)
-        assert not requests.drop_request(connection, first)
+        assert requests.delete_request(connection, first)
+        assert not requests.delete_request(connection, first)
         requests.queue_delete(connection, second)
-        assert quota_usage.used(connection, "p") == Used(1, 2, 64)
+        assert quota_usage.get(connection, "p") == Usage(1, 2, 64)
         assert requests.set_cell(connection, first, ids.new_uuid())
         assert not requests.set_cell(connection, first, ids.new_uuid())
-    assert requests.unwanted(api, [first, second, "none"]) == [second, "none"]
+    assert requests.find_deleted(api, [first, second, "none"]) == [second, "none"]
 
 
 def test_requests_that_wait_for_a_cell_and_the_boots_under_way_are_told(api: Database) -> None:
@@ -201,7 +204,7 @@ def test_requests_that_wait_for_a_cell_and_the_boots_under_way_are_told(api: Dat
         params = {"servers": made}
         assert journal.insert(connection, journal.API, NewWorkflow(ids.new_uuid(), "boot", made[0], params, {}))
     with api.read() as connection:
-        assert set(leftovers.old_requests(connection, clock.utcnow() + timedelta(hours=1))) == set(made)
-        assert leftovers.old_requests(connection, clock.utcnow() - timedelta(hours=1)) == []
-        assert leftovers.pending(connection, [*made, "none"]) == set(made)
-        assert leftovers.booting(connection) == set(made)
+        assert set(leftovers.list_old_build_requests(connection, clock.utcnow() + timedelta(hours=1))) == set(made)
+        assert leftovers.list_old_build_requests(connection, clock.utcnow() - timedelta(hours=1)) == []
+        assert leftovers.find_unscheduled(connection, [*made, "none"]) == set(made)
+        assert leftovers.list_booting(connection) == set(made)

@@ -40,7 +40,7 @@ def rows(cell: Database, uuid: str) -> dict[str, int]:
             table.name: connection.execute(
                 sa.select(sa.func.count()).select_from(table).where(owner == uuid)
             ).scalar_one()
-            for table, owner in archive.OWNERS.items()
+            for table, owner in archive.SERVER_UUID_COLUMNS.items()
         }
         events = sa.select(sa.func.count()).select_from(cell_schema.instance_actions_events)
         return counts | {"events": connection.execute(events).scalar_one()}
@@ -48,9 +48,9 @@ def rows(cell: Database, uuid: str) -> dict[str, int]:
 
 def moved(cell: Database, before: datetime, limit: int = 10) -> int:
     with cell.read() as connection:
-        found = archive.deleted(connection, before, limit)
+        found = archive.list_archivable(connection, before, limit)
     with cell.write() as connection:
-        return archive.move(connection, found)
+        return archive.move_to_archive(connection, found)
 
 
 def test_a_deleted_server_goes_with_all_its_rows_and_they_can_be_read(cell: Database) -> None:
@@ -74,7 +74,7 @@ def test_a_deleted_server_goes_with_all_its_rows_and_they_can_be_read(cell: Data
 
 def test_a_server_with_a_workflow_or_a_share_stays(cell: Database) -> None:
     busy, shared = made(cell, "busy"), made(cell, "shared")
-    tables = journal.tables_in(cell_schema.metadata)
+    tables = journal.get_tables(cell_schema.metadata)
     with cell.write() as connection:
         new = NewWorkflow("11111111-2222-3333-4444-555555555555", "delete", busy.uuid, NO_PARAMS, CTX.to_message())
         journal.insert(connection, tables, new)
@@ -96,7 +96,7 @@ def test_the_archive_is_emptied_from_its_oldest_end(cell: Database) -> None:
 
 def test_every_table_with_rows_of_servers_is_dealt_with() -> None:
     """A new table needs a place in OWNERS or DROPPED. Shares keep their server from being archived."""
-    dealt = {*archive.OWNERS, *archive.DROPPED, share_mapping, archived_rows}
+    dealt = {*archive.SERVER_UUID_COLUMNS, *archive.DROPPED, share_mapping, archived_rows}
     owned = {table for table in cell_schema.metadata.tables.values() if "instance_uuid" in table.c}
     assert owned - dealt == set()
     assert instances in dealt

@@ -33,14 +33,14 @@ def move(cell: Database, subject: str, status: str) -> str:
 def test_a_server_changes_only_from_the_state_that_is_expected(cell: Database) -> None:
     uuid = add(cell)
     with cell.write() as connection:
-        assert not servers.change(connection, uuid, {"task_state": "x"}, tasks=(None,))
-        assert servers.change(connection, uuid, {"task_state": None}, tasks=(None, "scheduling"), states=("active",))
-        assert servers.change(connection, uuid, {"metadata": {"a": "b"}, "task_state": "y"}, tasks=(None,), version=2)
-        assert not servers.change(connection, uuid, {"task_state": None}, not_tasks=("y",))
-        assert not servers.change(connection, uuid, {"task_state": None}, version=2)
+        assert not servers.update(connection, uuid, {"task_state": "x"}, tasks=(None,))
+        assert servers.update(connection, uuid, {"task_state": None}, tasks=(None, "scheduling"), states=("active",))
+        assert servers.update(connection, uuid, {"metadata": {"a": "b"}, "task_state": "y"}, tasks=(None,), version=2)
+        assert not servers.update(connection, uuid, {"task_state": None}, not_tasks=("y",))
+        assert not servers.update(connection, uuid, {"task_state": None}, version=2)
         assert servers.mark_deleted(connection, uuid, clock.utcnow())
         assert not servers.mark_deleted(connection, uuid, clock.utcnow())
-        assert not servers.change(connection, uuid, {"task_state": None})
+        assert not servers.update(connection, uuid, {"task_state": None})
     assert servers.get(cell, uuid) is None
     found = servers.get(cell, uuid, deleted=True)
     assert found is not None
@@ -49,12 +49,12 @@ def test_a_server_changes_only_from_the_state_that_is_expected(cell: Database) -
 
 def test_servers_are_found_by_their_host(cell: Database) -> None:
     there, gone, nowhere = add(cell, host="h1"), add(cell, host="h1", deleted=True), add(cell)
-    assert [row.uuid for row in servers.on_host(cell, "h1")] == [there]
-    assert {row.uuid for row in servers.several(cell, [there, gone, "none"])} == {there, gone}
-    assert servers.hosts_of(cell, [there, gone, nowhere]) == {there: "h1", nowhere: None}
+    assert [row.uuid for row in servers.list_on_host(cell, "h1")] == [there]
+    assert {row.uuid for row in servers.get_many(cell, [there, gone, "none"])} == {there, gone}
+    assert servers.get_hosts(cell, [there, gone, nowhere]) == {there: "h1", nowhere: None}
     with cell.read() as connection:
-        assert [row.uuid for row in host_use.servers_on(connection, ["h1", "h2"])["h1"]] == [there]
-        assert host_use.busy_hosts(connection, ["h1", "h2"]) == {"h1"}
+        assert [row.uuid for row in host_use.list_servers(connection, ["h1", "h2"])["h1"]] == [there]
+        assert host_use.find_hosts_with_servers(connection, ["h1", "h2"]) == {"h1"}
 
 
 def test_disks_come_in_the_order_they_were_added_and_are_found_by_volume(cell: Database) -> None:
@@ -71,15 +71,15 @@ def test_disks_come_in_the_order_they_were_added_and_are_found_by_volume(cell: D
     ]
     with cell.write() as connection:
         block_devices.insert(connection, "s", made)
-        block_devices.change(connection, made[1].uuid, attachment_id="at", connection_info="{}")
-    first, second = block_devices.of(cell, "s")
+        block_devices.update(connection, made[1].uuid, attachment_id="at", connection_info="{}")
+    first, second = block_devices.list_for_server(cell, "s")
     assert first == made[0]
     assert (second.attachment_id, second.connection_info) == ("at", "{}")
-    assert block_devices.servers_with(cell, "a") == ["s"]
+    assert block_devices.list_servers_with_volume(cell, "a") == ["s"]
     with cell.write() as connection:
         block_devices.delete(connection, made[0].uuid)
-        block_devices.delete_of(connection, "s")
-    assert block_devices.servers_with(cell, "a") == []
+        block_devices.delete_for_server(connection, "s")
+    assert block_devices.list_servers_with_volume(cell, "a") == []
 
 
 def test_servers_that_no_workflow_attends_to_are_found(cell: Database) -> None:
@@ -93,20 +93,20 @@ def test_servers_that_no_workflow_attends_to_are_found(cell: Database) -> None:
             assert journal.insert(connection, journal.CELL, new, held=held)
         assert not journal.insert(connection, journal.CELL, new)
     with cell.read() as connection:
-        assert leftovers.stuck(connection, clock.utcnow() - AN_HOUR / 2) == [left]
-        standing = leftovers.standing(connection, [left, attended, "none"])
+        assert leftovers.list_stuck(connection, clock.utcnow() - AN_HOUR / 2) == [left]
+        standing = leftovers.get_server_states(connection, [left, attended, "none"])
         assert {uuid: one.attended for uuid, one in standing.items()} == {left: False, attended: True}
         assert {one.deleted for one in standing.values()} == {False}
-        assert leftovers.held(connection, clock.utcnow() + AN_HOUR) == [(new.id, "held")]
-        assert leftovers.held(connection, before) == []
+        assert leftovers.list_held_workflows(connection, clock.utcnow() + AN_HOUR) == [(new.id, "held")]
+        assert leftovers.list_held_workflows(connection, before) == []
 
 
 def test_moves_that_are_not_over_are_told_from_those_that_are(cell: Database) -> None:
     under_way, over = move(cell, "s1", "migrating"), move(cell, "s2", "confirmed")
     with cell.read() as connection:
-        assert leftovers.moves(connection, [under_way, over, "none"]) == {under_way}
-        assert leftovers.moving(connection, ["s1", "s2"]) == {"s1"}
-        assert leftovers.moves(connection, []) == set()
+        assert leftovers.find_active_migrations(connection, [under_way, over, "none"]) == {under_way}
+        assert leftovers.find_migrating_servers(connection, ["s1", "s2"]) == {"s1"}
+        assert leftovers.find_active_migrations(connection, []) == set()
 
 
 def test_agents_and_the_nodes_behind_an_id_are_told(cell: Database) -> None:
@@ -114,18 +114,18 @@ def test_agents_and_the_nodes_behind_an_id_are_told(cell: Database) -> None:
     with cell.read() as connection:
         assert hosts.has_agent(connection, "a1")
         assert not hosts.has_agent(connection, "a2")
-        assert [(agent.id, agent.epoch) for agent in leftovers.agents(connection)] == [("a1", 7)]
-        assert leftovers.hosts_of(connection, "a1") == ["h1", "h2"]
-        first, second = leftovers.nodes(connection, 0)
-        assert leftovers.nodes(connection, first.id) == [second]
+        assert [(agent.id, agent.epoch) for agent in leftovers.list_agents(connection)] == [("a1", 7)]
+        assert leftovers.list_agent_hosts(connection, "a1") == ["h1", "h2"]
+        first, second = leftovers.list_node_page(connection, 0)
+        assert leftovers.list_node_page(connection, first.id) == [second]
 
 
 def test_the_newest_actions_of_a_server_are_kept(cell: Database) -> None:
     one, other, ctx = add(cell), add(cell), service_context(overwrite=False)
     with cell.write() as connection:
         actions.start(connection, other, "create", ctx)
-        for number in range(actions.KEPT + 3):
-            actions.finished(connection, one, f"a{number}", ctx)
-    kept = [row.action for row in actions.every(cell, one)]
-    assert (len(kept), kept[0], kept[-1]) == (actions.KEPT, f"a{actions.KEPT + 2}", "a3")
-    assert len(actions.every(cell, other)) == 1
+        for number in range(actions.MAX_PER_SERVER + 3):
+            actions.record_finished(connection, one, f"a{number}", ctx)
+    kept = [row.action for row in actions.list_for_server(cell, one)]
+    assert (len(kept), kept[0], kept[-1]) == (actions.MAX_PER_SERVER, f"a{actions.MAX_PER_SERVER + 2}", "a3")
+    assert len(actions.list_for_server(cell, other)) == 1

@@ -43,22 +43,22 @@ def test_a_pattern_is_a_plain_substring(full: Database) -> None:
 
 def test_a_node_tells_its_documents_and_its_service(full: Database) -> None:
     with full.read() as connection:
-        found = compute_nodes.nodes_of(connection, ["h2"])[0]
+        found = compute_nodes.list_for_hosts(connection, ["h2"])[0]
         assert compute_nodes.get_node(connection, found.id) == found == compute_nodes.get_node(connection, found.uuid)
         service = services.find_service(connection, "h2", "nova-compute")
         assert compute_nodes.get_node(connection, 99) is None
     assert found.cpu_info == {"arch": "x86_64"}
     assert found.supported_instances == [["x86_64", "fake", "hvm"]]
     assert (found.service_id, found.service_uuid) == (service.id, service.uuid)
-    assert found.up(clock.utcnow(), 60)
+    assert found.is_up(clock.utcnow(), 60)
 
 
 def test_a_node_without_a_service_is_skipped_everywhere(full: Database) -> None:
     delete(full, "h2")
     with full.read() as connection:
         assert names(compute_nodes.list_nodes(connection)) == ["h1", "h3", "x_1", "x%2"]
-        assert compute_nodes.nodes_of(connection, ["h2"]) == []
-        assert compute_nodes.statistics(connection)["count"] == 4
+        assert compute_nodes.list_for_hosts(connection, ["h2"]) == []
+        assert compute_nodes.get_statistics(connection)["count"] == 4
 
 
 def test_statistics_sum_the_enabled_nodes(full: Database) -> None:
@@ -66,13 +66,13 @@ def test_statistics_sum_the_enabled_nodes(full: Database) -> None:
         disabled = services.find_service(connection, "h1", "nova-compute")
         services.set_disabled(connection, disabled.id, disabled=True)
     with full.read() as connection:
-        sums = compute_nodes.statistics(connection)
+        sums = compute_nodes.get_statistics(connection)
     assert (sums["count"], sums["vcpus"], sums["memory_mb_used"], sums["free_disk_gb"]) == (4, 32, 2048, 400)
 
 
 def test_statistics_of_nothing_are_zero(cell: Database) -> None:
     with cell.read() as connection:
-        assert set(compute_nodes.statistics(connection).values()) == {0}
+        assert set(compute_nodes.get_statistics(connection).values()) == {0}
 
 
 def test_usage_is_set_for_several_hosts_and_what_is_free_follows(full: Database) -> None:
@@ -92,7 +92,7 @@ def test_usage_is_set_for_several_hosts_and_what_is_free_follows(full: Database)
 def test_failed_builds_are_counted_until_one_succeeds(full: Database) -> None:
     def failed() -> int:
         with full.read() as connection:
-            return compute_nodes.nodes_of(connection, ["h1"])[0].failed_builds
+            return compute_nodes.list_for_hosts(connection, ["h1"])[0].failed_builds
 
     with full.write() as connection:
         compute_nodes.count_build(connection, "h1", failed=True)
@@ -115,8 +115,8 @@ def test_a_deleted_node_is_gone(full: Database) -> None:
 
 def test_the_map_reads_hosts_and_notices_a_disabled_service(full: Database) -> None:
     with full.write() as connection:
-        before = host_map.last_changes(connection)
+        before = host_map.get_change_markers(connection)
         services.set_disabled(connection, services.find_service(connection, "h1", "nova-compute").id, disabled=True)
-        assert host_map.last_changes(connection) != before
-        assert [row.name for row in host_map.hosts(connection) if row.disabled and row.last_seen] == ["h1"]
-        assert host_map.servers(connection, ["h1"], 10) == host_map.servers(connection, [], 10) == []
+        assert host_map.get_change_markers(connection) != before
+        assert [row.name for row in host_map.list_hosts(connection) if row.disabled and row.last_seen] == ["h1"]
+        assert host_map.list_servers(connection, ["h1"], 10) == host_map.list_servers(connection, [], 10) == []

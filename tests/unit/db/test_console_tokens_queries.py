@@ -9,7 +9,7 @@ import pytest
 from kilonova.core import clock
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import console_tokens, servers
-from kilonova.db.queries.console_tokens import MOST, ConsoleToken
+from kilonova.db.queries.console_tokens import MAX_PER_SERVER, ConsoleToken
 from kilonova.sql.engine import Database
 from tests.unit.db.rows import server
 
@@ -33,9 +33,9 @@ def known(cell: Database, *hashes: str, now: int = 0) -> list[bool]:
 def test_a_server_keeps_its_newest_tokens(cell: Database) -> None:
     with cell.write() as connection:
         console_tokens.insert(connection, replace(TOKEN, token_hash="other", instance_uuid=OTHER.uuid))
-        for number in range(MOST + 1):
+        for number in range(MAX_PER_SERVER + 1):
             console_tokens.insert(connection, replace(TOKEN, token_hash=str(number)))
-    assert known(cell, "other", "0", "1", str(MOST)) == [True, False, True, True]
+    assert known(cell, "other", "0", "1", str(MAX_PER_SERVER)) == [True, False, True, True]
 
 
 def test_tokens_end_when_they_expire_or_with_their_server(cell: Database) -> None:

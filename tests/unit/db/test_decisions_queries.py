@@ -20,7 +20,7 @@ def made(at: datetime = AT, outcome: str = Outcome.PLACED.value, **values: Any) 
 
 
 def numbers(api: Database, **wanted: Any) -> list[int]:
-    return [row.id for row in decisions.every(api, DecisionFilter(**wanted), 100)]
+    return [row.id for row in decisions.list_summaries(api, DecisionFilter(**wanted), 100)]
 
 
 def test_a_decision_is_found_by_each_of_its_servers_and_by_its_request(api: Database) -> None:
@@ -29,11 +29,11 @@ def test_a_decision_is_found_by_each_of_its_servers_and_by_its_request(api: Data
     later = made(servers=(two,), request_id="req-1", outcome=Outcome.NO_VALID_HOST.value, at=AT + timedelta(hours=1))
     decisions.insert(api, [both])
     decisions.insert(api, [later, made(servers=(other,), request_id="req-2")])
-    newest = decisions.numbers_of_server(api, two, 5)
+    newest = decisions.list_ids_for_server(api, two, 5)
     assert [decisions.get(api, number) for number in newest] == [later, both]
-    assert decisions.numbers_of_server(api, one, 5) == [newest[1]]
-    assert decisions.numbers_of_request(api, "req-1", 1) == [newest[0]]
-    assert decisions.numbers_of_server(api, ids.new_uuid(), 5) == []
+    assert decisions.list_ids_for_server(api, one, 5) == [newest[1]]
+    assert decisions.list_ids_for_request(api, "req-1", 1) == [newest[0]]
+    assert decisions.list_ids_for_server(api, ids.new_uuid(), 5) == []
     assert decisions.get(api, 10**9) is None
 
 
@@ -53,10 +53,10 @@ def test_lists_are_newest_first_filtered_and_in_pages(api: Database) -> None:
     assert (numbers(api, project_id="q"), numbers(api, host="h1")) == ([newest, middle], [oldest])
     assert (numbers(api, outcome="failed"), numbers(api, server=server)) == ([newest], [oldest])
     assert numbers(api, since=AT + timedelta(hours=1), before=AT + timedelta(hours=2)) == [middle]
-    page = decisions.every(api, DecisionFilter(), 2, newest)
+    page = decisions.list_summaries(api, DecisionFilter(), 2, newest)
     assert [row.id for row in page] == [middle, oldest]
     assert (page[1].host, page[1].milliseconds, page[1].created_at) == ("h1", 3.5, AT)
-    assert len(decisions.newest(api, 2)) == 2
+    assert len(decisions.list_newest(api, 2)) == 2
 
 
 def test_no_more_than_the_number_that_is_kept_stay_and_their_servers_go_with_them(api: Database) -> None:
@@ -65,14 +65,14 @@ def test_no_more_than_the_number_that_is_kept_stay_and_their_servers_go_with_the
     kept = numbers(api)[:2]
     assert decisions.prune(api, 2, None) == 4
     assert numbers(api) == kept
-    assert [bool(decisions.numbers_of_server(api, server, 1)) for server in servers] == [False] * 4 + [True] * 2
+    assert [bool(decisions.list_ids_for_server(api, server, 1)) for server in servers] == [False] * 4 + [True] * 2
     assert decisions.prune(api, 2, None) == 0
 
 
 def test_decisions_older_than_the_age_go_however_few_there_are(api: Database) -> None:
     decisions.insert(api, [made(), made(at=AT + timedelta(hours=2))])
     assert decisions.prune(api, 100, AT + timedelta(hours=1)) == 1
-    assert [row.created_at for row in decisions.every(api, DecisionFilter(), 5)] == [AT + timedelta(hours=2)]
+    assert [row.created_at for row in decisions.list_summaries(api, DecisionFilter(), 5)] == [AT + timedelta(hours=2)]
 
 
 def test_several_schedulers_write_and_prune_at_once(api: Database) -> None:

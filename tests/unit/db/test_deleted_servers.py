@@ -36,11 +36,11 @@ def test_a_look_at_all_servers_reads_no_deleted_ones(cell: Database) -> None:
         scan, meter = Meter(connection), Meter(connection)
         scan.execute(sa.select(sa.func.count()).where(instances.c.launched_on.is_(None)))
         reader: Any = meter
-        found = leftovers.page(reader, None)
+        found = leftovers.list_idle_page(reader, None)
         assert [row.uuid for row in found] == [row.uuid for row in made[DELETED:]]
         assert meter.cost < scan.cost / 10, meter.texts
         for place, row in enumerate(found):
-            assert leftovers.page(reader, row) == found[place + 1 :]
+            assert leftovers.list_idle_page(reader, row) == found[place + 1 :]
     engine.dispose()
 
 
@@ -56,7 +56,7 @@ def test_a_look_at_all_mappings_reads_none_of_deleted_servers(api: Database) -> 
         scan, meter = Meter(connection), Meter(connection)
         scan.execute(sa.select(sa.func.count()).where(instance_mappings.c.vcpus == 0))
         reader: Any = meter
-        assert len(leftovers.mapped(reader, 0)) == 9
-        assert [row.missing.instances for row in quota_usage.differences(reader)] == [9, 9]
+        assert len(leftovers.list_mapping_page(reader, 0)) == 9
+        assert [row.missing.instances for row in quota_usage.find_drift(reader)] == [9, 9]
         assert meter.cost < scan.cost / 5, meter.texts
     engine.dispose()

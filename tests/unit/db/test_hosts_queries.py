@@ -43,7 +43,7 @@ def count(cell: Database, table: sa.Table) -> int:
 
 def test_registering_makes_the_agent_a_service_and_a_node_for_each_host(cell: Database) -> None:
     done = hosts.register(cell, "a1", 7, 74, nodes("h1", "h2"))
-    assert done == hosts.Registered(("h1", "h2"), (), ())
+    assert done == hosts.RegistrationResult(("h1", "h2"), (), ())
     assert (count(cell, agents), count(cell, services), count(cell, compute_nodes)) == (1, 2, 2)
     with cell.read() as connection:
         service = list_services(connection)[0]
@@ -70,7 +70,7 @@ def test_a_host_that_comes_with_another_agent_belongs_to_it(cell: Database) -> N
     hosts.register(cell, "a1", 1, 73, nodes("h1"))
     assert hosts.register(cell, "a2", 1, 74, nodes("h1")).new == ()
     with cell.read() as connection:
-        found = hosts.agent_of(connection, "h1", 60)
+        found = hosts.find_agent(connection, "h1", 60)
         assert list_services(connection)[0].version == 74
     assert found is not None
     assert found.agent == "a2"
@@ -79,24 +79,24 @@ def test_a_host_that_comes_with_another_agent_belongs_to_it(cell: Database) -> N
 def test_a_host_of_an_agent_that_is_alive_is_not_anothers_until_it_is_silent(cell: Database, time: Later) -> None:
     hosts.register(cell, "a1", 1, 74, nodes("h1"))
     time.seconds = 60
-    hosts.agent_beat(cell, "a1", 1)
+    hosts.record_heartbeat(cell, "a1", 1)
     time.seconds = 119
     done = hosts.register(cell, "a2", 1, 74, nodes("h1", "h2"), down_time=60)
     assert (done.new, done.refused, done.others) == (("h2",), ("h1",), (("h1", "a1"),))
     with cell.read() as connection:
-        assert hosts.agent_of(connection, "h1", 60) == hosts.ServedBy("a1", 1, True, alive=True)
+        assert hosts.find_agent(connection, "h1", 60) == hosts.HostAgent("a1", 1, True, alive=True)
     time.seconds = 121
     done = hosts.register(cell, "a2", 1, 74, nodes("h1", "h2"), down_time=60)
     assert (done.new, done.refused, done.others) == ((), (), ())
     with cell.read() as connection:
-        assert hosts.agent_of(connection, "h1", 60) == hosts.ServedBy("a2", 1, True, alive=True)
+        assert hosts.find_agent(connection, "h1", 60) == hosts.HostAgent("a2", 1, True, alive=True)
 
 
 def test_a_node_keeps_its_uuid_and_its_host_for_life(cell: Database) -> None:
     hosts.register(cell, "a1", 1, 74, nodes("h1", "h2"))
     stranger, renamed = node("h1", uuid=ids.new_uuid(), vcpus=99), node("h9", uuid=node("h2")["uuid"])
     done = hosts.register(cell, "a1", 1, 74, [stranger, renamed, node("h3")])
-    assert done == hosts.Registered(("h3",), (), ("h1", "h9"))
+    assert done == hosts.RegistrationResult(("h3",), (), ("h1", "h9"))
     assert (count(cell, services), count(cell, compute_nodes)) == (3, 3)
     with cell.read() as connection:
         assert connection.execute(sa.select(sa.func.max(compute_nodes.c.vcpus))).scalar() == 8
@@ -109,24 +109,24 @@ def test_registering_says_which_hosts_are_disabled(cell: Database) -> None:
             set_disabled(connection, service.id, disabled=True, reason="maintenance")
     assert hosts.register(cell, "a1", 1, 74, nodes("h1", "h2")).disabled == ("h2",)
     with cell.read() as connection:
-        assert hosts.disabled_hosts(connection, "a1") == ("h2", "h3")
-        assert hosts.disabled_hosts(connection, "a2") == ()
+        assert hosts.list_disabled_hosts(connection, "a1") == ("h2", "h3")
+        assert hosts.list_disabled_hosts(connection, "a2") == ()
 
 
 def test_a_beat_is_one_statement_whatever_the_number_of_hosts(cell: Database) -> None:
     hosts.register(cell, "a1", 1, 74, nodes(*(f"h{number}" for number in range(50))))
     with recorded(cell) as statements:
-        assert hosts.agent_beat(cell, "a1", 1) == hosts.Beat(True)
+        assert hosts.record_heartbeat(cell, "a1", 1) == hosts.HeartbeatResult(True)
     assert statements.verbs == ["UPDATE", "COMMIT"]
 
 
 def test_a_beat_of_a_new_epoch_is_a_restart_and_one_of_an_old_epoch_is_refused(cell: Database) -> None:
-    assert hosts.agent_beat(cell, "a1", 5) == hosts.Beat(False)
+    assert hosts.record_heartbeat(cell, "a1", 5) == hosts.HeartbeatResult(False)
     hosts.register(cell, "a1", 5, 74, nodes("h1", "h2"))
-    assert hosts.agent_beat(cell, "a1", 6) == hosts.Beat(True, True)
-    assert hosts.agent_beat(cell, "a1", 6) == hosts.Beat(True)
+    assert hosts.record_heartbeat(cell, "a1", 6) == hosts.HeartbeatResult(True, True)
+    assert hosts.record_heartbeat(cell, "a1", 6) == hosts.HeartbeatResult(True)
     with pytest.raises(hosts.AgentSuperseded):
-        hosts.agent_beat(cell, "a1", 5)
+        hosts.record_heartbeat(cell, "a1", 5)
     with pytest.raises(hosts.AgentSuperseded):
         hosts.register(cell, "a1", 5, 74, nodes("h3"))
     assert count(cell, services) == 2
@@ -134,48 +134,48 @@ def test_a_beat_of_a_new_epoch_is_a_restart_and_one_of_an_old_epoch_is_refused(c
 
 def test_hosts_that_an_agent_no_longer_has_are_taken_from_it_and_go_down(cell: Database, time: Later) -> None:
     hosts.register(cell, "a1", 1, 74, nodes("h1", "h2"))
-    assert hosts.release_unless(cell, "a1", 2)
+    assert hosts.check_host_count(cell, "a1", 2)
     time.seconds = 30
-    assert not hosts.release_unless(cell, "a1", 1)
+    assert not hosts.check_host_count(cell, "a1", 1)
     assert hosts.register(cell, "a1", 1, 74, nodes("h1")).new == ()
-    assert hosts.release_unless(cell, "a1", 1)
+    assert hosts.check_host_count(cell, "a1", 1)
     time.seconds = 95
-    hosts.agent_beat(cell, "a1", 1)
+    hosts.record_heartbeat(cell, "a1", 1)
     with cell.read() as connection:
-        up = {row.host: row.up(clock.utcnow(), 60) for row in list_services(connection)}
+        up = {row.host: row.is_up(clock.utcnow(), 60) for row in list_services(connection)}
     assert up == {"h1": True, "h2": False}
 
 
 def test_the_agent_of_a_host_is_up_while_it_beats(cell: Database, time: Later) -> None:
     hosts.register(cell, "a1", 5, 74, nodes("h1"))
     with cell.read() as connection:
-        assert hosts.agent_of(connection, "h1", 60) == hosts.ServedBy("a1", 5, True, alive=True)
+        assert hosts.find_agent(connection, "h1", 60) == hosts.HostAgent("a1", 5, True, alive=True)
         time.seconds = 61
-        assert hosts.agent_of(connection, "h1", 60) == hosts.ServedBy("a1", 5, False, alive=False)
-        assert hosts.agent_of(connection, "elsewhere", 60) is None
+        assert hosts.find_agent(connection, "h1", 60) == hosts.HostAgent("a1", 5, False, alive=False)
+        assert hosts.find_agent(connection, "elsewhere", 60) is None
 
 
 def test_the_directory_answers_from_its_cache_for_some_seconds(cell: Database, time: Later) -> None:
     directory = hosts.AgentDirectory(lambda: (cell,), 60)
-    assert directory.agent_of("h1") is None
+    assert directory.find_agent("h1") is None
     hosts.register(cell, "a1", 1, 74, nodes("h1"))
-    assert directory.agent_of("h1") == hosts.ServedBy("a1", 1, True, alive=True)
+    assert directory.find_agent("h1") == hosts.HostAgent("a1", 1, True, alive=True)
     hosts.register(cell, "a2", 1, 74, nodes("h1"))
-    assert directory.agent_of("h1") == hosts.ServedBy("a1", 1, True, alive=True)
+    assert directory.find_agent("h1") == hosts.HostAgent("a1", 1, True, alive=True)
     time.seconds = 11
-    assert directory.agent_of("h1") == hosts.ServedBy("a2", 1, True, alive=True)
+    assert directory.find_agent("h1") == hosts.HostAgent("a2", 1, True, alive=True)
     hosts.register(cell, "a3", 1, 74, nodes("h1"))
-    directory.forget()
-    assert directory.agent_of("h1") == hosts.ServedBy("a3", 1, True, alive=True)
+    directory.clear_cache()
+    assert directory.find_agent("h1") == hosts.HostAgent("a3", 1, True, alive=True)
 
 
 def test_the_directory_finds_agents_while_another_cell_is_down(cell: Database) -> None:
     down = Database("postgresql://nobody@127.0.0.1:1/none")
     directory = hosts.AgentDirectory(lambda: (down, cell), 60)
     with pytest.raises(sa.exc.OperationalError):
-        directory.agent_of("h1")  # it may be in the cell that is down
+        directory.find_agent("h1")  # it may be in the cell that is down
     hosts.register(cell, "a1", 1, 74, nodes("h1"))
-    assert directory.agent_of("h1") == hosts.ServedBy("a1", 1, True, alive=True)
+    assert directory.find_agent("h1") == hosts.HostAgent("a1", 1, True, alive=True)
 
 
 def test_hosts_are_mapped_once(api: Database) -> None:
@@ -186,10 +186,10 @@ def test_hosts_are_mapped_once(api: Database) -> None:
         assert not hosts.unmap_host(connection, "h1")
     with api.read() as connection:
         assert hosts.list_mappings(connection) == [("h2", CELL), ("h3", CELL)]
-        assert hosts.cells_of(connection, ["h1", "h2"]) == {"h2": CELL}
+        assert hosts.get_cells(connection, ["h1", "h2"]) == {"h2": CELL}
 
 
 def test_what_discovery_compares_are_the_nodes_of_the_cell(cell: Database) -> None:
     hosts.register(cell, "a1", 1, 74, nodes("h2", "h1"))
     with cell.read() as connection:
-        assert hosts.hosts_of_cell(connection) == ["h2", "h1"]
+        assert hosts.list_cell_hosts(connection) == ["h2", "h1"]

@@ -36,13 +36,13 @@ def _taken(journal: sql.Journal, connection: Connection) -> int:
     sql.insert(connection, sql.CELL, NEW)
     row = journal.claim(connection, "w1")
     assert row is not None
-    return journal.take(connection, row, state="running", step=0, log="{}")
+    return journal.take_ownership(connection, row, state="running", step=0, log="{}")
 
 
 @pytest.mark.parametrize("tables", [sql.API, sql.CELL])
 @pytest.mark.parametrize("name", ["sqlite", "postgresql", "mysql"])
 def test_every_statement_compiles_on_every_database(name: str, tables: sql.JournalTables) -> None:
-    statements, dialect = sql._sql(name, tables), sa.make_url(f"{name}://").get_dialect()()
+    statements, dialect = sql._get_statements(name, tables), sa.make_url(f"{name}://").get_dialect()()
     for field in dataclasses.fields(statements):
         assert str(getattr(statements, field.name).compile(dialect=dialect))
     claim = str(statements.claim.compile(dialect=dialect))
@@ -69,36 +69,36 @@ def test_only_one_of_two_claims_of_a_row_takes_it(
     first, second = mine.claim(connection, "w1"), other.claim(connection, "w1")
     assert first is not None
     assert second is not None
-    mine.take(connection, first, state="running", step=0, log="{}")
+    mine.take_ownership(connection, first, state="running", step=0, log="{}")
     with pytest.raises(sql.LostWorkflow):
-        other.take(connection, second, state="running", step=0, log="{}")
+        other.take_ownership(connection, second, state="running", step=0, log="{}")
 
 
 def test_a_row_can_be_claimed_by_its_owner_and_by_others_only_after_the_lease(
     connection: Connection, mine: sql.Journal, other: sql.Journal
 ) -> None:
-    assert mine.lease(connection, "h", 10_000) < 0
+    assert mine.renew_lease(connection, "h", 10_000) < 0
     _taken(mine, connection)
     assert mine.claim(connection, "w1") is not None
     assert other.claim(connection, "w1") is None
-    assert other.orphans(connection, 10) == []
-    assert mine.mine(connection) == ["w1"]
-    assert 0 < mine.lease(connection, "h", -1) <= 10_000
-    assert other.orphans(connection, 10) == ["w1"]
+    assert other.list_orphans(connection, 10) == []
+    assert mine.list_owned(connection) == ["w1"]
+    assert 0 < mine.renew_lease(connection, "h", -1) <= 10_000
+    assert other.list_orphans(connection, 10) == ["w1"]
     assert other.claim(connection, "w1") is not None
 
 
 def test_what_is_over_or_held_is_nobodys_to_claim(connection: Connection, mine: sql.Journal) -> None:
     sql.insert(connection, sql.CELL, NEW, held=True)
-    assert (mine.claim(connection, "w1"), mine.orphans(connection, 9)) == (None, [])
-    assert [live.state for live in sql.live_of(connection, sql.CELL, "s1")] == ["held"]
+    assert (mine.claim(connection, "w1"), mine.list_orphans(connection, 9)) == (None, [])
+    assert [live.state for live in sql.list_live(connection, sql.CELL, "s1")] == ["held"]
     assert sql.release(connection, sql.CELL, "w1")
     row = mine.claim(connection, "w1")
     assert row is not None
-    epoch = mine.take(connection, row, state="running", step=0, log="{}")
+    epoch = mine.take_ownership(connection, row, state="running", step=0, log="{}")
     mine.write(connection, "w1", epoch, state="done", step=0, log="{}")
-    assert (mine.claim(connection, "w1"), mine.orphans(connection, 9)) == (None, [])
-    assert sql.live_of(connection, sql.CELL, "s1") == []
+    assert (mine.claim(connection, "w1"), mine.list_orphans(connection, 9)) == (None, [])
+    assert sql.list_live(connection, sql.CELL, "s1") == []
 
 
 def test_a_deadline_is_told_as_time_left_by_the_databases_clock(connection: Connection, mine: sql.Journal) -> None:
@@ -116,25 +116,25 @@ def test_events_are_kept_in_order_for_live_subjects_only(connection: Connection,
     _taken(mine, connection)
     for number in range(3):
         assert sql.add_event(connection, sql.CELL, "s1", "e", str(number), {"n": number})
-    assert [event.key for event in mine.events(connection, "s1")] == ["0", "1", "2"]
-    mine.consume(connection, [mine.events(connection, "s1")[1].id])
+    assert [event.key for event in mine.list_events(connection, "s1")] == ["0", "1", "2"]
+    mine.consume(connection, [mine.list_events(connection, "s1")[1].id])
     mine.consume(connection, [])
-    assert [event.key for event in mine.events(connection, "s1")] == ["0", "2"]
-    mine.forget_events(connection, "s1", keep=("e",))
-    assert len(mine.events(connection, "s1")) == 2
-    mine.forget_events(connection, "s1")
-    assert mine.events(connection, "s1") == []
+    assert [event.key for event in mine.list_events(connection, "s1")] == ["0", "2"]
+    mine.delete_events(connection, "s1", keep=("e",))
+    assert len(mine.list_events(connection, "s1")) == 2
+    mine.delete_events(connection, "s1")
+    assert mine.list_events(connection, "s1") == []
 
 
 def test_pruning_takes_old_ends_and_events_of_nobody(connection: Connection, mine: sql.Journal) -> None:
     epoch = _taken(mine, connection)
     sql.add_event(connection, sql.CELL, "s1", "e", "k", {})
     assert mine.prune(connection, -60) == 0
-    assert len(mine.events(connection, "s1")) == 1
+    assert len(mine.list_events(connection, "s1")) == 1
     mine.write(connection, "w1", epoch, state="done", step=0, log="{}")
     assert mine.prune(connection, 60) == 0
     assert mine.prune(connection, -60) == 1
-    assert (mine.load(connection, "w1"), mine.events(connection, "s1")) == (None, [])
+    assert (mine.load(connection, "w1"), mine.list_events(connection, "s1")) == (None, [])
 
 
 def test_inserting_is_part_of_the_callers_transaction(cell: Database, mine: sql.Journal) -> None:
@@ -166,13 +166,13 @@ def test_a_workflow_that_has_ended_keeps_no_params(connection: Connection, mine:
 
 def test_a_held_workflow_can_be_had_when_its_deadline_has_passed(connection: Connection, mine: sql.Journal) -> None:
     sql.hold(connection, sql.CELL, NEW, 60)
-    assert mine.orphans(connection, 10) == []
+    assert mine.list_orphans(connection, 10) == []
     assert mine.claim(connection, "w1") is None
     sql.end_holds(connection, sql.CELL)
-    assert mine.orphans(connection, 10) == ["w1"]
+    assert mine.list_orphans(connection, 10) == ["w1"]
     row = mine.claim(connection, "w1")
     assert row is not None
-    mine.take(connection, row, state="running", step=0, log="{}")
+    mine.take_ownership(connection, row, state="running", step=0, log="{}")
     assert not sql.release(connection, sql.CELL, "w1")  # the request came too late
 
 
@@ -190,11 +190,11 @@ def test_a_cancelled_workflow_knows_it_and_one_that_did_not_end_well_is_told(
     epoch = _taken(mine, connection)
     sql.insert(connection, sql.CELL, dataclasses.replace(NEW, id="w2"))
     sql.cancel(connection, sql.CELL, "s1", "w1")
-    assert [sql.cancelled(connection, sql.CELL, "s1", one) for one in ("w1", "w2")] == [True, False]
+    assert [sql.is_cancelled(connection, sql.CELL, "s1", one) for one in ("w1", "w2")] == [True, False]
     mine.write(connection, "w1", epoch, state="undone", step=0, log="{}")
-    assert [(one.id, one.state) for one in sql.unfinished(connection, sql.CELL, "s1")] == [
+    assert [(one.id, one.state) for one in sql.list_not_succeeded(connection, sql.CELL, "s1")] == [
         ("w1", "undone"),
         ("w2", "running"),
     ]
     mine.write(connection, "w1", epoch, state="done", step=0, log="{}")
-    assert [one.id for one in sql.unfinished(connection, sql.CELL, "s1")] == ["w2"]
+    assert [one.id for one in sql.list_not_succeeded(connection, sql.CELL, "s1")] == ["w2"]

@@ -74,7 +74,7 @@ def cloud(shared: Shared, request: pytest.FixtureRequest) -> Iterator[Database]:
 @pytest.fixture
 def least(cloud: Database, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., None]]:
     """Fails for a list that reads a third of what a scan of all servers does."""
-    monkeypatch.setattr(server_search, "FEW", 5 * PAGE)
+    monkeypatch.setattr(server_search, "MAX_SORTED", 5 * PAGE)
     engine = sa.create_engine(cloud.url, isolation_level="AUTOCOMMIT")
     with engine.connect() as connection:
         scan = Meter(connection)
@@ -82,7 +82,7 @@ def least(cloud: Database, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable
 
         def check(wanted: ServerFilter, order: Order, marker: Server | None = None) -> None:
             meter: Any = Meter(connection)
-            server_lists.page(meter, wanted, order, PAGE, marker)
+            server_lists.list_page(meter, wanted, order, PAGE, marker)
             assert meter.cost < scan.cost / 3, (scan.cost, "\n".join(meter.texts))
 
         yield check
@@ -119,7 +119,7 @@ def test_no_filter_makes_a_list_read_all_servers(least: Callable[..., None]) -> 
 
 
 def test_no_sort_key_makes_a_page_read_all_servers(cloud: Database, least: Callable[..., None]) -> None:
-    marker = server_lists.page(cloud, ServerFilter(), Order(), SERVERS // 2)[-1]
+    marker = server_lists.list_page(cloud, ServerFilter(), Order(), SERVERS // 2)[-1]
     for key in SORT_KEYS:
         least(ServerFilter(), Order(((key, False),)), marker)
         least(ServerFilter(exact={"project_id": ["large"]}), Order(((key, True),)))

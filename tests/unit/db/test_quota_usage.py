@@ -16,7 +16,7 @@ from kilonova.core.server import ServerExtra
 from kilonova.db.api_schema import instance_mappings, quota_usages
 from kilonova.db.prepare import API_REVISIONS
 from kilonova.db.queries import quota_usage, requests
-from kilonova.db.queries.quota_usage import Used
+from kilonova.db.queries.quota_usage import Usage
 from kilonova.db.queries.requests import BuildRequest
 from kilonova.sql import migrate
 from kilonova.sql.connection import Connection
@@ -25,7 +25,7 @@ from tests.unit.conftest import CELL
 from tests.unit.db.rows import server
 
 SPEC = RequestSpec("p", "u", FlavorSpec(id=1, flavorid="f", name="f", memory_mb=64, vcpus=2, root_gb=1))
-NOTHING = Used(0, 0, 0)
+NOTHING = Usage(0, 0, 0)
 LIMIT, CROWD = 5, 12
 
 
@@ -36,11 +36,11 @@ def insert(connection: Connection, user: str, count: int = 1, project: str = "p"
     return [one.uuid for one in made]
 
 
-def used(api: Database, *users: str) -> list[Used]:
+def used(api: Database, *users: str) -> list[Usage]:
     """The usage of the project and of these users, which agrees with the mappings."""
     with api.read() as connection:
-        assert quota_usage.differences(connection) == []
-        return [quota_usage.used(connection, "p", user) for user in (quota_usage.ALL_USERS, *users)]
+        assert quota_usage.find_drift(connection) == []
+        return [quota_usage.get(connection, "p", user) for user in (quota_usage.ALL_USERS, *users)]
 
 
 def test_a_server_counts_once_from_its_creation_until_its_deletion_begins(api: Database) -> None:
@@ -48,31 +48,31 @@ def test_a_server_counts_once_from_its_creation_until_its_deletion_begins(api: D
         first, second = insert(connection, "u", 2)
         insert(connection, "v")
         insert(connection, "u", project="q")
-    assert used(api, "u", "v", "w") == [Used(3, 6, 192), Used(2, 4, 128), Used(1, 2, 64), NOTHING]
+    assert used(api, "u", "v", "w") == [Usage(3, 6, 192), Usage(2, 4, 128), Usage(1, 2, 64), NOTHING]
     for queued, expected in ((False, 2), (True, 1), (True, 1), (False, 2), (False, 2)):
         with api.write() as connection:
             requests.queue_delete(connection, first, queued=queued)
-        assert used(api, "u")[1] == Used(expected, 2 * expected, 64 * expected)
+        assert used(api, "u")[1] == Usage(expected, 2 * expected, 64 * expected)
     for _ in range(2):
         with api.write() as connection:
             requests.queue_delete(connection, first)
-            requests.forget(connection, first)
-            requests.forget(connection, second)
-        assert used(api, "u") == [Used(1, 2, 64), NOTHING]
+            requests.delete_unscheduled(connection, first)
+            requests.delete_unscheduled(connection, second)
+        assert used(api, "u") == [Usage(1, 2, 64), NOTHING]
     with api.write() as connection:
         (moved,) = insert(connection, "u")
         requests.set_size(connection, moved, 5, 7)
-    assert used(api, "u") == [Used(2, 7, 71), Used(1, 5, 7)]
+    assert used(api, "u") == [Usage(2, 7, 71), Usage(1, 5, 7)]
     with api.write() as connection:
         requests.queue_delete(connection, moved)
         for uuid in (moved, first):
             requests.set_size(connection, uuid, 1, 1)
-    assert used(api, "u") == [Used(1, 2, 64), NOTHING]
+    assert used(api, "u") == [Usage(1, 2, 64), NOTHING]
     flavor = msgspec.to_builtins(SPEC.flavor)
     lost = server("s", vcpus=3, memory_mb=1, project_id="p", user_id="u", flavor=flavor)
     with api.write() as connection:
         requests.restore_mapping(connection, lost, [], CELL)
-    assert used(api, "u") == [Used(2, 5, 65), Used(1, 3, 1)]
+    assert used(api, "u") == [Usage(2, 5, 65), Usage(1, 3, 1)]
 
 
 def at_once(work: Callable[[int], str]) -> Counter[str]:
@@ -94,7 +94,7 @@ def test_the_first_requests_of_a_project_come_at_once_and_do_not_exceed_its_quot
         return "created"
 
     assert at_once(create) == Counter(created=limit, refused=CROWD - limit)
-    assert used(api) == [Used(limit, 2 * limit, 64 * limit)]
+    assert used(api) == [Usage(limit, 2 * limit, 64 * limit)]
 
 
 def test_creates_deletes_and_corrections_at_once_leave_the_usage_right(api: Database) -> None:
@@ -107,7 +107,7 @@ def test_creates_deletes_and_corrections_at_once_leave_the_usage_right(api: Data
                 quota_usage.lock(connection, "p")
                 (new,) = insert(connection, f"u{number % 3}")
             with api.write() as connection:
-                assert quota_usage.correct(connection, "p") == []
+                assert quota_usage.repair(connection, "p") == []
             for uuid in (old[number], old[number - 1], new):
                 with api.write() as connection:
                     requests.queue_delete(connection, uuid)
@@ -124,13 +124,13 @@ def test_wrong_and_missing_rows_are_found_and_corrected(api: Database) -> None:
         of_project = quota_usages.c.project_id == "p"
         connection.execute(sa.delete(quota_usages).where(of_project, quota_usages.c.user_id == "u"))
         connection.execute(sa.update(quota_usages).where(of_project).values(ram=7))
-        quota_usage.change(connection, "gone", "u", Used(1, 1, 1))
-        wrong = quota_usage.differences(connection)
+        quota_usage.add(connection, "gone", "u", Usage(1, 1, 1))
+        wrong = quota_usage.find_drift(connection)
         assert [(row.project_id, row.user_id) for row in wrong] == [("gone", ""), ("gone", "u"), ("p", ""), ("p", "u")]
         assert wrong[2:] == [("p", "", (0, 0, 121)), ("p", "u", (2, 4, 128))]
-        assert quota_usage.correct(connection, "p") == wrong[2:]
-        assert quota_usage.correct(connection, "gone") == wrong[:2]
-    assert used(api, "u") == [Used(2, 4, 128)] * 2
+        assert quota_usage.repair(connection, "p") == wrong[2:]
+        assert quota_usage.repair(connection, "gone") == wrong[:2]
+    assert used(api, "u") == [Usage(2, 4, 128)] * 2
 
 
 def test_an_upgrade_counts_the_servers_that_are_there(tmp_path: Path) -> None:
@@ -141,5 +141,5 @@ def test_an_upgrade_counts_the_servers_that_are_there(tmp_path: Path) -> None:
     with old.write() as connection:
         connection.execute(instance_mappings.insert(), [dict(zip(names, (*row, 2, 64), strict=True)) for row in rows])
     migrate.upgrade(old, API_REVISIONS)
-    assert used(old, "u", "v") == [Used(2, 4, 128), Used(1, 2, 64), Used(1, 2, 64)]
+    assert used(old, "u", "v") == [Usage(2, 4, 128), Usage(1, 2, 64), Usage(1, 2, 64)]
     old.dispose()

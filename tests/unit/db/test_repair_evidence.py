@@ -31,11 +31,11 @@ def test_a_cell_has_archived_servers_migrations_and_workflows(cell):
         connection.execute(sa.insert(cell_schema.workflows), workflow("resize", made.uuid, "undone"))
         row = {"instance_uuid": archived, "deleted_at": AT, "table_name": "instances", "record": "{}"}
         connection.execute(sa.insert(cell_schema.archived_rows), row)
-        assert repair_evidence.archived(connection, [archived, unknown]) == {archived}
-        assert repair_evidence.migrations(connection, [move, unknown]) == {move}
-        assert repair_evidence.hosts_of_last_migration(connection, made.uuid) == ("a", "b")
-        assert repair_evidence.hosts_of_last_migration(connection, unknown) == ()
-        assert repair_evidence.workflows_of(connection, made.uuid) == [("resize", "undone", "{}")]
+        assert repair_evidence.find_archived(connection, [archived, unknown]) == {archived}
+        assert repair_evidence.find_migrations(connection, [move, unknown]) == {move}
+        assert repair_evidence.get_last_migration_hosts(connection, made.uuid) == ("a", "b")
+        assert repair_evidence.get_last_migration_hosts(connection, unknown) == ()
+        assert repair_evidence.list_workflows(connection, made.uuid) == [("resize", "undone", "{}")]
 
 
 def test_the_api_database_has_the_servers_of_failed_boots(api):
@@ -43,5 +43,5 @@ def test_the_api_database_has_the_servers_of_failed_boots(api):
     rows = [workflow("boot", first, "failed", f'["{second}"]'), workflow("boot", booted, "done")]
     with api.write() as connection:
         connection.execute(sa.insert(api_schema.workflows), rows)
-        assert repair_evidence.of_failed_boots(connection, [first, second, booted]) == {first, second}
-        assert repair_evidence.queued_for_delete(connection, [first]) == set()
+        assert repair_evidence.find_in_failed_boots(connection, [first, second, booted]) == {first, second}
+        assert repair_evidence.find_queued_for_delete(connection, [first]) == set()

@@ -30,13 +30,13 @@ def test_servers_that_ran_in_a_period_come_in_pages(cell: Database) -> None:
             servers.insert(connection, one, ServerExtra())
     expected = sorted(one.uuid for one in made[:2])
     with cell.read() as connection:
-        found = server_usage.ran_between(connection, NOON, NOON + 2 * HOUR, "p", None, 10)
+        found = server_usage.list_active_between(connection, NOON, NOON + 2 * HOUR, "p", None, 10)
         assert [one.uuid for one in found] == expected
-        after = server_usage.marker(connection, expected[0], "p")
-        rest = server_usage.ran_between(connection, NOON, NOON + 2 * HOUR, None, after, 10)
+        after = server_usage.find_marker(connection, expected[0], "p")
+        rest = server_usage.list_active_between(connection, NOON, NOON + 2 * HOUR, None, after, 10)
         assert [one.uuid for one in rest] == expected[1:]
-        assert server_usage.marker(connection, expected[0], "q") is None
-        assert server_usage.ran_between(connection, NOON, NOON + 2 * HOUR, "q", None, 10) == []
+        assert server_usage.find_marker(connection, expected[0], "q") is None
+        assert server_usage.list_active_between(connection, NOON, NOON + 2 * HOUR, "q", None, 10) == []
 
 
 def test_migrations_of_one_moment_come_in_pages(cell: Database) -> None:
@@ -47,8 +47,8 @@ def test_migrations_of_one_moment_come_in_pages(cell: Database) -> None:
             connection.execute(cell_schema.migrations.insert(), row)
     with cell.read() as connection:
         filters = {"host": "b", "changed_since": NOON, "changed_before": NOON}
-        first, second = migrations.page(connection, filters, None, 2)
-        assert [one.status for one in migrations.page(connection, {}, first, 5)] == ["running", "completed"]
-        assert migrations.by_uuid(connection, second.uuid) == second
-        assert migrations.live_migrations_of(connection, str(common["instance_uuid"])) == [second, first]
-        assert migrations.page(connection, filters | {"host": "c"}, None, 2) == []
+        first, second = migrations.list_page(connection, filters, None, 2)
+        assert [one.status for one in migrations.list_page(connection, {}, first, 5)] == ["running", "completed"]
+        assert migrations.get(connection, second.uuid) == second
+        assert migrations.list_live_in_progress(connection, str(common["instance_uuid"])) == [second, first]
+        assert migrations.list_page(connection, filters | {"host": "c"}, None, 2) == []

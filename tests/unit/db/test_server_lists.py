@@ -31,10 +31,10 @@ def rng() -> random.Random:
     return random.Random(20)
 
 
-@pytest.fixture(params=[1, server_search.FEW], ids=["many", "few"])
+@pytest.fixture(params=[1, server_search.MAX_SORTED], ids=["many", "few"])
 def few(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     """Lists are read in their order, or from the filter that fewest servers match."""
-    monkeypatch.setattr(server_search, "FEW", request.param)
+    monkeypatch.setattr(server_search, "MAX_SORTED", request.param)
 
 
 def some_server(rng: random.Random, number: int) -> Server:
@@ -66,7 +66,7 @@ def known(cell: Database, rng: random.Random) -> dict[str, tuple[Server, set[str
             servers.insert(connection, made, ServerExtra(), tags[made.uuid])
             if not rng.randrange(4):
                 servers.mark_deleted(connection, made.uuid, START + timedelta(seconds=rng.randrange(25)))
-    return {row.uuid: (row, tags[row.uuid]) for row in servers.several(cell, list(tags))}
+    return {row.uuid: (row, tags[row.uuid]) for row in servers.get_many(cell, list(tags))}
 
 
 def some_filter(rng: random.Random) -> ServerFilter:
@@ -126,7 +126,7 @@ def test_any_filters_and_sort_keys_give_the_same_pages_as_in_python(
         order = Order(tuple((key, rng.choice((True, False))) for key in keys)) if keys else Order()
         expected = order.sorted(row for row, tags in known.values() if matches(row, tags, wanted))
         found: list[Server] = []
-        while page := server_lists.page(cell, wanted, order, 7, found[-1] if found else None):
+        while page := server_lists.list_page(cell, wanted, order, 7, found[-1] if found else None):
             found += page
             assert len(found) <= len(expected), (wanted, order)
         assert [row.id for row in found] == [row.id for row in expected], (wanted, order)
@@ -136,10 +136,10 @@ def test_any_filters_and_sort_keys_give_the_same_pages_as_in_python(
 def test_a_pattern_is_not_compared_with_more_servers_than_allowed(
     cell: Database, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(server_search, "FEW", 10)
-    monkeypatch.setattr(server_search, "MOST_SEARCHED", 20)
+    monkeypatch.setattr(server_search, "MAX_SORTED", 10)
+    monkeypatch.setattr(server_search, "MAX_SEARCHED", 20)
     names, addresses = ServerFilter(regex={"display_name": "web"}), ServerFilter(addresses={4: "10.0"})
     for wanted in (names, addresses):
         with pytest.raises(server_search.SearchTooWide, match="at most 20 servers"):
-            server_lists.page(cell, wanted, Order(), 1)
-    assert server_lists.page(cell, replace(names, exact={"host": ["nowhere"]}), Order(), 1) == []
+            server_lists.list_page(cell, wanted, Order(), 1)
+    assert server_lists.list_page(cell, replace(names, exact={"host": ["nowhere"]}), Order(), 1) == []

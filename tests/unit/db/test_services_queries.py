@@ -37,7 +37,7 @@ def test_services_are_listed_by_host_and_binary(full: Database) -> None:
         assert len(services.list_services(connection, host="ctl")) == 2
         assert len(services.list_services(connection, binary="nova-compute")) == 2
         assert services.list_services(connection, host="ctl", binary="nova-compute") == []
-        assert list(services.services_of(connection, ["h2", "ctl", "none"])) == ["h2"]
+        assert list(services.get_by_host(connection, ["h2", "ctl", "none"])) == ["h2"]
 
 
 class Later(clock.SystemClock):
@@ -51,10 +51,10 @@ class Later(clock.SystemClock):
 
 
 def test_a_compute_service_lives_by_its_agents_beat(full: Database) -> None:
-    assert find(full).up(clock.utcnow(), 60)
+    assert find(full).is_up(clock.utcnow(), 60)
     with clock.use(Later()):
-        assert not find(full).up(clock.utcnow(), 60)
-    hosts.agent_beat(full, "a1", 1)
+        assert not find(full).is_up(clock.utcnow(), 60)
+    hosts.record_heartbeat(full, "a1", 1)
     found = find(full)
     assert found.report_count == 1
     assert found.updated_at == found.last_seen_up
@@ -63,7 +63,7 @@ def test_a_compute_service_lives_by_its_agents_beat(full: Database) -> None:
 def test_our_own_services_live_by_their_own_beats(full: Database) -> None:
     before = find(full, "ctl", "nova-conductor")
     rows = services.register_own(full, "ctl", OWN, 75)
-    assert services.beat_own(full, rows) == 2
+    assert services.record_heartbeat(full, rows) == 2
     after = find(full, "ctl", "nova-conductor")
     assert (after.id, after.uuid, after.version, after.report_count) == (before.id, before.uuid, 75, 1)
     assert after.last_seen_up is not None
@@ -74,10 +74,10 @@ def test_our_own_services_live_by_their_own_beats(full: Database) -> None:
 def test_a_forced_down_service_is_down_however_it_beats(full: Database) -> None:
     with full.write() as connection:
         services.set_forced_down(connection, find(full).id, forced_down=True)
-    assert not find(full).up(clock.utcnow(), 60)
+    assert not find(full).is_up(clock.utcnow(), 60)
     with full.write() as connection:
         services.set_forced_down(connection, find(full).id, forced_down=False)
-    assert find(full).up(clock.utcnow(), 60)
+    assert find(full).is_up(clock.utcnow(), 60)
 
 
 def test_the_reason_is_kept_while_a_service_is_disabled(full: Database) -> None:
@@ -92,10 +92,12 @@ def test_the_reason_is_kept_while_a_service_is_disabled(full: Database) -> None:
 def test_a_service_is_shown_by_id_and_by_uuid(full: Database) -> None:
     known = find(full)
     with full.read() as connection:
-        assert services.show_service(connection, known.id) == known == services.show_service(connection, known.uuid)
+        assert (
+            services.require_service(connection, known.id) == known == services.require_service(connection, known.uuid)
+        )
         for key in (2**31 - 1, "no-such-uuid"):
             with pytest.raises(services.ServiceNotFound):
-                services.show_service(connection, key)
+                services.require_service(connection, key)
 
 
 def test_a_deleted_service_is_gone_and_may_come_and_go_again(full: Database) -> None:

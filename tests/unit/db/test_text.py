@@ -23,7 +23,7 @@ def add(cell: Database, *rows: Server, tags: tuple[str, ...] = ()) -> None:
 
 def names(cell: Database, wanted: ServerFilter, *keys: tuple[str, bool], after: Server | None = None) -> list[str]:
     order = Order(keys or (("display_name", False),))
-    return [row.display_name for row in server_lists.page(cell, wanted, order, 100, after)]
+    return [row.display_name for row in server_lists.list_page(cell, wanted, order, 100, after)]
 
 
 def test_names_that_are_like_each_other_are_different_names(api: Database) -> None:
@@ -31,7 +31,7 @@ def test_names_that_are_like_each_other_are_different_names(api: Database) -> No
     for name in LIKE_EACH_OTHER:
         with api.write() as connection:
             keypairs.insert(connection, row | {"name": name})
-    assert sorted(row.name for row in keypairs.page(api, "u", 100)) == sorted(LIKE_EACH_OTHER)
+    assert sorted(row.name for row in keypairs.list_page(api, "u", 100)) == sorted(LIKE_EACH_OTHER)
     found = [keypairs.get(api, "u", name) for name in LIKE_EACH_OTHER]
     assert [row and row.name for row in found] == LIKE_EACH_OTHER
     with api.write() as connection:
@@ -42,7 +42,7 @@ def test_names_that_are_like_each_other_are_different_names(api: Database) -> No
 def test_tags_that_are_like_each_other_are_different_tags(cell: Database) -> None:
     made = server("s")
     add(cell, made, tags=tuple(LIKE_EACH_OTHER))
-    assert sorted(servers.tags_of(cell, [made.uuid])[made.uuid]) == sorted(LIKE_EACH_OTHER)
+    assert sorted(servers.get_tags(cell, [made.uuid])[made.uuid]) == sorted(LIKE_EACH_OTHER)
     with cell.write() as connection:
         servers.replace_tags(connection, made.uuid, ["a"])
     for name in LIKE_EACH_OTHER:
@@ -58,7 +58,7 @@ def test_an_expression_holds_in_its_own_case_only(api: Database, cell: Database)
     with api.write() as connection:
         for name in ("small", "SMALL"):
             flavors.insert(connection, {"name": name, "flavorid": name, "memory_mb": 1, "vcpus": 1, "root_gb": 1})
-    assert [row.name for row in flavors.page(api, flavors.FlavorFilter(name="^s"), 10, None)] == ["small"]
+    assert [row.name for row in flavors.list_page(api, flavors.FlavorFilter(name="^s"), 10, None)] == ["small"]
 
 
 def test_servers_without_a_value_come_first_ascending_and_last_descending_also_over_pages(cell: Database) -> None:
@@ -98,4 +98,4 @@ def test_user_data_and_personality_of_the_greatest_size_are_kept(cell: Database)
     made, extra = server("s"), ServerExtra(user_data="u" * 65535, personality=[{"path": "p", "contents": "c" * 90_000}])
     with cell.write() as connection:
         servers.insert(connection, made, extra)
-    assert servers.extras(cell, [made.uuid]) == {made.uuid: extra}
+    assert servers.get_extras(cell, [made.uuid]) == {made.uuid: extra}

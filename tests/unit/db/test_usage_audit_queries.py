@@ -19,17 +19,17 @@ def test_one_conductor_audits_a_host_and_another_only_what_the_first_has_left(ce
     assert made is not None
     assert usage_audits.begin(cell, "h1", START, END) is None
     with cell.write() as connection:
-        assert usage_audits.hosts(connection) == ["h1", "h2"]
-        (known,) = usage_audits.of_period(connection, START, END)
+        assert usage_audits.list_hosts(connection) == ["h1", "h2"]
+        (known,) = usage_audits.list_for_period(connection, START, END)
         assert known == made
         done = usage_audits.update(connection, START, END, made, made._replace(instances=3, state=usage_audits.DONE))
         assert done is not None
         assert usage_audits.update(connection, START, END, made, made) is None
-        assert usage_audits.of_period(connection, START, END) == [done]
+        assert usage_audits.list_for_period(connection, START, END) == [done]
         usage_audits.delete_before(connection, END)
-        assert usage_audits.of_period(connection, START, END) == [done]
+        assert usage_audits.list_for_period(connection, START, END) == [done]
         usage_audits.delete_before(connection, END + timedelta(days=1))
-        assert usage_audits.of_period(connection, START, END) == []
+        assert usage_audits.list_for_period(connection, START, END) == []
 
 
 def test_the_servers_of_a_period_are_those_that_were_launched_and_not_deleted_before(cell: Database) -> None:
@@ -44,6 +44,6 @@ def test_the_servers_of_a_period_are_those_that_were_launched_and_not_deleted_be
             servers.insert(connection, row, ServerExtra())
         servers.insert(connection, server("elsewhere", host="h2", launched_at=START), ServerExtra())
     with cell.read() as connection:
-        found = usage_audits.servers_on(connection, "h1", START, END, 0, 2)
-        rest = usage_audits.servers_on(connection, "h1", START, END, found[-1].id, 2)
+        found = usage_audits.list_servers(connection, "h1", START, END, 0, 2)
+        rest = usage_audits.list_servers(connection, "h1", START, END, found[-1].id, 2)
     assert [row.display_name for row in found + rest] == ["into", "whole", "inside"]

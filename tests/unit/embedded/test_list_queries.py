@@ -12,14 +12,14 @@ import sqlalchemy as sa
 
 from kilonova.embedded import list_queries
 from kilonova.embedded.list_queries import (
+    CALLER_PROJECT,
     EVERYTHING,
-    ME,
     Conditions,
-    columns_are,
     condition,
     count,
+    fetch_page,
     index_for_lists,
-    page,
+    match_columns,
 )
 from kilonova.embedded.store import MarkerNotFound
 from kilonova.sql.engine import Database
@@ -50,15 +50,19 @@ ROWS: list[dict[str, Any]] = [
     }
     for number in range(24)
 ]
-SEEN = condition("seen", (("garage", sa.select(sa.literal("x")).where(ME == "b")), ("project_id", ME)), me="b")
+SEEN = condition(
+    "seen",
+    (("garage", sa.select(sa.literal("x")).where(CALLER_PROJECT == "b")), ("project_id", CALLER_PROJECT)),
+    me="b",
+)
 WANTED: list[tuple[Conditions, Callable[[dict[str, Any]], bool]]] = [
     (EVERYTHING, lambda row: True),
     (SEEN, lambda row: row["project_id"] == "b" or row["garage"] == "x"),
-    (columns_are({"colour": "red"}), lambda row: row["colour"] == "red"),
-    (columns_are({"colour": None}), lambda row: row["colour"] is None),
-    (columns_are({"doors": [1, 2, 9]}) & SEEN, lambda row: row["doors"] in (1, 2) and WANTED[1][1](row)),
-    (condition("ids", sa.select(CARS.alias().c.id).where(ME == "b"), me="b"), lambda row: True),
-    (columns_are({"id": []}), lambda row: False),
+    (match_columns({"colour": "red"}), lambda row: row["colour"] == "red"),
+    (match_columns({"colour": None}), lambda row: row["colour"] is None),
+    (match_columns({"doors": [1, 2, 9]}) & SEEN, lambda row: row["doors"] in (1, 2) and WANTED[1][1](row)),
+    (condition("ids", sa.select(CARS.alias().c.id).where(CALLER_PROJECT == "b"), me="b"), lambda row: True),
+    (match_columns({"id": []}), lambda row: False),
 ]
 ORDERS = [
     (),
@@ -85,14 +89,14 @@ def in_order(rows: list[dict[str, Any]], order: tuple[tuple[str, bool], ...]) ->
 
 @pytest.mark.parametrize("few", [0, 1000])
 def test_pages_together_are_the_sorted_matches(database: Database, monkeypatch: pytest.MonkeyPatch, few: int) -> None:
-    monkeypatch.setattr(list_queries, "FEW", few)
+    monkeypatch.setattr(list_queries, "MAX_SORTED_ROWS", few)
     with database.read() as c:
         for (wanted, matches), order in itertools.product(WANTED, ORDERS):
             expected = in_order([row for row in ROWS if matches(row)], order)
-            assert [row["id"] for row in page(c, CARS, wanted, order, None, None)] == expected
+            assert [row["id"] for row in fetch_page(c, CARS, wanted, order, None, None)] == expected
             assert count(c, CARS, wanted) == len(expected)
             found: list[str] = []
-            while more := page(c, CARS, wanted, order, 5, found[-1] if found else None):
+            while more := fetch_page(c, CARS, wanted, order, 5, found[-1] if found else None):
                 found += [row["id"] for row in more]
             assert found == expected, (wanted, order)
 
@@ -100,4 +104,4 @@ def test_pages_together_are_the_sorted_matches(database: Database, monkeypatch: 
 def test_a_marker_is_one_of_the_matches(database: Database) -> None:
     other = next(row["id"] for row in ROWS if row["colour"] != "red")
     with database.read() as c, pytest.raises(MarkerNotFound):
-        page(c, CARS, columns_are({"colour": "red"}), (), 5, other)
+        fetch_page(c, CARS, match_columns({"colour": "red"}), (), 5, other)

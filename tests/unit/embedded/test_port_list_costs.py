@@ -10,7 +10,7 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.embedded import list_queries
-from kilonova.embedded.list_queries import EVERYTHING, Conditions, columns_are, page
+from kilonova.embedded.list_queries import EVERYTHING, Conditions, fetch_page, match_columns
 from kilonova.embedded.network import tables
 from kilonova.embedded.network.ports import PORT
 from kilonova.embedded.network.tables import PORTS
@@ -91,7 +91,7 @@ def cloud(shared: Shared, request: pytest.FixtureRequest) -> Iterator[Database]:
 @pytest.fixture
 def least(cloud: Database, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., list[Any]]]:
     """Reads a page, and fails if that took a third of what a scan of all ports does."""
-    monkeypatch.setattr(list_queries, "FEW", 10 * PAGE)
+    monkeypatch.setattr(list_queries, "MAX_SORTED_ROWS", 10 * PAGE)
     engine = sa.create_engine(cloud.url, isolation_level="AUTOCOMMIT")
     with engine.connect() as connection:
         scan = Meter(connection)
@@ -99,7 +99,7 @@ def least(cloud: Database, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable
 
         def check(wanted: Conditions, *order: tuple[str, bool], marker: str | None = None) -> list[Any]:
             meter: Any = Meter(connection)
-            found = page(meter, PORTS, wanted, order, PAGE, marker)
+            found = fetch_page(meter, PORTS, wanted, order, PAGE, marker)
             assert meter.cost < scan.cost / 3, (scan.cost, "\n".join(meter.texts))
             return found
 
@@ -115,17 +115,17 @@ def seen_by(project: str) -> Conditions:
 def test_no_filter_makes_a_list_read_all_ports(least: Callable[..., Any]) -> None:
     for name, value in (RARE | {"device_id": "server-7", "mac_address": a_port(7)["mac_address"]}).items():
         for seen in (EVERYTHING, seen_by("large")):
-            assert least(columns_are({name: value}) & seen)
-            assert least(columns_are({name: value}) & seen, ("name", True))
-    assert least(columns_are({"network_id": network(0), "project_id": "late"}))
-    assert least(columns_are({"device_id": [f"server-{number}" for number in range(50)]}))
+            assert least(match_columns({name: value}) & seen)
+            assert least(match_columns({name: value}) & seen, ("name", True))
+    assert least(match_columns({"network_id": network(0), "project_id": "late"}))
+    assert least(match_columns({"device_id": [f"server-{number}" for number in range(50)]}))
     address = PORT.filters["fixed_ips"](["ip_address=10.0.0.7"])
-    assert least(address & columns_are({"network_id": network(0)}))
+    assert least(address & match_columns({"network_id": network(0)}))
 
 
 def test_no_sort_key_makes_a_page_read_all_ports(cloud: Database, least: Callable[..., Any]) -> None:
     with cloud.read() as c:
-        marker = page(c, PORTS, EVERYTHING, (), MANY // 2, None)[-1]["id"]
+        marker = fetch_page(c, PORTS, EVERYTHING, (), MANY // 2, None)[-1]["id"]
     without_values = ("qos_policy_id", "qos_network_policy_id")  # SQLite reads their whole index, to find nothing
     for name in (one.name for one in PORTS.columns if not isinstance(one.type, sa.JSON)):
         if name in without_values:

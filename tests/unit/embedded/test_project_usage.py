@@ -64,6 +64,6 @@ def test_an_upgrade_counts_what_is_there(
                 )
     migrate.upgrade(old, DATABASES[service])
     with old.read() as c:
-        assert {name: number for name, number in usage.of(c, "p").items() if number} == expected
-        assert usage.differences(c) == []
+        assert {name: number for name, number in usage.get_usage(c, "p").items() if number} == expected
+        assert usage.find_mismatches(c) == []
     old.dispose()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import sqlalchemy as sa
 
-from kilonova.embedded.store import BadFilter, Duplicate, MarkerNotFound, Rows, Unstorable, page
+from kilonova.embedded.store import BadFilter, Duplicate, MarkerNotFound, Rows, Unstorable, paginate
 from kilonova.sql.engine import Database
 from tests.databases import Shared
 
@@ -73,11 +73,14 @@ def test_a_taken_key_is_a_duplicate_and_nothing_of_the_transaction_stays(databas
 
 
 def test_query_arguments_become_conditions_of_the_columns_type() -> None:
-    assert THINGS.conditions({"flag": "True", "number": ["1", "2"], "other": "x"}) == {"flag": True, "number": [1, 2]}
+    assert THINGS.parse_filters({"flag": "True", "number": ["1", "2"], "other": "x"}) == {
+        "flag": True,
+        "number": [1, 2],
+    }
     with pytest.raises(BadFilter):
-        THINGS.conditions({"flag": "perhaps"})
+        THINGS.parse_filters({"flag": "perhaps"})
     with pytest.raises(BadFilter):
-        THINGS.conditions({"number": "many"})
+        THINGS.parse_filters({"number": "many"})
 
 
 ROWS = [{"id": key, "number": number} for key, number in (("a", 2), ("b", None), ("c", 1), ("d", 2))]
@@ -92,17 +95,17 @@ ROWS = [{"id": key, "number": number} for key, number in (("a", 2), ("b", None),
     ],
 )
 def test_pages_are_sorted_by_all_keys_with_nulls_lowest(sort: list[tuple[str, str]], expected: str) -> None:
-    assert "".join(row["id"] for row in page(ROWS, sort=sort)[0]) == expected
+    assert "".join(row["id"] for row in paginate(ROWS, sort=sort)[0]) == expected
 
 
 def test_pages_follow_each_other_without_gap_or_overlap() -> None:
     seen, marker, more = "", None, True
     while more:
-        rows, more = page(ROWS, sort=(("id", "asc"),), limit=3, marker=marker)
+        rows, more = paginate(ROWS, sort=(("id", "asc"),), limit=3, marker=marker)
         seen, marker = seen + "".join(row["id"] for row in rows), rows[-1]["id"]
     assert seen == "abcd"
     with pytest.raises(MarkerNotFound):
-        page(ROWS, sort=(("id", "asc"),), marker="z")
+        paginate(ROWS, sort=(("id", "asc"),), marker="z")
 
 
 @pytest.mark.integration

@@ -9,7 +9,7 @@ from wsgiref.simple_server import WSGIRequestHandler, make_server
 
 import pytest
 
-from kilonova.clients.rest import NoAnswer, Transport
+from kilonova.clients.rest import Transport, TransportError
 from kilonova.core import json
 from kilonova.core.context import Context, current
 from kilonova.http.transport import RoutedTransport, SocketTransport, WsgiTransport
@@ -142,14 +142,14 @@ def test_a_body_in_pieces_has_a_length_in_the_process(application: Application) 
 
 
 def test_an_application_that_breaks_is_no_answer(application: Application) -> None:
-    with pytest.raises(NoAnswer, match="RuntimeError"):
+    with pytest.raises(TransportError, match="RuntimeError"):
         WsgiTransport(application).send("GET", "http://x/broken", {}, None)
 
 
 def test_a_closed_port_is_no_answer() -> None:
     with make_server("127.0.0.1", 0, lambda *_: []) as server:
         port = server.server_port
-    with pytest.raises(NoAnswer):
+    with pytest.raises(TransportError):
         SocketTransport(timeout=1, connect_retries=0).send("GET", f"http://127.0.0.1:{port}/", {}, None)
 
 
@@ -170,5 +170,5 @@ def test_the_longest_prefix_decides_and_only_at_a_segments_end() -> None:
 
 
 def test_a_process_that_calls_nobody_says_so() -> None:
-    with pytest.raises(NoAnswer):
+    with pytest.raises(TransportError):
         RoutedTransport({}, None).send("GET", "http://a/", {}, None)

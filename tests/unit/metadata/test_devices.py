@@ -17,7 +17,7 @@ from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.core.numa.wire import guest_text
 from kilonova.core.server import BlockDevice, ServerExtra, ServerShare
 from kilonova.metadata import bus_addresses, openstack
-from kilonova.metadata.server_data import Reading
+from kilonova.metadata.server_data import ServerMetadata
 from kilonova.metadata.settings import MetadataSettings
 from tests.unit.db.rows import server
 
@@ -34,13 +34,13 @@ SHARE = ServerShare("u", "s", "the-share", "active", "music", "10.0.0.1:/x", "NF
 )
 def test_shares_are_listed_since_2025(version: str, devices: list[dict[str, str]]) -> None:
     data = GuestData(server("s"), "cell", ServerExtra(), (), None, b"", (SHARE,))
-    found = openstack.read(Reading(API, MetadataSettings(), data), [version, "meta_data.json"])
+    found = openstack.read(ServerMetadata(API, MetadataSettings(), data), [version, "meta_data.json"])
     assert found is not None
     assert json.loads(found)["devices"] == devices
 
 
 def meta_data(data: GuestData, *addresses: DeviceAddress) -> Any:
-    found = openstack.read(Reading(API, MetadataSettings(), data, None, addresses), ["latest", "meta_data.json"])
+    found = openstack.read(ServerMetadata(API, MetadataSettings(), data, None, addresses), ["latest", "meta_data.json"])
     return json.loads(found or b"")
 
 
@@ -79,8 +79,8 @@ def test_the_host_is_asked_for_addresses_but_the_guest_does_not_depend_on_it(
             ended.wait()
         return Diagnostics(1, "libvirt", addresses=(address,))
 
-    monkeypatch.setattr(host_agent, "ask", ask)
-    monkeypatch.setattr(bus_addresses, "_PATIENCE", 0.01 if host == "hangs" else None)
-    reading = Reading(API, MetadataSettings(), GuestData(server("s"), "cell", ServerExtra(), (), None, b""))
+    monkeypatch.setattr(host_agent, "call_agent", ask)
+    monkeypatch.setattr(bus_addresses, "_TIMEOUT_S", 0.01 if host == "hangs" else None)
+    reading = ServerMetadata(API, MetadataSettings(), GuestData(server("s"), "cell", ServerExtra(), (), None, b""))
     assert reading.device_addresses == ({"port": address} if host == "answers" else {})
     ended.set()

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.metadata.network_data import network_data
+from kilonova.metadata.network_data import build_network_data
 
 VIF = {
     "id": "0f7a1b2c-3d4e-5f60-7182-93a4b5c6d7e8", "mac": "fa:16:3e:00:00:01", "vif_type": "ovs",
@@ -27,7 +27,7 @@ SIX: dict[str, Any] = {
 
 
 def of(four: dict[str, Any], six: dict[str, Any], **vif: Any) -> Any:
-    return network_data([VIF | vif], {"four": four, "six": six})
+    return build_network_data([VIF | vif], {"four": four, "six": six})
 
 
 def test_without_dhcp_a_guest_is_told_address_and_routes() -> None:
@@ -93,4 +93,4 @@ def test_name_servers_are_named_once() -> None:
 
 
 def test_a_subnet_that_is_gone_is_left_out() -> None:
-    assert network_data([VIF], {})["networks"] == []
+    assert build_network_data([VIF], {})["networks"] == []

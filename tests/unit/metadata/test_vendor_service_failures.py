@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from kilonova.clients.rest import Body, FixedToken, NoAnswer, RestClient
+from kilonova.clients.rest import Body, FixedToken, RestClient, TransportError
 from kilonova.core import clock
 from kilonova.metadata.vendor_services import VendorService, VendorServices
 
@@ -20,7 +20,7 @@ class Line:
     def send(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> tuple[int, dict[str, str], bytes]:
         self.sent += 1
         if not self.up:
-            raise NoAnswer("time-out")
+            raise TransportError("time-out")
         return 200, {}, b"1"
 
     def open(
@@ -43,10 +43,10 @@ def test_one_guest_in_ten_seconds_tries_a_service_that_has_failed_three_times() 
     service = VendorService("v", RestClient("v", "http://v", line, FixedToken("t")), "/")
     with clock.use(time):
         for _ in range(9):
-            assert VendorServices([service]).ask(SERVER) == {"v": {}}
+            assert VendorServices([service]).fetch(SERVER) == {"v": {}}
         assert line.sent == 4
         line.up = True
-        assert VendorServices([service]).ask(SERVER) == {"v": {}}, "it is not asked"
+        assert VendorServices([service]).fetch(SERVER) == {"v": {}}, "it is not asked"
         time.ahead += 11
-        assert [VendorServices([service]).ask(SERVER) for _ in range(2)] == [{"v": 1}] * 2
+        assert [VendorServices([service]).fetch(SERVER) for _ in range(2)] == [{"v": 1}] * 2
     assert line.sent == 6

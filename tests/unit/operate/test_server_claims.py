@@ -12,7 +12,7 @@ import pytest
 
 from kilonova.clients.placement import HttpPlacement
 from kilonova.clients.rest import FixedToken, RestClient
-from kilonova.clients.servers import Migration, Server, Size
+from kilonova.clients.servers import EmbeddedFlavor, Migration, Server
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
 from kilonova.http.transport import WsgiTransport
@@ -22,7 +22,7 @@ from kilonova.placement.app import make_app
 from kilonova.placement.store.prepare import prepare
 from kilonova.sql.engine import Database
 
-SMALL = Size("small", 2, 512, 10, 0, 0, ())
+SMALL = EmbeddedFlavor("small", 2, 512, 10, 0, 0, ())
 FITS = {"VCPU": 2, "MEMORY_MB": 512, "DISK_GB": 10}
 LONG_AGO = clock.utcnow() - timedelta(days=1)
 
@@ -35,13 +35,13 @@ class Nova:
     moves: list[Migration] = field(default_factory=list)
     unlisted: set[str] = field(default_factory=set)
 
-    def every(self) -> dict[str, Server]:
+    def list_all(self) -> dict[str, Server]:
         return {id_: server for id_, server in self.servers.items() if id_ not in self.unlisted}
 
     def show(self, server: str) -> Server | None:
         return self.servers.get(server)
 
-    def migrations(self, server: str | None = None) -> Iterator[Migration]:
+    def list_migrations(self, server: str | None = None) -> Iterator[Migration]:
         return iter([move for move in self.moves if server in (None, move.server)])
 
 
@@ -98,7 +98,7 @@ class Scene:
         return [cloud.repair(one) for one in self.suspects()]
 
     def held(self, consumer: str) -> dict[str, Any]:
-        found = self.placement.allocations(consumer)["allocations"]
+        found = self.placement.get_allocations(consumer)["allocations"]
         return {uuid: row["resources"] for uuid, row in found.items()}
 
 
@@ -281,7 +281,7 @@ def test_a_provider_that_is_shared_may_be_of_another_tree(scene: Scene) -> None:
     }
     scene.placement.put_allocations(server, body, "p", "u", generation=None)
     assert scene.found() == [("host", server)]
-    scene.placement.set_traits(pool, ["MISC_SHARES_VIA_AGGREGATE"], scene.placement.traits(pool)[1])
+    scene.placement.set_traits(pool, ["MISC_SHARES_VIA_AGGREGATE"], scene.placement.get_traits(pool)[1])
     assert scene.found() == []
 
 
@@ -295,7 +295,7 @@ def test_amounts_that_are_not_the_flavors_are_said_and_left(scene: Scene) -> Non
 
 def test_dedicated_processors_count_as_processors(scene: Scene) -> None:
     stock = {"PCPU": {"total": 8}, "MEMORY_MB": {"total": 2048}, "DISK_GB": {"total": 100}}
-    scene.placement.set_inventory(scene.hosts["one"], stock, scene.placement.inventory(scene.hosts["one"])[1])
+    scene.placement.set_inventory(scene.hosts["one"], stock, scene.placement.get_inventory(scene.hosts["one"])[1])
     scene.holds(scene.server(), {"PCPU": 2, "MEMORY_MB": 512, "DISK_GB": 10})
     assert scene.found() == []
 

@@ -42,8 +42,8 @@ def running(database: Database, kept: Retention = Retention()) -> Iterator[Recor
         made.stop()
 
 
-def listed(database: Database) -> list[decisions.Listed]:
-    return decisions.every(database, DecisionFilter(), 1000)
+def listed(database: Database) -> list[decisions.DecisionSummary]:
+    return decisions.list_summaries(database, DecisionFilter(), 1000)
 
 
 def test_what_was_handed_over_is_written_before_the_recorder_ends(database: Database) -> None:

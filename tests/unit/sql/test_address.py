@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kilonova.sql.address import AddressUnusable, parse, sibling
+from kilonova.sql.address import DatabaseUrlInvalid, derive_url, parse
 from kilonova.sql.engine import Database
 from tests.deploy.servers import databases
 
@@ -36,13 +36,13 @@ def test_the_driver_need_not_be_named(text: str, driver: str) -> None:
     ],
 )
 def test_what_is_no_address_of_ours_is_refused_without_its_password(text: str, words: str) -> None:
-    with pytest.raises(AddressUnusable, match=words) as refused:
+    with pytest.raises(DatabaseUrlInvalid, match=words) as refused:
         Database(text)
     assert "secret" not in refused.value.text
 
 
 def test_a_driver_that_is_not_there_is_named_with_what_brings_it() -> None:
-    with pytest.raises(AddressUnusable, match=r"psycopg2 is not installed; `pip install 'psycopg\[binary\]'`"):
+    with pytest.raises(DatabaseUrlInvalid, match=r"psycopg2 is not installed; `pip install 'psycopg\[binary\]'`"):
         Database("postgresql+psycopg2://u:p@h/d")
 
 
@@ -56,11 +56,11 @@ def test_a_driver_that_is_not_there_is_named_with_what_brings_it() -> None:
     ],
 )
 def test_a_database_beside_another_has_an_ending_after_its_name(text: str, expected: str) -> None:
-    assert sibling(text, "_cell0") == expected
+    assert derive_url(text, "_cell0") == expected
 
 
 def test_a_prepare_threshold_that_is_neither_a_number_nor_none_is_refused() -> None:
-    with pytest.raises(AddressUnusable, match="prepare_threshold"):
+    with pytest.raises(DatabaseUrlInvalid, match="prepare_threshold"):
         Database("postgresql://127.0.0.1/db?prepare_threshold=never")
 
 
@@ -68,6 +68,6 @@ def test_a_prepare_threshold_that_is_neither_a_number_nor_none_is_refused() -> N
 def test_a_database_without_an_encoding_is_refused_with_the_remedy(kind):
     with databases(kind, ("ascii",)) as url:
         database = Database(url("ascii") + "?client_encoding=SQL_ASCII")  # the default of such a database
-        with pytest.raises(AddressUnusable, match="createdb -E UTF8"), database.read():
+        with pytest.raises(DatabaseUrlInvalid, match="createdb -E UTF8"), database.read():
             pass
         database.dispose()

@@ -5,14 +5,14 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
-from kilonova.sql.engine import Database, transaction_open
+from kilonova.sql.engine import Database, in_transaction
 
 
 def test_they_run_after_the_commit_and_not_after_a_rollback(tmp_path: Path) -> None:
     database = Database(f"sqlite:///{tmp_path}/a.db")
     seen: list[bool] = []
     with database.write() as connection:
-        connection.after_commit.append(lambda: seen.append(transaction_open()))
+        connection.after_commit.append(lambda: seen.append(in_transaction()))
         assert not seen
     assert seen == [False]
     with suppress(ValueError), database.write() as connection:

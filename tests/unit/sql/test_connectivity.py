@@ -12,7 +12,7 @@ import sqlalchemy as sa
 
 from kilonova.core import clock
 from kilonova.sql import connectivity
-from kilonova.sql.connectivity import DatabaseRefuses, DatabaseUnreachable, translated_errors, wait
+from kilonova.sql.connectivity import DatabaseRejected, DatabaseUnreachable, translate_errors, wait
 from kilonova.sql.engine import Database
 
 
@@ -64,6 +64,6 @@ def test_who_is_told_to_stop_waits_no_longer(tmp_path: Path) -> None:
 
 def test_what_a_database_refuses_is_one_sentence(tmp_path: Path) -> None:
     database = Database(f"sqlite:///{tmp_path}/x.db")
-    with pytest.raises(DatabaseRefuses, match=r"x\.db refuses: no such table: things\.$"):  # noqa: SIM117
-        with translated_errors(database), database.read() as connection:
+    with pytest.raises(DatabaseRejected, match=r"x\.db refuses: no such table: things\.$"):  # noqa: SIM117
+        with translate_errors(database), database.read() as connection:
             connection.execute(sa.text("SELECT * FROM things"))

@@ -11,7 +11,7 @@ import sqlalchemy as sa
 from kilonova.http.database_unavailable import come_again
 from kilonova.http.transport import WsgiTransport
 from kilonova.sql import deadlocks
-from kilonova.sql.engine import Database, unreachable
+from kilonova.sql.engine import Database, is_unreachable
 
 
 def mariadb_error(number: int) -> sa.exc.OperationalError:
@@ -46,11 +46,11 @@ def test_work_is_repeated_only_after_a_deadlock_and_before_an_effect(
             raise mariadb_error(number)
 
     with pytest.raises(sa.exc.OperationalError):
-        deadlocks.repeated(work)
+        deadlocks.retry(work)
     assert len(made) == calls
 
 
 @pytest.mark.parametrize(("number", "outage"), [(1213, False), (1047, True), (1290, True)])
 def test_clients_are_told_to_try_again(number: int, outage: bool) -> None:
     answer = come_again(mariadb_error(number), "a request")
-    assert (answer and answer.status, unreachable(mariadb_error(number))) == (503, outage)
+    assert (answer and answer.status, is_unreachable(mariadb_error(number))) == (503, outage)

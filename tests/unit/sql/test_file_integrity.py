@@ -28,7 +28,7 @@ def killed(place: Path) -> Path:
 def test_a_file_with_a_write_ahead_log_is_whole(tmp_path: Path) -> None:
     path = killed(tmp_path)
     was = path.read_bytes()
-    assert file_integrity.cloud_id(path) == 0
+    assert file_integrity.read_cloud_id(path) == 0
     file_integrity.check(path)
     assert path.read_bytes() == was
 
@@ -38,7 +38,7 @@ def test_the_number_of_its_cloud_is_in_the_file_at_once(tmp_path: Path) -> None:
     with closing(sqlite3.connect(path)) as connection:
         connection.execute("SELECT * FROM t").fetchone()  # somebody uses it
         file_integrity.set_cloud_id([path], 2_000_000_000)
-        assert file_integrity.cloud_id(path) == 2_000_000_000
+        assert file_integrity.read_cloud_id(path) == 2_000_000_000
 
 
 def test_a_file_that_is_cut_off_is_damaged(tmp_path: Path) -> None:
@@ -54,7 +54,7 @@ def test_a_file_that_is_cut_off_is_damaged(tmp_path: Path) -> None:
 def test_a_path_that_leads_nowhere_is_named(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     with pytest.raises(DatabaseFileUnusable, match=r"file/x\.db cannot be used: not a directory\."):
-        file_integrity.cloud_id(tmp_path / "file/x.db")
+        file_integrity.read_cloud_id(tmp_path / "file/x.db")
 
 
 @pytest.mark.parametrize("rest", [b"", b"SQLite format 3\0"])

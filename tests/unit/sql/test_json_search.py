@@ -61,7 +61,7 @@ def test_a_text_is_found_in_the_one_row_that_has_it(documents: Database) -> None
 @pytest.mark.parametrize("url", ["sqlite:///unused.db", "mysql+pymysql://127.0.0.1/unused"])
 def test_migrations_write_json_without_escapes_as_all_other_code_does(url):
     """MariaDB does not find escaped text, and the first engine of a process compiles the statements of all others."""
-    dialect = migrate._engine(Database(url)).dialect
+    dialect = migrate._create_engine(Database(url)).dialect
     assert Json.dialect_impl(dialect).bind_processor(dialect)(["á"]) == '["á"]'
 
 

@@ -79,7 +79,7 @@ def test_a_new_database_gets_every_table_its_seed_and_the_newest_stamp(scripts: 
 
     for _ in range(2):
         migrate.prepare(database, tables(colour=True), "family_revisions", seed=seed)
-    assert migrate.stamp(database) == "0002"
+    assert migrate.get_revision(database) == "0002"
     assert rows(database, "SELECT name, colour FROM parents") == [("Eve", None)]
 
 
@@ -100,7 +100,7 @@ def test_an_older_database_runs_what_it_lacks_and_keeps_its_rows(scripts: Path, 
         connection.execute(sa.text("INSERT INTO children (parent) VALUES (1)"))
     (scripts / "versions/0002_colour.py").write_text(SECOND)
     migrate.prepare(database, tables(colour=True), "family_revisions")
-    assert migrate.stamp(database) == "0002"
+    assert migrate.get_revision(database) == "0002"
     assert rows(database, "SELECT name, colour FROM parents") == [("Eve", None)]
     assert rows(database, "SELECT parent FROM children") == [(1,)]
 
@@ -111,7 +111,7 @@ def test_a_revision_that_fails_leaves_the_database_as_it_was(scripts: Path, data
     (scripts / "versions/0003_failing.py").write_text(FAILING)
     with pytest.raises(ValueError, match="half way"):
         migrate.prepare(database, tables(colour=True), "family_revisions")
-    assert migrate.stamp(database) == "0001"
+    assert migrate.get_revision(database) == "0001"
     assert {column["name"] for column in sa.inspect(database._reader).get_columns("parents")} == {"id", "name"}
 
 
@@ -121,7 +121,7 @@ def test_a_database_from_a_newer_version_is_refused(scripts: Path, database: Dat
         connection.execute(sa.text("UPDATE alembic_version SET version_num = '0777'"))
     with pytest.raises(migrate.DatabaseNewer, match="0777"):
         migrate.prepare(database, tables(colour=False), "family_revisions")
-    assert migrate.stamp(database) == "0777"
+    assert migrate.get_revision(database) == "0777"
 
 
 def test_a_database_with_somebody_elses_tables_is_refused_and_left_alone(scripts: Path, database: Database) -> None:
@@ -138,7 +138,7 @@ def test_tables_whose_making_was_cut_short_are_completed(scripts: Path, database
         connection.execute(sa.text("INSERT INTO alembic_version VALUES ('making')"))
     tables(colour=False).tables["parents"].create(database._writer)
     migrate.prepare(database, tables(colour=False), "family_revisions")
-    assert migrate.stamp(database) == "0001"
+    assert migrate.get_revision(database) == "0001"
     assert set(sa.inspect(database._reader).get_table_names()) == {"alembic_version", "children", "parents"}
 
 

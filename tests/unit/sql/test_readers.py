@@ -143,6 +143,6 @@ def test_a_revision_disturbs_nobody_who_reads(new: Callable[[str], Database], sc
         once_more()
         migrate.prepare(database, new_metadata(), "read_revisions")
         once_more()
-    assert migrate.stamp(database) == "0002"
+    assert migrate.get_revision(database) == "0002"
     with database.read() as connection:
         assert set(connection.execute(sa.text("SELECT name, colour FROM things"))) == {("new", "red")}

@@ -18,7 +18,7 @@ from kilonova.embedded.store import open_tables
 from kilonova.placement.store.prepare import prepare as prepare_placement
 from kilonova.sql import migrate
 from kilonova.sql.engine import Database
-from kilonova.sql.types import is_made
+from kilonova.sql.types import exists_in_dialect
 from tests.databases import CLOUD, EMBEDDED, KINDS
 from tests.deploy.servers import databases
 from tools.migration import DATABASES
@@ -87,9 +87,9 @@ def test_revisions_from_nothing_lead_to_the_table_definitions(name: str, empty: 
     upgraded, made = empty(), empty()
     migrate.upgrade(upgraded, scripts)
     migrate.prepare(made, metadata, scripts)
-    assert migrate.stamp(upgraded) == migrate.stamp(made)
+    assert migrate.get_revision(upgraded) == migrate.get_revision(made)
     with upgraded._reader.connect() as connection:
-        options = {"include_object": lambda item, *_: is_made(item, connection.dialect.name)}
+        options = {"include_object": lambda item, *_: exists_in_dialect(item, connection.dialect.name)}
         assert compare_metadata(MigrationContext.configure(connection, opts=options), metadata) == []
     assert shape(upgraded) == shape(made)
 
@@ -102,7 +102,7 @@ def test_a_database_that_an_embedded_service_left_without_a_stamp_is_brought_up_
         connection.execute(sa.text("DROP TABLE alembic_version"))
     for database in (left, made, left):
         open_tables(database, CLOUD[name], name)
-    assert migrate.stamp(left) == migrate.stamp(made)
+    assert migrate.get_revision(left) == migrate.get_revision(made)
     assert shape(left) == shape(made)
 
 
@@ -137,5 +137,5 @@ def test_processes_that_start_at_once_make_a_database_and_its_rows_only_once(
 
 @pytest.mark.parametrize("name", DATABASES)
 def test_revisions_are_one_line_whose_numbers_rise_by_one(name: str) -> None:
-    known = migrate.revisions(DATABASES[name])
+    known = migrate.list_revisions(DATABASES[name])
     assert known == [f"{number:04d}" for number in range(1, len(known) + 1)]

@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from kilonova.core import clock
 from kilonova.db import api_schema
 from kilonova.db.api_schema import quota_locks
-from kilonova.sql.engine import Database, unreachable
+from kilonova.sql.engine import Database, is_unreachable
 from tests.databases import Shared
 from tests.deploy.servers import SERVERS
 
@@ -38,7 +38,7 @@ def test_a_deadlock_says_nothing_of_the_database(shared: Shared, kind: str) -> N
         thread.start()
     for thread in threads:
         thread.join()
-    assert [unreachable(error) for error in wrong] == [False]
+    assert [is_unreachable(error) for error in wrong] == [False]
 
 
 @pytest.mark.parametrize(("kind", "database"), [("postgresql", "kilonova_none"), ("mariadb", "kilonova_none")])
@@ -47,7 +47,7 @@ def test_a_database_that_nobody_made_is_not_there(shared: Shared, kind: str, dat
     other = Database(server.set(database=database).render_as_string(hide_password=False))
     with pytest.raises(sa.exc.SQLAlchemyError) as refused, other.read():
         pass
-    assert unreachable(refused.value)
+    assert is_unreachable(refused.value)
 
 
 @pytest.mark.integration
@@ -55,7 +55,7 @@ def test_a_connection_that_is_cut_is_a_database_that_is_not_there(shared: Shared
     database = shared.empty("postgresql", "api", api_schema.metadata)
     with pytest.raises(sa.exc.SQLAlchemyError) as cut, database.read() as connection:
         connection.execute(sa.text("SELECT pg_terminate_backend(pg_backend_pid())"))
-    assert unreachable(cut.value)
+    assert is_unreachable(cut.value)
     with database.read() as connection:
         assert connection.execute(sa.text("SELECT 1")).scalar() == 1
 
@@ -63,7 +63,7 @@ def test_a_connection_that_is_cut_is_a_database_that_is_not_there(shared: Shared
 @pytest.mark.parametrize(("number", "away"), [(2003, True), (2013, True), (1040, True), (3024, False), (4025, False)])
 def test_what_mariadb_refuses_says_nothing_of_the_database(number: int, away: bool) -> None:
     cause = Exception(number, "words")
-    assert unreachable(sa.exc.OperationalError("UPDATE", {}, cause)) is away
+    assert is_unreachable(sa.exc.OperationalError("UPDATE", {}, cause)) is away
 
 
 @pytest.mark.parametrize(("kind", "own"), [("postgresql", "pg_backend_pid()"), ("mariadb", "connection_id()")])

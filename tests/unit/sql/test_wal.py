@@ -28,4 +28,4 @@ def test_the_first_connection_waits_for_the_writer(writer, tmp_path, monkeypatch
 def test_a_writer_that_never_ends_is_an_error(writer, tmp_path, monkeypatch):
     monkeypatch.setattr(wal, "TIMEOUT", 0)
     with closing(sqlite3.connect(tmp_path / "new.db")) as other, pytest.raises(sqlite3.OperationalError, match="lock"):
-        wal.switch(other)
+        wal.enable(other)

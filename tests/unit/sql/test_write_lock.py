@@ -14,7 +14,7 @@ import sqlalchemy as sa
 
 from kilonova.core.errors import TryAgain
 from kilonova.sql.engine import Database
-from kilonova.sql.transient_errors import shortage
+from kilonova.sql.transient_errors import to_try_again
 from kilonova.sql.write_lock import LOCK_TIMEOUT, DatabaseLocked
 
 
@@ -41,7 +41,7 @@ def test_a_write_waits_two_seconds_for_another_process(database: Database, tmp_p
         other.execute("BEGIN IMMEDIATE")
         error, seconds = fails(database)
         assert seconds > LOCK_TIMEOUT * 0.9
-        assert isinstance(shortage(error), TryAgain)
+        assert isinstance(to_try_again(error), TryAgain)
         with database.read() as connection:
             assert connection.driver.execute("SELECT count(*) FROM t").fetchone()[0] == 0
     with database.write() as connection:
@@ -64,7 +64,7 @@ def test_a_write_gives_up_waiting_for_a_single_one_of_ours(database: Database, m
     go.set()
     holder.join()
     assert isinstance(error, DatabaseLocked)
-    assert isinstance(shortage(error), TryAgain)
+    assert isinstance(to_try_again(error), TryAgain)
     assert seconds > 0.9
 
 

@@ -80,8 +80,8 @@ def test_tables_of_another_version_are_refused(conf: Path, name: str) -> None:
 
 def test_tables_that_lack_a_revision_are_waited_for(conf: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     run("db", "sync", "--api", conf=conf)
-    known = migrate.revisions("kilonova.db.migrations.api")
-    monkeypatch.setattr("kilonova.sql.migrate.revisions", lambda _: [*known, "9998"])
+    known = migrate.list_revisions("kilonova.db.migrations.api")
+    monkeypatch.setattr("kilonova.sql.migrate.list_revisions", lambda _: [*known, "9998"])
     with pytest.raises(DatabaseOlder, match=f"at revision {known[-1]} and not at 9998 yet"):
         start(conf)
     assert issubclass(DatabaseOlder, Unavailable)

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kilonova.compute.servers.interfaces import AttachInterface
-from kilonova.compute.servers.ports import MADE_FOR
+from kilonova.compute.servers.ports import SERVER_PROFILE_KEY
 from kilonova.core.scheduling.port_resources import groups_of, with_allocation
 from kilonova.workflows import interfaces
 from kilonova.workflows.steps import ports
@@ -98,7 +98,7 @@ class Crowded:
 
 
 @pytest.mark.parametrize(
-    ("profile", "taken"), [({MADE_FOR: "s"}, "there"), ({MADE_FOR: "another"}, "new"), ({}, "new")]
+    ("profile", "taken"), [({SERVER_PROFILE_KEY: "s"}, "there"), ({SERVER_PROFILE_KEY: "another"}, "new"), ({}, "new")]
 )
 def test_a_step_that_is_repeated_takes_the_port_that_it_made_and_no_other(profile: dict[str, Any], taken: str) -> None:
     api: Any = SimpleNamespace(network=Crowded(profile))

@@ -42,7 +42,7 @@ NODE = View(
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the nodes."""
-    return {"nodes": NODE.many(baremetal_nodes.listed(req.api), req)}
+    return {"nodes": NODE.many(baremetal_nodes.list_all(req.api), req)}
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:

@@ -11,7 +11,7 @@ from kilonova.http.op import Op
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the pools of floating IPs."""
-    return {"floating_ip_pools": [{"name": name} for name in floating_ips.pools(req.api, req.ctx)]}
+    return {"floating_ip_pools": [{"name": name} for name in floating_ips.list_pools(req.api, req.ctx)]}
 
 
 OPS: Final = (Op("GET", "/os-floating-ip-pools", index, policy="os_compute_api:os-floating-ip-pools", until="2.35"),)

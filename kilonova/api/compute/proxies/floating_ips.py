@@ -26,7 +26,7 @@ FLOATING_IP = View(
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the floating IPs of the project."""
-    return {"floating_ips": FLOATING_IP.many(floating_ips.listed(req.api, req.ctx), req)}
+    return {"floating_ips": FLOATING_IP.many(floating_ips.list_all(req.api, req.ctx), req)}
 
 
 def create(req: ComputeRequest) -> dict[str, Any]:

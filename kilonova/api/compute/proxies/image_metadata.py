@@ -16,7 +16,7 @@ from kilonova.http.op import Op
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the metadata of an image."""
-    return {"metadata": image_metadata.of(req.api, req.ctx, req.path["image_id"])}
+    return {"metadata": image_metadata.get_all(req.api, req.ctx, req.path["image_id"])}
 
 
 def create(req: ComputeRequest) -> dict[str, Any]:
@@ -32,7 +32,7 @@ def update_all(req: ComputeRequest) -> dict[str, Any]:
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show one metadata item of an image."""
     key = req.path["id"]
-    return {"meta": {key: image_metadata.item(req.api, req.ctx, req.path["image_id"], key)}}
+    return {"meta": {key: image_metadata.get_item(req.api, req.ctx, req.path["image_id"], key)}}
 
 
 def update(req: ComputeRequest) -> dict[str, Any]:

@@ -45,7 +45,7 @@ def _server(record: Any, req: ComputeRequest) -> Any:
 
 
 def _disk_config(record: Any, req: ComputeRequest) -> Any:
-    automatic = images.auto_disk_config(record)
+    automatic = images.get_auto_disk_config(record)
     return ABSENT if automatic is None else "AUTO" if automatic else "MANUAL"
 
 
@@ -56,7 +56,7 @@ IMAGE = View(
     Out("links", _links),
     Out("minRam", lambda record, req: int(record.get("min_ram") or 0), at=_FULL),
     Out("minDisk", lambda record, req: int(record.get("min_disk") or 0), at=_FULL),
-    Out("metadata", lambda record, req: images.properties(record), at=_FULL),
+    Out("metadata", lambda record, req: images.get_properties(record), at=_FULL),
     Out("created", lambda record, req: record.get("created_at"), at=_FULL),
     Out("updated", lambda record, req: record.get("updated_at"), at=_FULL),
     Out("status", lambda record, req: _STATUS.get(record["status"], "UNKNOWN"), at=_FULL),
@@ -87,7 +87,7 @@ def detail(req: ComputeRequest) -> dict[str, Any]:
 
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show an image."""
-    return {"image": IMAGE.one(images.record(req.api, req.ctx, req.path["id"]), req)}
+    return {"image": IMAGE.one(images.fetch_image(req.api, req.ctx, req.path["id"]), req)}
 
 
 def delete(req: ComputeRequest) -> None:

@@ -8,7 +8,7 @@ from kilonova.api.compute.requests import ComputeRequest
 from kilonova.api.compute.server_security_groups import rule_view
 from kilonova.clients.rest import RemoteConflict
 from kilonova.compute import security_groups
-from kilonova.compute.security_group_traffic import traffic
+from kilonova.compute.security_group_traffic import to_neutron_rule
 from kilonova.http.fields import UUID, Field, Int, Obj, Str, nullable, wrap
 from kilonova.http.op import Op
 
@@ -31,7 +31,7 @@ def create(req: ComputeRequest) -> dict[str, Any]:
     """Allow incoming traffic to the members of a security group."""
     body = req.body["security_group_rule"]
     ports = body.get("from_port"), body.get("to_port")
-    allowed = traffic(body.get("ip_protocol"), *ports, cidr=body.get("cidr"), source=body.get("group_id"))
+    allowed = to_neutron_rule(body.get("ip_protocol"), *ports, cidr=body.get("cidr"), source=body.get("group_id"))
     rule, source = security_groups.add_rule(req.api, req.ctx, body["parent_group_id"], allowed)
     return {"security_group_rule": rule_view(rule, source)}
 

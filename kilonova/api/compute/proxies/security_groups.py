@@ -30,7 +30,7 @@ def index(req: ComputeRequest) -> dict[str, Any]:
     everywhere = "all_tenants" in req.query and bool(req.ctx.is_admin)
     most = req.api.settings.max_limit
     start, size = req.query.get("offset", 0), min(req.query.get("limit") or most, most)
-    found = security_groups.listed(req.api, req.ctx, start, size, everywhere=everywhere)
+    found = security_groups.list_page(req.api, req.ctx, start, size, everywhere=everywhere)
     return {"security_groups": [group_view(group, found.sources) for group in found.groups]}
 
 

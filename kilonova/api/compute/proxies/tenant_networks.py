@@ -22,7 +22,7 @@ NETWORK = View("network", Out("id", item("id")), Out("label", item("name")), Out
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the networks that the caller may see."""
-    return {"networks": NETWORK.many(networks.every(req.api, req.ctx), req)}
+    return {"networks": NETWORK.many(networks.list_all(req.api, req.ctx), req)}
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:

@@ -42,7 +42,7 @@ def remove_floating(req: ServerRequest) -> None:
 
 def inject(req: ServerRequest) -> None:
     """Read a server's interfaces anew from the network service."""
-    addresses.inject(req.api, req.ctx, req.target)
+    addresses.inject_network_info(req.api, req.ctx, req.target)
 
 
 OPS: Final = (

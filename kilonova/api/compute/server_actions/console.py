@@ -17,7 +17,7 @@ _BODY = Obj(Field("length", Int(-1, null=True)))
 
 def get_output(req: ServerRequest) -> dict[str, Any]:
     """Show the last lines of a server's console log."""
-    return {"output": console.output(req.api, req.ctx, req.target, req.body.get("length"))}
+    return {"output": console.get_output(req.api, req.ctx, req.target, req.body.get("length"))}
 
 
 def open_vnc(req: ServerRequest) -> dict[str, Any]:

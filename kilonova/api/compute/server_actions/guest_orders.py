@@ -5,7 +5,7 @@ from __future__ import annotations
 from kilonova.api.compute.requests import ServerOp, ServerRequest
 from kilonova.api.compute.servers import server_of
 from kilonova.compute.servers import change_password
-from kilonova.compute.servers.begin import begin
+from kilonova.compute.servers.begin import start_action
 from kilonova.http.fields import Field, Null, Obj, Str
 from kilonova.http.op import Op
 
@@ -17,7 +17,7 @@ def set_password(req: ServerRequest) -> None:
 
 def crash_dump(req: ServerRequest) -> None:
     """Have the server's guest write a crash dump."""
-    begin(req.api, req.ctx, req.target, "trigger_crash_dump")
+    start_action(req.api, req.ctx, req.target, "trigger_crash_dump")
 
 
 OPS: tuple[ServerOp, ...] = (

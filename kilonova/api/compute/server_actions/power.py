@@ -8,7 +8,7 @@ from typing import Final
 from kilonova.api.compute.requests import ServerOp, ServerRequest
 from kilonova.api.compute.servers import server_of
 from kilonova.compute.servers import power
-from kilonova.compute.servers.begin import begin
+from kilonova.compute.servers.begin import start_action
 from kilonova.http.fields import Any_, AnyOf, Enum, Field, Null, Obj, Str
 from kilonova.http.op import Op
 from kilonova.http.versions import Since
@@ -18,14 +18,14 @@ _SERVERS = "os_compute_api:servers:"
 
 def _start(name: str) -> Callable[[ServerRequest], None]:
     def handler(req: ServerRequest) -> None:
-        begin(req.api, req.ctx, req.target, name)
+        start_action(req.api, req.ctx, req.target, name)
 
     return handler
 
 
 def reboot(req: ServerRequest) -> None:
     """Reboot a server: SOFT asks its operating system, HARD cuts the power."""
-    begin(req.api, req.ctx, req.target, "reboot-" + req.body["type"].lower())
+    start_action(req.api, req.ctx, req.target, "reboot-" + req.body["type"].lower())
 
 
 def lock(req: ServerRequest) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kilonova.api.compute.requests import ServerOp, ServerRequest
 from kilonova.api.compute.servers import server_of
-from kilonova.compute.servers.begin import begin
+from kilonova.compute.servers.begin import start_action
 from kilonova.compute.servers.rescue import rescue as start_rescue
 from kilonova.http.fields import UUID, Any_, AnyOf, Field, Null, Obj, Str
 from kilonova.http.op import Op
@@ -22,7 +22,7 @@ def rescue(req: ServerRequest) -> dict[str, str]:
 
 def unrescue(req: ServerRequest) -> None:
     """Start the server from its own disks again."""
-    begin(req.api, req.ctx, req.target, "unrescue")
+    start_action(req.api, req.ctx, req.target, "unrescue")
 
 
 _BODY = AnyOf(Null, Obj(Field("adminPass", Str()), Field("rescue_image_ref", UUID)))

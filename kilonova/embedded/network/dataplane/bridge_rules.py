@@ -11,8 +11,8 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from kilonova.embedded.network.dataplane import group_rules, names, nft
-from kilonova.embedded.network.dataplane.model import Leg, Network, Port, Prefix
-from kilonova.embedded.network.dataplane.network_namespace import own_addresses
+from kilonova.embedded.network.dataplane.model import Network, Port, Prefix, RouterInterface
+from kilonova.embedded.network.dataplane.network_namespace import list_service_addresses
 
 _ROUTED: Final = 1  # goes to the network's namespace only
 _CHECKED: Final = 2  # goes to its destination
@@ -40,7 +40,7 @@ GUARD: Final = (
 )
 
 
-def table(network: Network, taps: Mapping[str, Sequence[str]]) -> nft.Table:
+def build_table(network: Network, taps: Mapping[str, Sequence[str]]) -> nft.Table:
     """Return the nftables bridge table of a network.
 
     taps: tap device names by port id; a port has two during a live migration.
@@ -48,17 +48,20 @@ def table(network: Network, taps: Mapping[str, Sequence[str]]) -> nft.Table:
     ports = [port for port in network.ports if port.id in taps]
     members = {tap: port.id for port in ports for tap in taps[port.id]}
     members |= {interface.link: interface.link for interface in network.legs} | {
-        names.service_link(network.id): "service"
+        names.format_service_link(network.id): "service"
     }
-    links = {nft.quoted(link): chain for link, chain in members.items()}
-    ours = f"iifname {nft.one_of(links)}"
-    chains = [*group_rules.chains(ports, tracked=False), _classify(network), *_service()]
+    links = {nft.quote(link): chain for link, chain in members.items()}
+    ours = f"iifname {nft.format_set(links)}"
+    chains = [*group_rules.build_chains(ports, tracked=False), _build_classify_chain(network), *_build_service_chains()]
     for port in ports:
-        chains += [*_from_port(network, port), _to_port(network, port)]
+        chains += [*_build_from_port_chains(network, port), _build_to_port_chain(network, port)]
     for interface in network.legs:
-        chains += [_from_leg(network, interface), nft.chain(f"to_{interface.link}", *_only_for([interface.mac]))]
-    entering = nft.lookup("iifname vmap", {link: f"goto from_{chain}" for link, chain in links.items()})
-    leaving = nft.lookup(f"{ours} oifname vmap", {link: f"goto to_{chain}" for link, chain in links.items()})
+        chains += [
+            _build_from_router_chain(network, interface),
+            nft.chain(f"to_{interface.link}", *_build_mac_filter([interface.mac])),
+        ]
+    entering = nft.format_map("iifname vmap", {link: f"goto from_{chain}" for link, chain in links.items()})
+    leaving = nft.format_map(f"{ours} oifname vmap", {link: f"goto to_{chain}" for link, chain in links.items()})
     return (
         *chains,
         nft.hook("prerouting", entering, priority=-300),
@@ -66,55 +69,55 @@ def table(network: Network, taps: Mapping[str, Sequence[str]]) -> nft.Table:
     )
 
 
-def _mark(mark: int) -> str:
+def _set_mark(mark: int) -> str:
     return f"meta mark set {mark} accept"
 
 
-def _classify(network: Network) -> nft.Chain:
+def _build_classify_chain(network: Network) -> nft.Chain:
     """Return the chain that marks each frame as routed, checked or direct.
 
     Unroutable frames return to the calling chain, which then applies the sender's security groups.
     """
     secured = [mac for port in network.ports if port.secured for mac in port.macs]
-    known = nft.one_of([*network.macs, names.SERVICE_MAC])
+    known = nft.format_set([*network.macs, names.SERVICE_MAC])
     return nft.chain(
         "classify",
-        f"ether type arp {_mark(_CHECKED)}",
-        f"{_DISCOVERY} {_mark(_CHECKED)}",
-        *(f"{request} {_mark(_DIRECT)}" for request in _DHCP_REQUESTS),
+        f"ether type arp {_set_mark(_CHECKED)}",
+        f"{_DISCOVERY} {_set_mark(_CHECKED)}",
+        *(f"{request} {_set_mark(_DIRECT)}" for request in _DHCP_REQUESTS),
         f"meta mark set {_DIRECT}",
         "ether type != { ip, ip6 } return",
         "ip6 saddr fe80::/10 return",
         "ip6 daddr fe80::/10 return",
-        nft.when("ether saddr", secured, f"ether daddr {known} {_mark(_ROUTED)}"),
-        nft.when("ether daddr", [*secured, names.SERVICE_MAC], f"ether saddr {known} {_mark(_ROUTED)}"),
+        nft.format_match("ether saddr", secured, f"ether daddr {known} {_set_mark(_ROUTED)}"),
+        nft.format_match("ether daddr", [*secured, names.SERVICE_MAC], f"ether saddr {known} {_set_mark(_ROUTED)}"),
     )
 
 
-def _service() -> list[nft.Chain]:
+def _build_service_chains() -> list[nft.Chain]:
     return [
-        nft.chain("from_service", _mark(_CHECKED)),
+        nft.chain("from_service", _set_mark(_CHECKED)),
         nft.chain(
             "to_service",
             f"meta mark {_ROUTED} accept",
             *(f"{request} accept" for request in _DHCP_REQUESTS),
             f"meta mark {_DIRECT} drop",
-            *_only_for([names.SERVICE_MAC]),
+            *_build_mac_filter([names.SERVICE_MAC]),
         ),
     ]
 
 
-def _for_service(network: Network, verdict: str) -> list[str]:
-    return [f"{nft.IP[own.version]} daddr {own.ip} {verdict}" for own in own_addresses(network)]
+def _build_service_rules(network: Network, verdict: str) -> list[str]:
+    return [f"{nft.IP[own.version]} daddr {own.ip} {verdict}" for own in list_service_addresses(network)]
 
 
-def _from_leg(network: Network, interface: Leg) -> nft.Chain:
+def _build_from_router_chain(network: Network, interface: RouterInterface) -> nft.Chain:
     """Return the chain for frames from a router interface.
 
     Guests behind another project's router may lack port security, so they must not be able to spoof this network's
     addresses.
     """
-    rules = _for_service(network, "drop")
+    rules = _build_service_rules(network, "drop")
     if interface.foreign:
         rules += [f"{nft.IP[own.version]} saddr {own.ip} goto classify" for own in interface.addresses]
         local = (names.SERVICE_IPV4, *(subnet.prefix for subnet in network.subnets))
@@ -122,32 +125,33 @@ def _from_leg(network: Network, interface: Leg) -> nft.Chain:
     return nft.chain(f"from_{interface.link}", *rules, "goto classify")
 
 
-def _from_port(network: Network, port: Port) -> list[nft.Chain]:
+def _build_from_port_chains(network: Network, port: Port) -> list[nft.Chain]:
     """Return the chains for frames that a guest's port sends.
 
     Even without port security, only the port's own source addresses may reach the metadata service, which identifies
     the server by them.
     """
     own = [
-        f"{nft.IP[address.version]} saddr {address} {_mark(_ROUTED)}" for address in (*port.addresses, port.link_local)
+        f"{nft.IP[address.version]} saddr {address} {_set_mark(_ROUTED)}"
+        for address in (*port.addresses, port.link_local)
     ]
     entering = nft.chain(
         f"from_{port.id}",
         *_FLOOD_LIMITS,
-        f"jump genuine_{port.id}" if port.secured else f"ether saddr {_other_macs(network, port)} drop",
-        *_for_service(network, f"goto asks_{port.id}"),
+        f"jump genuine_{port.id}" if port.secured else f"ether saddr {_format_other_macs(network, port)} drop",
+        *_build_service_rules(network, f"goto asks_{port.id}"),
         "jump classify",
-        *(group_rules.check([port], ingress=False) if port.secured else ()),
+        *(group_rules.build_jump_rules([port], ingress=False) if port.secured else ()),
     )
     metadata_chain = nft.chain(f"asks_{port.id}", _SERVICE_LIMIT, *own, "drop")
-    return [*([_genuine(port)] if port.secured else []), metadata_chain, entering]
+    return [*([_build_anti_spoofing_chain(port)] if port.secured else []), metadata_chain, entering]
 
 
-def _genuine(port: Port) -> nft.Chain:
+def _build_anti_spoofing_chain(port: Port) -> nft.Chain:
     """Return a port's anti-spoofing chain: it drops forged addresses and DHCP server or router messages."""
-    macs = nft.one_of(port.macs)
+    macs = nft.format_set(port.macs)
     other_client = " ".join(f"{_DHCP_CLIENT_MAC} != 0x{mac.replace(':', '')}" for mac in port.macs)
-    other_target = " ".join(_outside(prefix) for _, prefix in port.sources if prefix.version == 6)
+    other_target = " ".join(_match_target_outside(prefix) for _, prefix in port.sources if prefix.version == 6)
     return nft.chain(
         f"genuine_{port.id}",
         _ONLY_IP,
@@ -167,27 +171,27 @@ def _genuine(port: Port) -> nft.Chain:
     )
 
 
-def _outside(prefix: Prefix) -> str:
+def _match_target_outside(prefix: Prefix) -> str:
     return f"{_ADVERTISED_TARGET} & {int(prefix.netmask):#x} != {int(prefix.network_address):#x}"
 
 
-def _to_port(network: Network, port: Port) -> nft.Chain:
+def _build_to_port_chain(network: Network, port: Port) -> nft.Chain:
     """Return the chain for frames delivered to a guest's port.
 
     A port without port security also receives frames for unknown MAC addresses, which may be behind it.
     """
     if not port.secured:
-        rules = [f"meta mark {_ROUTED} drop", f"ether daddr {_other_macs(network, port)} drop"]
+        rules = [f"meta mark {_ROUTED} drop", f"ether daddr {_format_other_macs(network, port)} drop"]
     else:
         checked = f"meta mark {_CHECKED} accept"
-        rules = [*_only_for(port.macs), _ONLY_IP, checked, *group_rules.check([port], ingress=True)]
+        rules = [*_build_mac_filter(port.macs), _ONLY_IP, checked, *group_rules.build_jump_rules([port], ingress=True)]
     echo = f"ether saddr {port.mac} drop"  # from the port's other tap
     return nft.chain(f"to_{port.id}", echo, *rules)
 
 
-def _other_macs(network: Network, port: Port) -> str:
-    return nft.one_of(sorted({*network.macs, names.SERVICE_MAC} - set(port.macs)))
+def _format_other_macs(network: Network, port: Port) -> str:
+    return nft.format_set(sorted({*network.macs, names.SERVICE_MAC} - set(port.macs)))
 
 
-def _only_for(macs: Sequence[str]) -> list[str]:
-    return [f"meta mark {_ROUTED} drop", f"{_UNICAST} ether daddr != {nft.one_of(macs)} drop"]
+def _build_mac_filter(macs: Sequence[str]) -> list[str]:
+    return [f"meta mark {_ROUTED} drop", f"{_UNICAST} ether daddr != {nft.format_set(macs)} drop"]

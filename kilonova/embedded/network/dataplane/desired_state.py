@@ -17,18 +17,24 @@ from kilonova.embedded.network.dataplane.model import (
     FloatingIP,
     Group,
     Interface,
-    Leg,
     Network,
     Port,
     Prefix,
     Route,
     Router,
+    RouterInterface,
     Rule,
     Subnet,
     Topology,
 )
-from kilonova.embedded.network.groups import protocol_number
-from kilonova.embedded.network.ports import ROUTER_GATEWAY, ROUTER_INTERFACE, bridge_name, plugged, serves_server
+from kilonova.embedded.network.groups import get_protocol_number
+from kilonova.embedded.network.ports import (
+    ROUTER_GATEWAY,
+    ROUTER_INTERFACE,
+    belongs_to_server,
+    get_bridge_name,
+    is_plugged,
+)
 from kilonova.embedded.store import Row
 from kilonova.sql.engine import Database
 
@@ -53,12 +59,14 @@ def read(database: Database) -> Tables:
     return Tables(*(sorted(rows, key=lambda row: (row["created_at"], row["id"])) for rows in all_rows))
 
 
-def topology(rows: Tables) -> Topology:
+def build_topology(rows: Tables) -> Topology:
     """Build the desired networks and routers from a snapshot of the tables."""
-    groups = _groups(rows)
-    subnets, ports = _by("network_id", rows.subnets), _by("network_id", rows.ports)
+    groups = _build_groups(rows)
+    subnets, ports = _group_by("network_id", rows.subnets), _group_by("network_id", rows.ports)
     routers = {row["id"]: row for row in rows.routers if row["admin_state_up"]}
-    networks = tuple(_network(row, subnets[row["id"]], ports[row["id"]], groups, routers) for row in rows.networks)
+    networks = tuple(
+        _build_network(row, subnets[row["id"]], ports[row["id"]], groups, routers) for row in rows.networks
+    )
     legs = {interface.link: (interface, network) for network in networks for interface in network.legs}
     server_ports = {port.id: port for network in networks for port in network.ports}
     floating: dict[str, list[FloatingIP]] = defaultdict(list)
@@ -66,11 +74,13 @@ def topology(rows: Tables) -> Topology:
         if row["port_id"]:
             outer, inner = IPv4Address(row["floating_ip_address"]), IPv4Address(row["fixed_ip_address"])
             floating[row["router_id"]].append(FloatingIP(outer, inner, server_ports.get(row["port_id"])))
-    owned = _by("device_id", rows.ports)
-    return Topology(networks, tuple(_router(row, owned[key], legs, floating[key]) for key, row in routers.items()))
+    owned = _group_by("device_id", rows.ports)
+    return Topology(
+        networks, tuple(_build_router(row, owned[key], legs, floating[key]) for key, row in routers.items())
+    )
 
 
-def _by(column: str, rows: Iterable[Row]) -> dict[str, list[Row]]:
+def _group_by(column: str, rows: Iterable[Row]) -> dict[str, list[Row]]:
     grouped = defaultdict(list)
     for row in rows:
         grouped[row[column]].append(row)
@@ -80,21 +90,21 @@ def _by(column: str, rows: Iterable[Row]) -> dict[str, list[Row]]:
 # -- security groups ---------------------------------------------------------------------------------------------
 
 
-def _groups(rows: Tables) -> dict[str, Group]:
+def _build_groups(rows: Tables) -> dict[str, Group]:
     prefixes_by_group: dict[tuple[str, int], list[Prefix]] = defaultdict(list)
     for port in rows.ports:
-        for _, prefix in _sources(port):
+        for _, prefix in _list_sources(port):
             for group in port["security_groups"]:
                 prefixes_by_group[group, prefix.version].append(prefix)
     members = {key: tuple(prefixes) for key, prefixes in prefixes_by_group.items()}
-    rules = _by("security_group_id", rows.rules)
+    rules = _group_by("security_group_id", rows.rules)
     return {
-        row["id"]: Group(row["id"], row["stateful"], tuple(_rule(rule, members) for rule in rules[row["id"]]))
+        row["id"]: Group(row["id"], row["stateful"], tuple(_build_rule(rule, members) for rule in rules[row["id"]]))
         for row in rows.groups
     }
 
 
-def _rule(row: Row, members: dict[tuple[str, int], tuple[Prefix, ...]]) -> Rule:
+def _build_rule(row: Row, members: dict[tuple[str, int], tuple[Prefix, ...]]) -> Rule:
     """Convert a security group rule's row; `members` has the groups' addresses by (group id, IP version)."""
     version, remote = int(row["ethertype"][-1]), None
     if row["remote_group_id"]:
@@ -102,7 +112,7 @@ def _rule(row: Row, members: dict[tuple[str, int], tuple[Prefix, ...]]) -> Rule:
     elif row["remote_ip_prefix"]:
         prefix = ip_network(row["remote_ip_prefix"], strict=False)
         remote = (prefix, ip_network(HOST)) if LOOPBACK[1] in prefix else (prefix,)
-    protocol = protocol_number(row["protocol"]) or None
+    protocol = get_protocol_number(row["protocol"]) or None
     low, high = row["port_range_min"], row["port_range_max"]
     return Rule(row["direction"] == "ingress", version, protocol, low, high, remote, row["remote_group_id"])
 
@@ -110,63 +120,66 @@ def _rule(row: Row, members: dict[tuple[str, int], tuple[Prefix, ...]]) -> Rule:
 # -- networks ----------------------------------------------------------------------------------------------------
 
 
-def _network(
+def _build_network(
     row: Row, subnets: list[Row], ports: list[Row], groups: dict[str, Group], routers: dict[str, Row]
 ) -> Network:
     subnets = [subnet for subnet in subnets if subnet["ip_version"] == 4 or row["mtu"] >= IPV6_MIN_MTU]
-    reserved = {names.SERVICE_MAC, names.EDGE_MAC}
-    used = [port for port in ports if port["device_id"] and _mac(port["mac_address"]) not in reserved]
-    taken = reserved | {_mac(port["mac_address"]) for port in used}
+    reserved = {names.SERVICE_MAC, names.GATEWAY_MAC}
+    used = [port for port in ports if port["device_id"] and _normalize_mac(port["mac_address"]) not in reserved]
+    taken = reserved | {_normalize_mac(port["mac_address"]) for port in used}
     server_ports = tuple(
-        _port(port, row, groups, taken) for port in used if serves_server(port) and port["binding_host_id"]
+        _build_port(port, row, groups, taken) for port in used if belongs_to_server(port) and port["binding_host_id"]
     )
     legs = [
-        _router_leg(port, row, subnets)
+        _build_router_interface(port, row, subnets)
         for port in used
         if port["device_owner"] in (ROUTER_INTERFACE, ROUTER_GATEWAY) and port["device_id"] in routers
         if port["admin_state_up"] and row["admin_state_up"]
     ]
-    edge = _edge(row, subnets, used)
+    edge = _build_gateway_interface(row, subnets, used)
     legs += [edge] if edge else []
     holders = {address: port.mac for port in server_ports for address in port.addresses}
     holders |= {address.ip: interface.mac for interface in legs for address in interface.addresses}
-    built_subnets = tuple(_subnet(subnet, holders) for subnet in subnets)
-    return Network(row["id"], bridge_name(row["id"]), row["mtu"], built_subnets, server_ports, tuple(legs), edge)
+    built_subnets = tuple(_build_subnet(subnet, holders) for subnet in subnets)
+    return Network(row["id"], get_bridge_name(row["id"]), row["mtu"], built_subnets, server_ports, tuple(legs), edge)
 
 
-def _edge(network: Row, subnets: list[Row], ports: list[Row]) -> Leg | None:
+def _build_gateway_interface(network: Row, subnets: list[Row], ports: list[Row]) -> RouterInterface | None:
     """Return the external gateway's interface on an enabled external network, or None for other networks.
 
     It takes the gateway address of each subnet, unless a port has that address.
     """
     if not (network["external"] and network["admin_state_up"]):
         return None
-    assigned = {address for port in ports for address in _fixed(port)}
+    assigned = {address for port in ports for address in _parse_fixed_ips(port)}
     gateways = [ip_address(subnet["gateway_ip"]) for subnet in subnets if subnet["gateway_ip"]]
     free = tuple(address for address in gateways if address not in assigned)
-    return _leg(names.edge_link(network["id"]), names.EDGE_MAC, free, network, subnets)
+    return _build_interface(names.format_gateway_link(network["id"]), names.GATEWAY_MAC, free, network, subnets)
 
 
-def _router_leg(port: Row, network: Row, subnets: list[Row]) -> Leg:
-    link, own = names.router_link(port["device_id"], port["id"]), _fixed(port)
-    is_gateway = any(_address(subnet["gateway_ip"]) in own for subnet in subnets if subnet["gateway_ip"])
+def _build_router_interface(port: Row, network: Row, subnets: list[Row]) -> RouterInterface:
+    link, own = names.format_router_link(port["device_id"], port["id"]), _parse_fixed_ips(port)
+    is_gateway = any(_parse_address(subnet["gateway_ip"]) in own for subnet in subnets if subnet["gateway_ip"])
     other_project = port["device_owner"] == ROUTER_INTERFACE and port["project_id"] != network["project_id"]
     return replace(
-        _leg(link, _mac(port["mac_address"]), own, network, subnets), foreign=other_project and not is_gateway
+        _build_interface(link, _normalize_mac(port["mac_address"]), own, network, subnets),
+        foreign=other_project and not is_gateway,
     )
 
 
-def _leg(link: str, mac: str, own: tuple[Address, ...], network: Row, subnets: list[Row]) -> Leg:
+def _build_interface(
+    link: str, mac: str, own: tuple[Address, ...], network: Row, subnets: list[Row]
+) -> RouterInterface:
     prefixes = [ip_network(subnet["cidr"]) for subnet in subnets]
     interfaces = tuple(
         ip_interface(f"{address}/{prefix.prefixlen}") for address in own for prefix in prefixes if address in prefix
     )
-    return Leg(link, bridge_name(network["id"]), mac, network["mtu"], interfaces)
+    return RouterInterface(link, get_bridge_name(network["id"]), mac, network["mtu"], interfaces)
 
 
-def _subnet(row: Row, holders: dict[Address, str]) -> Subnet:
+def _build_subnet(row: Row, holders: dict[Address, str]) -> Subnet:
     version = row["ip_version"]
-    gateway = _address(row["gateway_ip"]) if row["gateway_ip"] else None
+    gateway = _parse_address(row["gateway_ip"]) if row["gateway_ip"] else None
     gateway = gateway if gateway and gateway.version == version else None
     return Subnet(
         prefix=ip_network(row["cidr"]),
@@ -174,17 +187,19 @@ def _subnet(row: Row, holders: dict[Address, str]) -> Subnet:
         gateway_mac=holders.get(gateway) if gateway else None,
         dhcp=row["enable_dhcp"],
         mode=row["ipv6_address_mode"],
-        name_servers=tuple(server for server in map(_address, row["dns_nameservers"]) if server.version == version),
-        routes=tuple(route for route in _routes(row["host_routes"]) if route.nexthop.version == version),
+        name_servers=tuple(
+            server for server in map(_parse_address, row["dns_nameservers"]) if server.version == version
+        ),
+        routes=tuple(route for route in _parse_routes(row["host_routes"]) if route.nexthop.version == version),
     )
 
 
-def _port(row: Row, network: Row, groups: dict[str, Group], taken: set[str]) -> Port:
+def _build_port(row: Row, network: Row, groups: dict[str, Group], taken: set[str]) -> Port:
     """Convert a server port's row to its desired state.
 
     taken: MAC addresses that allowed address pairs must not use, because they would receive other ports' frames.
     """
-    mac = _mac(row["mac_address"])
+    mac = _normalize_mac(row["mac_address"])
     options = [
         entry for entry in row["extra_dhcp_opts"] if int(entry.get("ip_version", 4)) == 4 and entry.get("opt_value")
     ]
@@ -192,24 +207,24 @@ def _port(row: Row, network: Row, groups: dict[str, Group], taken: set[str]) -> 
         id=row["id"],
         server=row["device_id"],
         project=row["project_id"],
-        up=plugged(row) and network["admin_state_up"],
+        up=is_plugged(row) and network["admin_state_up"],
         mac=mac,
-        addresses=_fixed(row),
-        link_local=_link_local(mac),
-        sources=tuple((entry, prefix) for entry, prefix in _sources(row) if entry == mac or entry not in taken),
+        addresses=_parse_fixed_ips(row),
+        link_local=_derive_link_local(mac),
+        sources=tuple((entry, prefix) for entry, prefix in _list_sources(row) if entry == mac or entry not in taken),
         secured=row["port_security_enabled"],
         groups=tuple(groups[group] for group in row["security_groups"]),
         dhcp_options=tuple((entry["opt_name"], entry["opt_value"]) for entry in options),
     )
 
 
-def _sources(port: Row) -> list[tuple[str, Prefix]]:
-    mac = _mac(port["mac_address"])
-    sources = [(mac, ip_network(address)) for address in _fixed(port)]
+def _list_sources(port: Row) -> list[tuple[str, Prefix]]:
+    mac = _normalize_mac(port["mac_address"])
+    sources = [(mac, ip_network(address)) for address in _parse_fixed_ips(port)]
     for pair in port["allowed_address_pairs"]:
-        sources.append((_mac(pair.get("mac_address") or mac), ip_network(pair["ip_address"], strict=False)))
+        sources.append((_normalize_mac(pair.get("mac_address") or mac), ip_network(pair["ip_address"], strict=False)))
     return sources + [
-        (source_mac, ip_network(_link_local(source_mac)))
+        (source_mac, ip_network(_derive_link_local(source_mac)))
         for source_mac in sorted({mac, *(source_mac for source_mac, _ in sources)})
     ]
 
@@ -217,8 +232,12 @@ def _sources(port: Row) -> list[tuple[str, Prefix]]:
 # -- routers -----------------------------------------------------------------------------------------------------
 
 
-def _router(row: Row, ports: list[Row], legs: dict[str, tuple[Leg, Network]], floating: list[FloatingIP]) -> Router:
-    own = {port["id"]: legs[link] for port in ports if (link := names.router_link(row["id"], port["id"])) in legs}
+def _build_router(
+    row: Row, ports: list[Row], legs: dict[str, tuple[RouterInterface, Network]], floating: list[FloatingIP]
+) -> Router:
+    own = {
+        port["id"]: legs[link] for port in ports if (link := names.format_router_link(row["id"], port["id"])) in legs
+    }
     gateway, external = own.get(row["gateway_port_id"], (None, None))
     defaults = [
         Route(subnet.prefix.supernet(new_prefix=0), subnet.gateway)
@@ -226,7 +245,9 @@ def _router(row: Row, ports: list[Row], legs: dict[str, tuple[Leg, Network]], fl
         if subnet.gateway
     ]
     assigned = [address for interface, _ in own.values() for address in interface.addresses]
-    routes = {route.destination: route for route in (*defaults, *_routes(row["routes"])) if _usable(route, assigned)}
+    routes = {
+        route.destination: route for route in (*defaults, *_parse_routes(row["routes"])) if _is_usable(route, assigned)
+    }
     return Router(
         id=row["id"],
         legs=tuple(interface for interface, _ in own.values()),
@@ -237,7 +258,7 @@ def _router(row: Row, ports: list[Row], legs: dict[str, tuple[Leg, Network]], fl
     )
 
 
-def _usable(route: Route, assigned: list[Interface]) -> bool:
+def _is_usable(route: Route, assigned: list[Interface]) -> bool:
     """Return whether a route's next hop is a directly connected neighbour and its destination is not local."""
     if any(route.nexthop == own.ip or route.destination == own.network for own in assigned):
         return False
@@ -247,23 +268,23 @@ def _usable(route: Route, assigned: list[Interface]) -> bool:
 # -- values ------------------------------------------------------------------------------------------------------
 
 
-def _routes(rows: list[Row]) -> list[Route]:
-    routes = [Route(ip_network(row["destination"]), _address(row["nexthop"])) for row in rows]
+def _parse_routes(rows: list[Row]) -> list[Route]:
+    routes = [Route(ip_network(row["destination"]), _parse_address(row["nexthop"])) for row in rows]
     return [route for route in routes if route.destination.version == route.nexthop.version]
 
 
-def _fixed(port: Row) -> tuple[Address, ...]:
-    return tuple(_address(fixed["ip_address"]) for fixed in port["fixed_ips"])
+def _parse_fixed_ips(port: Row) -> tuple[Address, ...]:
+    return tuple(_parse_address(fixed["ip_address"]) for fixed in port["fixed_ips"])
 
 
-def _address(text: str) -> Address:
+def _parse_address(text: str) -> Address:
     """Parse an IP address and drop its IPv6 zone id, which could be arbitrary text."""
     return ip_address(ip_address(text).packed)
 
 
-def _mac(text: str) -> str:
+def _normalize_mac(text: str) -> str:
     return bytes.fromhex(text.replace(":", "")).hex(":")
 
 
-def _link_local(mac: str) -> Address:
-    return addresses.from_mac("fe80::/64", mac)
+def _derive_link_local(mac: str) -> Address:
+    return addresses.derive_eui64_address("fe80::/64", mac)

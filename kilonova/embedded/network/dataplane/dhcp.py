@@ -15,7 +15,7 @@ from kilonova.embedded.network.dataplane.model import Network, Port, Subnet
 from kilonova.embedded.network.dataplane.names import SERVICE_DEVICE, SERVICE_IPV4
 from kilonova.rootless import uplink
 
-_ALWAYS: Final = (
+_BASE_ARGS: Final = (
     "dnsmasq",
     "--no-daemon",  # otherwise it changes its groups, which a user namespace forbids
     "--conf-file=/dev/null",
@@ -36,7 +36,7 @@ _ALWAYS: Final = (
 )
 _LEASE: Final = "24h"
 _ON_LINK: Final = "0.0.0.0"
-_MOST_ROUTES: Final = 22  # more may not fit into a 576-byte DHCP response
+_MAX_ROUTES: Final = 22  # more may not fit into a 576-byte DHCP response
 _IPV6_MODES: Final = {"slaac": "ra-only", "dhcpv6-stateless": "ra-stateless"}
 
 _OCTET: Final = r"(25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)"
@@ -58,7 +58,7 @@ _EXTRA_OPTIONS: Final = (
 """The supported `extra_dhcp_opts` and their value patterns. An invalid value could stop a shared network's dnsmasq."""
 
 
-def command(network: Network) -> list[str] | None:
+def build_command(network: Network) -> list[str] | None:
     """Return a network's dnsmasq command line, or None if it has no ports or no subnet needs DHCP.
 
     IPv6 subnets larger than a /64 are skipped, because dnsmasq cannot serve them.
@@ -70,16 +70,20 @@ def command(network: Network) -> list[str] | None:
     ]
     if not served or not network.ports:
         return None
-    line = [*_ALWAYS, f"--dhcp-option-force=option:mtu,{network.mtu}"]
+    line = [*_BASE_ARGS, f"--dhcp-option-force=option:mtu,{network.mtu}"]
     for number, subnet in enumerate(served):
-        line += _ipv4(network, subnet, f"s{number}") if subnet.prefix.version == 4 else _ipv6(subnet, f"s{number}")
+        line += (
+            _build_ipv4_args(network, subnet, f"s{number}")
+            if subnet.prefix.version == 4
+            else _build_ipv6_args(subnet, f"s{number}")
+        )
     if ipv6 := [subnet for subnet in served if subnet.prefix.version == 6]:
         lifetime = 9000 if any(subnet.gateway_mac for subnet in ipv6) else 0  # of the default route, in seconds
         line += ["--enable-ra", f"--ra-param={SERVICE_DEVICE},mtu:{network.mtu},60,{lifetime}"]
-    return line + [argument for port in network.ports for argument in _host(port, served)]
+    return line + [argument for port in network.ports for argument in _build_port_args(port, served)]
 
 
-def _ipv4(network: Network, subnet: Subnet, tag: str) -> Iterator[str]:
+def _build_ipv4_args(network: Network, subnet: Subnet, tag: str) -> Iterator[str]:
     first, option = subnet.prefix.network_address, f"--dhcp-option=tag:{tag},option:"
     yield f"--shared-network={SERVICE_DEVICE},{first}"
     yield f"--dhcp-range=set:{tag},{first},static,{subnet.prefix.netmask},{subnet.prefix.broadcast_address},{_LEASE}"
@@ -91,19 +95,19 @@ def _ipv4(network: Network, subnet: Subnet, tag: str) -> Iterator[str]:
     routes = {f"{SERVICE_IPV4}/32": _ON_LINK} | ({"0.0.0.0/0": str(subnet.gateway)} if subnet.gateway else {})
     routes |= {str(route.destination): str(route.nexthop) for route in subnet.routes}
     for other in network.subnets:
-        if other != subnet and other.prefix.version == 4 and len(routes) < _MOST_ROUTES:
+        if other != subnet and other.prefix.version == 4 and len(routes) < _MAX_ROUTES:
             routes.setdefault(str(other.prefix), _ON_LINK)
     yield f"{option}classless-static-route," + ",".join(f"{to},{via}" for to, via in routes.items())
 
 
-def _ipv6(subnet: Subnet, tag: str) -> Iterator[str]:
+def _build_ipv6_args(subnet: Subnet, tag: str) -> Iterator[str]:
     mode = _IPV6_MODES.get(subnet.mode or "", "static")
     yield f"--dhcp-range=set:{tag},{subnet.prefix.network_address},{mode},{subnet.prefix.prefixlen},{_LEASE}"
     if named := [f"[{server.exploded}]" for server in subnet.name_servers if not server.is_unspecified]:
         yield f"--dhcp-option=tag:{tag},option6:dns-server,{','.join(named)}"
 
 
-def _host(port: Port, served: list[Subnet]) -> Iterator[str]:
+def _build_port_args(port: Port, served: list[Subnet]) -> Iterator[str]:
     """Yield the dnsmasq arguments for a port: its first address of each IP version, and its DHCP options."""
     leased = [subnet.prefix for subnet in served if subnet.mode not in AUTOMATIC_MODES]
     first = {

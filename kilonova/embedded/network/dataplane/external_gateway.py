@@ -15,7 +15,7 @@ from kilonova.rootless import uplink
 
 HOST: Final = IPv4Address(uplink.GATEWAY)
 """The source address of connections forwarded from the host's loopback; guests would drop packets from 127.0.0.0/8."""
-_CLOSED: Final = (
+_BLOCKED: Final = (
     LOOPBACK,
     uplink.NETWORK,
     "0.0.0.0/8",
@@ -29,29 +29,29 @@ _CLOSED: Final = (
 _LOCAL_ROUTE: Final = re.compile(r"-- ([\d.]+)\n(?: +/.*\n)*? +/(\d+) host LOCAL")
 
 
-def host_addresses() -> frozenset[IPv4Network]:
+def read_host_addresses() -> frozenset[IPv4Network]:
     """Return the host's current IP addresses, which must be blocked so that guests cannot reach its services."""
     routes = Path("/proc/net/fib_trie").read_text()
     return frozenset(IPv4Network(f"{address}/{length}") for address, length in _LOCAL_ROUTE.findall(routes))
 
 
-def links_of(network: Network) -> list[Link]:
+def build_links(network: Network) -> list[Link]:
     """Return the veth pair between an external network's bridge and the gateway; empty for other networks."""
     if (interface := network.edge) is None:
         return []
-    device = names.edge_device(network.id)
+    device = names.format_gateway_device(network.id)
     return [
         Link(interface.link, f"veth peer name {device}", interface.mtu, interface.bridge),
         Link(device, mtu=interface.mtu, mac=interface.mac, addresses=interface.addresses),
     ]
 
 
-def table(networks: Iterable[Network], host: Iterable[IPv4Network]) -> nft.Table:
+def build_table(networks: Iterable[Network], host: Iterable[IPv4Network]) -> nft.Table:
     """Return the nftables table of the external gateway's namespace.
 
     Guests must not connect to that namespace, because QEMU and `kilonova inside` listen there.
     """
-    edges, out = nft.quoted(names.EDGE_PREFIX + "*"), nft.quoted(uplink.DEVICE)
+    edges, out = nft.quote(names.GATEWAY_PREFIX + "*"), nft.quote(uplink.DEVICE)
     public = [address.network for net in networks if net.edge for address in net.edge.addresses if address.version == 4]
     return (
         nft.hook(
@@ -66,12 +66,12 @@ def table(networks: Iterable[Network], host: Iterable[IPv4Network]) -> nft.Table
         nft.chain(
             "outward",
             f"ip daddr {uplink.NAME_SERVER} meta l4proto {{ 6, 17 }} th dport 53 accept",
-            f"ip daddr {nft.ranges([*map(IPv4Network, _CLOSED), *host])} drop",
+            f"ip daddr {nft.format_ranges([*map(IPv4Network, _BLOCKED), *host])} drop",
             "ct state invalid drop",
         ),
         nft.hook(
             "forward",
-            f"iifname {edges} oifname {out} ip saddr {nft.ranges(public)} goto outward" if public else "",
+            f"iifname {edges} oifname {out} ip saddr {nft.format_ranges(public)} goto outward" if public else "",
             f"iifname {out} ct state established,related accept",
             f"iifname {edges} oifname {edges} accept",
             "drop",

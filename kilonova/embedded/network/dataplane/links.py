@@ -10,7 +10,7 @@ from typing import Any, Final
 from kilonova.embedded.network.dataplane.model import Interface, Route
 from kilonova.embedded.network.dataplane.nft import Table
 
-Seen = dict[str, Any]
+IpRecord = dict[str, Any]
 """A link or a route as `ip -json` shows it."""
 BRIDGE: Final = "bridge ageing_time 0 mcast_snooping 0"
 """The `ip link add` type arguments of a bridge that does not learn MAC addresses."""
@@ -60,27 +60,27 @@ class Namespace:
     marks: Mapping[int, Mapping[str, int]] = field(default_factory=dict)
 
 
-def veth(peer: str, namespace: str) -> str:
+def format_veth(peer: str, namespace: str) -> str:
     """Return the `ip link add` type arguments of a veth pair whose peer is in the given namespace."""
     return f"veth peer name {peer} netns {namespace}"
 
 
-def link_commands(desired: Iterable[Link], seen: Mapping[str, Seen]) -> list[str]:
+def build_link_commands(desired: Iterable[Link], seen: Mapping[str, IpRecord]) -> list[str]:
     """Return the `ip` commands that create and configure the desired links.
 
     seen: the existing links, by name.
     """
-    return [command for link in desired for command in _mend(link, seen.get(link.name, {}))]
+    return [command for link in desired for command in _diff_link(link, seen.get(link.name, {}))]
 
 
-def _mend(link: Link, seen: Seen) -> list[str]:
+def _diff_link(link: Link, seen: IpRecord) -> list[str]:
     commands = [f"link add {link.name} type {link.kind}"] if link.kind and not seen else []
     settings = {"mtu": link.mtu, "master": link.master, "address": link.mac}
     updates = [f"{key} {value}" for key, value in settings.items() if value is not None and seen.get(key) != value]
     if updates or "UP" not in seen.get("flags", ()):
         commands.append(" ".join((f"link set {link.name}", *updates, "up")))
     current = [ip_interface(f"{entry['local']}/{entry['prefixlen']}") for entry in seen.get("addr_info", ())]
-    stale = [entry for entry in current if entry not in link.addresses and not _automatic(entry)]
+    stale = [entry for entry in current if entry not in link.addresses and not _is_kernel_assigned(entry)]
     missing = [entry for entry in link.addresses if stale or entry not in current]  # deletion also drops secondaries
     commands += [f"address del {entry} dev {link.name}" for entry in reversed(stale)]
     commands += [f"address replace {entry} dev {link.name} {_ADDRESS_FLAGS[entry.version]}" for entry in missing]
@@ -89,19 +89,19 @@ def _mend(link: Link, seen: Seen) -> list[str]:
     return commands
 
 
-def _automatic(address: Interface) -> bool:
+def _is_kernel_assigned(address: Interface) -> bool:
     return address.version == 6 and address.is_link_local
 
 
-def route_commands(desired: Sequence[Route], seen: Iterable[Seen]) -> tuple[list[str], list[str]]:
+def build_route_commands(desired: Sequence[Route], seen: Iterable[IpRecord]) -> tuple[list[str], list[str]]:
     """Return two lists of `ip` commands: one deletes stale static routes, the other adds the desired routes."""
-    current = [_route(route) for route in seen if route.get("protocol") == "static" and "gateway" in route]
+    current = [_parse_route(route) for route in seen if route.get("protocol") == "static" and "gateway" in route]
     return (
         [f"route del {route.destination} via {route.nexthop}" for route in current if route not in desired],
         [f"route replace {route.destination} via {route.nexthop} proto static" for route in desired],
     )
 
 
-def _route(seen: Seen) -> Route:
+def _parse_route(seen: IpRecord) -> Route:
     nexthop = ip_address(seen["gateway"])
     return Route(ip_network(f"{nexthop}/0" if seen["dst"] == "default" else seen["dst"], strict=False), nexthop)

@@ -34,7 +34,7 @@ class Listeners(Generic[K]):
         client: Callable[[K, str], Hashable | None],
         most: int,
     ) -> None:
-        self._name, self._serve, self._client, self._most = name, serve, client, most
+        self._name, self._serve, self._client, self._max_per_client = name, serve, client, most
         self._lock = threading.Lock()
         self.sockets: dict[K, socket.socket] = {}
         self._connections: dict[socket.socket, tuple[K, Hashable]] = {}
@@ -68,7 +68,7 @@ class Listeners(Generic[K]):
             self._selector.unregister(listener)
             for connection, (owner, _) in self._connections.items():
                 if owner == key:
-                    hang_up(connection)
+                    shut_down(connection)
 
     def _run(self) -> None:
         while True:
@@ -86,13 +86,13 @@ class Listeners(Generic[K]):
     def _accept(self, key: K) -> None:
         connection, (peer, *_) = self.sockets[key].accept()
         client = self._client(key, peer)
-        if client is None or sum(other == client for _, other in self._connections.values()) >= self._most:
+        if client is None or sum(other == client for _, other in self._connections.values()) >= self._max_per_client:
             connection.close()
             return
-        threads.start(f"{self._name}-connection", partial(self._talk, key, connection, peer))
+        threads.start(f"{self._name}-connection", partial(self._handle, key, connection, peer))
         self._connections[connection] = key, client
 
-    def _talk(self, key: K, connection: socket.socket, peer: str) -> None:
+    def _handle(self, key: K, connection: socket.socket, peer: str) -> None:
         try:
             self._serve(key, connection, peer)
         except OSError as error:
@@ -103,7 +103,7 @@ class Listeners(Generic[K]):
             del self._connections[connection]
 
 
-def hang_up(connection: socket.socket) -> None:
+def shut_down(connection: socket.socket) -> None:
     """Shut down a connection in both directions, waking any threads blocked on it."""
     with suppress(OSError):
         connection.shutdown(socket.SHUT_RDWR)

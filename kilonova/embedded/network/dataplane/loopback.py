@@ -18,18 +18,18 @@ from kilonova.core.concurrency import threads
 from kilonova.embedded.network.dataplane import forward_list
 from kilonova.embedded.network.dataplane.external_gateway import HOST
 from kilonova.embedded.network.dataplane.forward_list import Forward
-from kilonova.embedded.network.dataplane.listeners import Listeners, hang_up
+from kilonova.embedded.network.dataplane.listeners import Listeners, shut_down
 from kilonova.embedded.network.dataplane.model import LOOPBACK, Port, Topology
 from kilonova.rootless.client import Yard
 
-_STEP: Final = 20_000  # offset added to a host port that is privileged or in use
-_MOST_LISTENERS: Final = 500
-_MOST_CONNECTIONS: Final = 128  # to one floating IP
+_FALLBACK_OFFSET: Final = 20_000  # offset added to a host port that is privileged or in use
+_MAX_LISTENERS: Final = 500
+_MAX_CONNECTIONS: Final = 128  # to one floating IP
 _CHUNK: Final = 128 * 1024
 _KEEPALIVE_AFTER: Final = 60  # seconds
 
 
-def wanted(topology: Topology) -> list[Forward]:
+def list_desired_forwards(topology: Topology) -> list[Forward]:
     """Return the desired port forwards in priority order; only a limited number get a listener.
 
     Projects are interleaved for fairness. High ports come first, so that the fallback for port 22 does not take 20022.
@@ -37,12 +37,12 @@ def wanted(topology: Topology) -> list[Forward]:
     by_project: dict[str, list[Forward]] = defaultdict(list)
     for floating in (floating_ip for router in topology.routers for floating_ip in router.floating):
         if (port := floating.port) and floating.address in LOOPBACK:
-            numbers = sorted(_open_ports(port), reverse=True)
+            numbers = sorted(_find_open_ports(port), reverse=True)
             by_project[port.project] += [Forward(str(floating.address), number, port.server) for number in numbers]
     return [forward for turn in zip_longest(*by_project.values()) for forward in turn if forward]
 
 
-def _open_ports(port: Port) -> set[int]:
+def _find_open_ports(port: Port) -> set[int]:
     return {
         rule.low
         for group in port.groups
@@ -53,19 +53,19 @@ def _open_ports(port: Port) -> set[int]:
     }
 
 
-class Loopback:
+class LoopbackForwarder:
     """The forwarder that listens on the host's loopback and relays connections to floating IPs."""
 
     def __init__(self, yard: Yard) -> None:
         self._yard = yard
-        self.listeners = Listeners[Forward]("floating-ips", self._relay, lambda to, _: to.address, _MOST_CONNECTIONS)
+        self.listeners = Listeners[Forward]("floating-ips", self._relay, lambda to, _: to.address, _MAX_CONNECTIONS)
 
     def update(self, forwards: list[Forward]) -> None:
         """Open and close listeners to match `forwards`, and write the port forwards file.
 
         Raises OSError if the file cannot be written.
         """
-        sockets, served = self.listeners.sockets, forwards[:_MOST_LISTENERS]
+        sockets, served = self.listeners.sockets, forwards[:_MAX_LISTENERS]
         for forward in sockets.keys() - served:
             self.listeners.remove(forward)
         for forward in served:
@@ -92,7 +92,7 @@ class Loopback:
 
 
 def _listen(forward: Forward) -> socket.socket | None:
-    for port in range(forward.port, 2**16, _STEP):
+    for port in range(forward.port, 2**16, _FALLBACK_OFFSET):
         with suppress(OSError):
             return socket.create_server((forward.address, port))
     return None
@@ -105,8 +105,8 @@ def _copy(source: socket.socket, target: socket.socket) -> None:
             target.sendall(data)
         target.shutdown(socket.SHUT_WR)
     except OSError:
-        hang_up(source)
-        hang_up(target)
+        shut_down(source)
+        shut_down(target)
 
 
 def _await_end(connection: socket.socket) -> None:

@@ -10,28 +10,28 @@ from collections.abc import Iterable, Mapping
 from ipaddress import ip_network
 from typing import Final
 
-from kilonova.embedded.network.dataplane.links import Seen
+from kilonova.embedded.network.dataplane.links import IpRecord
 from kilonova.embedded.network.dataplane.names import SERVICE_DEVICE
 
 NEIGHBOURS: Final = {4: ip_network("240.0.0.0/4"), 6: ip_network("fe80::1:0:0/96")}
 """The address ranges of the fake neighbours, by IP version. They never appear in a packet."""
-_FIRST: Final = 256  # lower numbers include the kernel's own tables
+_FIRST_MARK: Final = 256  # lower numbers include the kernel's own tables
 
 
-def marks(macs: Iterable[str]) -> dict[str, int]:
+def assign_marks(macs: Iterable[str]) -> dict[str, int]:
     """Return a unique firewall mark for each MAC address.
 
     Marks are derived from the addresses, so they stay stable for packets in flight while ports come and go.
     """
     owners: dict[int, str] = {}
     for mac in macs:
-        mark = _FIRST + int(mac.replace(":", "")[-6:], 16)
+        mark = _FIRST_MARK + int(mac.replace(":", "")[-6:], 16)
         while owners.setdefault(mark, mac) != mac:
             mark += 1
     return {mac: mark for mark, mac in owners.items()}
 
 
-def commands(version: int, desired: Mapping[str, int], rules: Iterable[Seen]) -> list[str]:
+def build_commands(version: int, desired: Mapping[str, int], rules: Iterable[IpRecord]) -> list[str]:
     """Return the `ip` commands that set up the per-mark routing tables and rules for one IP version.
 
     rules: the existing routing rules.

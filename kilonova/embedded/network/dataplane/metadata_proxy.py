@@ -18,14 +18,14 @@ from kilonova.core.concurrency import run_token
 from kilonova.embedded.network.dataplane import names
 from kilonova.embedded.network.dataplane.listeners import Listeners
 from kilonova.embedded.network.dataplane.model import Network, Port
-from kilonova.embedded.network.dataplane.network_namespace import own_addresses
-from kilonova.embedded.network.dataplane.reconciler import Result
+from kilonova.embedded.network.dataplane.network_namespace import list_service_addresses
+from kilonova.embedded.network.dataplane.reconciler import ReconcileResult
 from kilonova.http.server.environ import of_scope
 from kilonova.rootless.client import Yard
 
-_MOST_CONNECTIONS: Final = 8  # of one port
-_MOST_BYTES: Final = 16 * 1024  # of a request
-_SECONDS: Final = 15.0  # timeout for reading a request, and for sending its response
+_MAX_CONNECTIONS: Final = 8  # of one port
+_MAX_REQUEST_BYTES: Final = 16 * 1024  # of a request
+_TIMEOUT: Final = 15.0  # timeout for reading a request, and for sending its response
 _BAD_REQUEST: Final = b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
 
 
@@ -62,24 +62,24 @@ class MetadataProxy:
     def __init__(self, yard: Yard, app: Callable[..., Iterable[bytes]], sign: Callable[[str], str]) -> None:
         self._yard, self._app, self._sign = yard, app, sign
         self._ports: dict[tuple[str, str], Port] = {}
-        self.listeners = Listeners("metadata-proxy", self._serve, self._port_at, _MOST_CONNECTIONS)
+        self.listeners = Listeners("metadata-proxy", self._serve, self._find_port_id, _MAX_CONNECTIONS)
 
     def forget_former_owners(self, networks: Sequence[Network]) -> None:
         """Drop the address-to-port mappings that are no longer valid.
 
         Call this before the bridges change, so that an address never resolves to its previous port.
         """
-        current = _owners(networks)
+        current = _map_addresses_to_ports(networks)
         self._ports = {key: port for key, port in self._ports.items() if key in current and current[key].id == port.id}
 
-    def update(self, networks: Sequence[Network], result: Result) -> None:
+    def update(self, networks: Sequence[Network], result: ReconcileResult) -> None:
         """Open and close listeners to match the networks' namespaces, recording failures in `result`."""
-        self._ports |= _owners(network for network in networks if network.id not in result.failures)
+        self._ports |= _map_addresses_to_ports(network for network in networks if network.id not in result.failures)
         desired = {
             _Listener(network.id, result.cables[network.id], "::" if own.version == 6 else str(own.ip))
             for network in networks
             if network.id in result.cables
-            for own in own_addresses(network)
+            for own in list_service_addresses(network)
         }
         for listener in self.listeners.sockets.keys() - desired:
             if listener.network not in result.failures:
@@ -87,20 +87,21 @@ class MetadataProxy:
         for listener in desired - self.listeners.sockets.keys():
             with result.attempt(listener.network):
                 self.listeners.add(
-                    listener, self._yard.listen((listener.address, 80), netns=names.namespace_of(listener.network))
+                    listener,
+                    self._yard.listen((listener.address, 80), netns=names.format_network_namespace(listener.network)),
                 )
 
-    def _port_at(self, listener: _Listener, peer: str) -> str | None:
+    def _find_port_id(self, listener: _Listener, peer: str) -> str | None:
         port = self._ports.get((listener.network, peer))
         return port.id if port else None
 
     def _serve(self, listener: _Listener, connection: socket.socket, peer: str) -> None:
         port = self._ports.get((listener.network, peer))  # before the wait, in which the address may go to another port
         request = _read(connection)
-        connection.settimeout(_SECONDS)
-        connection.sendall(self._answer(request, port, peer) if request and port else _BAD_REQUEST)
+        connection.settimeout(_TIMEOUT)
+        connection.sendall(self._forward(request, port, peer) if request and port else _BAD_REQUEST)
 
-    def _answer(self, request: _Request, port: Port, peer: str) -> bytes:
+    def _forward(self, request: _Request, port: Port, peer: str) -> bytes:
         scope = {
             "method": request.method,
             "raw_path": request.url.partition(b"?")[0],
@@ -128,7 +129,7 @@ class MetadataProxy:
         return "\r\n".join((*head, "", "")).encode("latin-1") + body
 
 
-def _owners(networks: Iterable[Network]) -> dict[tuple[str, str], Port]:
+def _map_addresses_to_ports(networks: Iterable[Network]) -> dict[tuple[str, str], Port]:
     return {
         (network.id, str(address)): port
         for network in networks
@@ -139,7 +140,7 @@ def _owners(networks: Iterable[Network]) -> dict[tuple[str, str], Port]:
 
 def _read(connection: socket.socket) -> _Request | None:
     """Return the first request of a connection; None if it is malformed or too long. Raises TimeoutError."""
-    request, remaining, deadline = _Request(), _MOST_BYTES, clock.monotonic() + _SECONDS
+    request, remaining, deadline = _Request(), _MAX_REQUEST_BYTES, clock.monotonic() + _TIMEOUT
     parser = httptools.HttpRequestParser(request)
     while not request.complete:
         connection.settimeout(max(deadline - clock.monotonic(), 0.001))

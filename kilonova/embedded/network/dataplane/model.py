@@ -95,7 +95,7 @@ class Port:
 
 
 @dataclass(frozen=True, slots=True)
-class Leg:
+class RouterInterface:
     """An interface that connects a router, or the external gateway, to a network's bridge.
 
     link: the name of its bridge port. foreign: it belongs to a project other than the network's, and is not a subnet's
@@ -122,8 +122,8 @@ class Network:
     mtu: int
     subnets: tuple[Subnet, ...]
     ports: tuple[Port, ...]
-    legs: tuple[Leg, ...]
-    edge: Leg | None
+    legs: tuple[RouterInterface, ...]
+    edge: RouterInterface | None
 
     @property
     def macs(self) -> list[str]:
@@ -148,8 +148,8 @@ class Router:
     """
 
     id: str
-    legs: tuple[Leg, ...]
-    gateway: Leg | None
+    legs: tuple[RouterInterface, ...]
+    gateway: RouterInterface | None
     snat: bool
     routes: tuple[Route, ...]
     floating: tuple[FloatingIP, ...]

@@ -22,7 +22,7 @@ _SYSCTLS: Final = {
 }
 
 
-def own_addresses(network: Network) -> tuple[Interface, ...]:
+def list_service_addresses(network: Network) -> tuple[Interface, ...]:
     """Return the IP addresses of a network's namespace: the metadata addresses and one per IPv6 subnet.
 
     dnsmasq needs an address in each IPv6 subnet; it gets the first, which is never allocated to a port.
@@ -38,30 +38,34 @@ def own_addresses(network: Network) -> tuple[Interface, ...]:
 
 def describe(network: Network) -> Namespace:
     """Return the desired state of the namespace for a network that has server ports."""
-    name, link = names.namespace_of(network.id), names.service_link(network.id)
-    mtu, addresses, marks = max(network.mtu, IPV6_MIN_MTU), own_addresses(network), mark_routes.marks(network.macs)
+    name, link = names.format_network_namespace(network.id), names.format_service_link(network.id)
+    mtu, addresses, marks = (
+        max(network.mtu, IPV6_MIN_MTU),
+        list_service_addresses(network),
+        mark_routes.assign_marks(network.macs),
+    )
     return Namespace(
         name,
-        cables=(Link(link, links.veth(SERVICE_DEVICE, name), mtu, network.bridge),),
+        cables=(Link(link, links.format_veth(SERVICE_DEVICE, name), mtu, network.bridge),),
         links=(Link(SERVICE_DEVICE, mtu=mtu, mac=SERVICE_MAC, addresses=addresses),),
         sysctls=_SYSCTLS,
         tables={
-            "netdev arrival": (_arrival(network, marks),),
-            "inet groups": _groups(network, marks),
-            "inet services": _services(network, marks),
+            "netdev arrival": (_build_ingress_chain(network, marks),),
+            "inet groups": _build_groups_table(network, marks),
+            "inet services": _build_services_table(network, marks),
         },
         marks={address.version: marks for address in addresses},
     )
 
 
-def _arrival(network: Network, marks: dict[str, int]) -> nft.Chain:
+def _build_ingress_chain(network: Network, marks: dict[str, int]) -> nft.Chain:
     """Return the ingress chain that marks each packet by its destination MAC address.
 
     Router advertisements come from this namespace, so IPv6 packets sent to its own MAC are passed on to the gateway.
     """
     return nft.hook(
         "ingress",
-        nft.lookup("meta mark set ether daddr map", marks),
+        nft.format_map("meta mark set ether daddr map", marks),
         *(
             f"ether daddr {SERVICE_MAC} ip6 saddr {subnet.prefix} meta mark set {marks[subnet.gateway_mac]}"
             for subnet in network.subnets
@@ -72,7 +76,7 @@ def _arrival(network: Network, marks: dict[str, int]) -> nft.Chain:
     )
 
 
-def _services(network: Network, marks: dict[str, int]) -> nft.Table:
+def _build_services_table(network: Network, marks: dict[str, int]) -> nft.Table:
     """Return the table that filters the namespace's own traffic: DHCP, metadata and `kilonova ssh`.
 
     Outgoing TCP goes to the port that owns the address, regardless of which guest replies to ARP.
@@ -103,16 +107,18 @@ def _services(network: Network, marks: dict[str, int]) -> nft.Table:
     )
 
 
-def _groups(network: Network, marks: dict[str, int]) -> nft.Table:
+def _build_groups_table(network: Network, marks: dict[str, int]) -> nft.Table:
     """Return the table that applies the sender's security groups to a packet, and then the receiver's."""
-    chains = group_rules.chains(network.ports, tracked=True)
+    chains = group_rules.build_chains(network.ports, tracked=True)
     for mac, mark in marks.items():
         ports = [port for port in network.ports if port.secured and mac in port.macs]
         limit = "" if any(interface.mac == mac for interface in network.legs) else _NEW_CONNECTIONS
-        chains.append(nft.chain(f"from_{mark}", limit, *(group_rules.check(ports, ingress=False) if ports else ())))
-        chains.append(nft.chain(f"to_{mark}", *(group_rules.check(ports, ingress=True) if ports else ())))
-    senders = nft.lookup("ether saddr vmap", {mac: f"goto from_{mark}" for mac, mark in marks.items()})
-    receivers = nft.lookup("meta mark vmap", {mark: f"goto to_{mark}" for mark in marks.values()})
+        chains.append(
+            nft.chain(f"from_{mark}", limit, *(group_rules.build_jump_rules(ports, ingress=False) if ports else ()))
+        )
+        chains.append(nft.chain(f"to_{mark}", *(group_rules.build_jump_rules(ports, ingress=True) if ports else ())))
+    senders = nft.format_map("ether saddr vmap", {mac: f"goto from_{mark}" for mac, mark in marks.items()})
+    receivers = nft.format_map("meta mark vmap", {mark: f"goto to_{mark}" for mark in marks.values()})
     drop_misrouted = (
         f"rt {nft.IP[version]} nexthop != {hops} drop" for version, hops in mark_routes.NEIGHBOURS.items()
     )

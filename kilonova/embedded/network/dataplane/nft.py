@@ -34,27 +34,27 @@ def hook(name: str, *rules: str, priority: int = 0, kind: str = "filter", device
     )
 
 
-def one_of(values: Iterable[object]) -> str:
+def format_set(values: Iterable[object]) -> str:
     """Format the values, of which there must be at least one, as an anonymous nftables set."""
     return "{ " + ", ".join(dict.fromkeys(map(str, values))) + " }"
 
 
-def ranges(prefixes: Iterable[Any]) -> str:
+def format_ranges(prefixes: Iterable[Any]) -> str:
     """Format IP prefixes of one version as an nftables set, merging overlapping prefixes."""
-    return one_of(collapse_addresses(prefixes))
+    return format_set(collapse_addresses(prefixes))
 
 
-def when(key: str, values: Iterable[object], then: str) -> str:
+def format_match(key: str, values: Iterable[object], then: str) -> str:
     """Return a rule that applies `then` if `key` has one of the values, or "" if there are no values."""
     listed = list(values)
-    return f"{key} {one_of(listed)} {then}" if listed else ""
+    return f"{key} {format_set(listed)} {then}" if listed else ""
 
 
-def lookup(statement: str, entries: Mapping[Any, object]) -> str:
+def format_map(statement: str, entries: Mapping[Any, object]) -> str:
     """Return `statement` followed by an nftables map of the entries, or "" if there are no entries."""
-    return f"{statement} {one_of(f'{key} : {value}' for key, value in entries.items())}" if entries else ""
+    return f"{statement} {format_set(f'{key} : {value}' for key, value in entries.items())}" if entries else ""
 
 
-def quoted(link: str) -> str:
+def quote(link: str) -> str:
     """Quote an interface name for use in an nftables rule."""
     return f'"{link}"'

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable
 from kilonova.core import clock
 from kilonova.embedded.network import tables
 from kilonova.embedded.network.conventions import NetworkContext
-from kilonova.embedded.network.ports import event, serves_server
+from kilonova.embedded.network.ports import belongs_to_server, build_event
 from kilonova.embedded.store import Row
 
 
@@ -16,7 +16,7 @@ def report(api: NetworkContext, ports: Iterable[Row], wired: Collection[str]) ->
 
     A port that has changed since its row was read is left for the next pass.
     """
-    for port in filter(serves_server, ports):
+    for port in filter(belongs_to_server, ports):
         status, name = ("ACTIVE", "network-vif-plugged") if port["id"] in wired else ("DOWN", "network-vif-unplugged")
         if port["status"] == status:
             continue
@@ -24,4 +24,4 @@ def report(api: NetworkContext, ports: Iterable[Row], wired: Collection[str]) ->
         with api.database.write() as c:
             changed = tables.ports.update(c, unchanged, {"status": status, "updated_at": clock.utcnow()})
         if changed:
-            api.emit([event(name, port)])
+            api.emit([build_event(name, port)])

@@ -19,7 +19,7 @@ from kilonova.embedded.network.dataplane import (
     network_namespace,
     router_namespace,
 )
-from kilonova.embedded.network.dataplane.links import Link, Namespace, Seen
+from kilonova.embedded.network.dataplane.links import IpRecord, Link, Namespace
 from kilonova.embedded.network.dataplane.model import Network, Topology
 from kilonova.embedded.network.dataplane.ruleset import Ruleset
 from kilonova.rootless.client import Yard
@@ -32,7 +32,7 @@ _SET_SYSCTLS: Final = (
 
 
 @dataclass
-class Result:
+class ReconcileResult:
     """The outcome of one reconciliation pass.
 
     taps: the working tap devices by port id. cables: for each network with a working namespace, its veth's ifindex,
@@ -64,46 +64,52 @@ class Reconciler:
         self._rulesets: dict[str, Ruleset] = {}
         self._built: dict[str, Namespace] = {}
 
-    def mend(self, topology: Topology, *, thorough: bool) -> Result:
+    def reconcile(self, topology: Topology, *, thorough: bool) -> ReconcileResult:
         """Run one reconciliation pass and return its result.
 
         thorough: also inspect the namespaces and tables whose desired state is unchanged; required for the first pass.
         Raises OSError if the outer namespace cannot be read or firewalled.
         """
-        result = Result()
+        result = ReconcileResult()
         if thorough:
             self._built.clear()
-            self._outer.look()
-            self._sysctls(None, links.PLAIN_BRIDGES)
+            self._outer.refresh()
+            self._set_sysctls(None, links.PLAIN_BRIDGES)
         guards = {
             "bridge guard": bridge_rules.GUARD,
-            "inet edge": external_gateway.table(topology.networks, external_gateway.host_addresses()),
+            "inet edge": external_gateway.build_table(topology.networks, external_gateway.read_host_addresses()),
         }
         self._outer.write(guards)
         spaces = {network.id: network_namespace.describe(network) for network in topology.networks if network.ports}
         spaces |= {router.id: router_namespace.describe(router) for router in topology.routers}
-        servers = {names.dhcp_daemon(net.id): line for net in topology.networks if (line := dhcp.command(net))}
+        servers = {
+            names.format_dhcp_daemon(net.id): line for net in topology.networks if (line := dhcp.build_command(net))
+        }
         for daemon in self._yard.daemons():
             if daemon.startswith(names.DHCP_PREFIX) and daemon not in servers:
                 self._yard.end(daemon)
-        seen = self._outer_links(topology.networks, list(spaces.values()), result)
+        seen = self._reconcile_outer_links(topology.networks, list(spaces.values()), result)
         for network in topology.networks:
             with result.attempt(network.id):
-                self._network(network, spaces.get(network.id), servers.get(names.dhcp_daemon(network.id)), seen, result)
+                self._reconcile_network(
+                    network, spaces.get(network.id), servers.get(names.format_dhcp_daemon(network.id)), seen, result
+                )
         for router in topology.routers:  # after the bridges, which have to pass their announcements
             with result.attempt(router.id):
-                self._namespace(spaces[router.id])
+                self._reconcile_namespace(spaces[router.id])
         self._outer.keep_only([*guards, *(f"bridge {network.bridge}" for network in topology.networks)], "bridge")
         return result
 
-    def _outer_links(self, networks: Sequence[Network], spaces: list[Namespace], result: Result) -> dict[str, Seen]:
+    def _reconcile_outer_links(
+        self, networks: Sequence[Network], spaces: list[Namespace], result: ReconcileResult
+    ) -> dict[str, IpRecord]:
         """Create and delete namespaces, bridges and veth pairs, and return the outer namespace's links."""
-        seen, listed = self._look(None, "netns list")
+        seen, listed = self._inspect(None, "netns list")
         existing = {entry["name"] for entry in listed if names.OUR_NAMESPACES.fullmatch(entry["name"])}
-        working = (existing - self._half_made(existing - self._built.keys())) & {space.name for space in spaces}
+        working = (existing - self._find_incomplete(existing - self._built.keys())) & {space.name for space in spaces}
         new = [space for space in spaces if space.name not in working]
         desired = [Link(network.bridge, links.BRIDGE) for network in networks]
-        desired += [link for network in networks for link in external_gateway.links_of(network)]
+        desired += [link for network in networks for link in external_gateway.build_links(network)]
         desired += [cable for space in spaces for cable in space.cables]
         retained = {link.name for link in desired} - {cable.name for space in new for cable in space.cables}
         stale = [name for name in seen if names.OUR_LINKS.fullmatch(name) and name not in retained]
@@ -112,72 +118,77 @@ class Reconciler:
         self._built = {name: space for name, space in self._built.items() if name in intact}
         self._rulesets = {name: rules for name, rules in self._rulesets.items() if name in working}
         commands = [f"link del {name}" for name in stale] + [f"netns del {name}" for name in existing - working]
-        commands += [f"netns add {space.name}" for space in new] + links.link_commands(desired, remaining)
+        commands += [f"netns add {space.name}" for space in new] + links.build_link_commands(desired, remaining)
         with result.attempt("the outer namespace"):
-            self._ip(None, commands)
-        return self._look(None, "netns list")[0] if commands else seen
+            self._run_ip(None, commands)
+        return self._inspect(None, "netns list")[0] if commands else seen
 
-    def _half_made(self, namespaces: set[str]) -> set[str]:
+    def _find_incomplete(self, namespaces: set[str]) -> set[str]:
         """Return the namespaces that are only an empty file, left by an interrupted `ip netns add`."""
         files = [f"/run/netns/{name}" for name in namespaces]
         kinds = self._yard.run(["stat", "--file-system", "--format=%T", *files]).splitlines() if files else []
         return {name for name, kind in zip(namespaces, kinds, strict=True) if kind == "tmpfs"}
 
-    def _network(
-        self, network: Network, space: Namespace | None, server: list[str] | None, seen: dict[str, Seen], result: Result
+    def _reconcile_network(
+        self,
+        network: Network,
+        space: Namespace | None,
+        server: list[str] | None,
+        seen: dict[str, IpRecord],
+        result: ReconcileResult,
     ) -> None:
         """Reconcile one network. New taps are admitted last, once security groups and DHCP are ready."""
-        taps = _taps(network, seen)
+        taps = _find_taps(network, seen)
         if space is not None:
-            self._namespace(space)
+            self._reconcile_namespace(space)
             if server is not None:
-                self._yard.ensure(names.dhcp_daemon(network.id), server, netns=space.name)
+                self._yard.ensure(names.format_dhcp_daemon(network.id), server, netns=space.name)
             result.cables[network.id] = seen[space.cables[0].name]["ifindex"]
-        self._outer.write({f"bridge {network.bridge}": bridge_rules.table(network, taps)})
+        self._outer.write({f"bridge {network.bridge}": bridge_rules.build_table(network, taps)})
         plugged = [Link(tap, master=network.bridge) for own in taps.values() for tap in own]
-        self._ip(None, links.link_commands(plugged, seen))  # a recreated bridge has lost its taps
+        self._run_ip(None, links.build_link_commands(plugged, seen))  # a recreated bridge has lost its taps
         result.taps |= taps
 
-    def _namespace(self, space: Namespace) -> None:
+    def _reconcile_namespace(self, space: Namespace) -> None:
         if self._built.get(space.name) == space:
             return
         rules = self._rulesets.setdefault(space.name, Ruleset(self._yard, space.name))
         before = self._built.pop(space.name, None)
         if before is None:
-            rules.look()
+            rules.refresh()
         rules.write(space.tables)
         rules.keep_only(list(space.tables))
         if before is None:
-            self._sysctls(space.name, space.sysctls)
+            self._set_sysctls(space.name, space.sysctls)
         if before is None or replace(before, tables=space.tables) != space:
-            seen, routes = self._look(space.name, "route show table all")
-            deletions, additions = links.route_commands(space.routes, routes)
-            self._ip(space.name, [*deletions, *links.link_commands(space.links, seen), *additions])
+            seen, routes = self._inspect(space.name, "route show table all")
+            deletions, additions = links.build_route_commands(space.routes, routes)
+            self._run_ip(space.name, [*deletions, *links.build_link_commands(space.links, seen), *additions])
             for version, marks in space.marks.items():
                 existing_rules = json.loads(self._yard.run(["ip", f"-{version}", "-json", "rule"], netns=space.name))
-                self._ip(space.name, mark_routes.commands(version, marks, existing_rules), f"-{version}")
+                self._run_ip(space.name, mark_routes.build_commands(version, marks, existing_rules), f"-{version}")
         self._built[space.name] = space
 
-    def _look(self, netns: str | None, listing: str) -> tuple[dict[str, Seen], list[Seen]]:
+    def _inspect(self, netns: str | None, listing: str) -> tuple[dict[str, IpRecord], list[IpRecord]]:
         """Return a namespace's links by name, and the parsed output of the `ip` command `listing`."""
         output = self._yard.run(["ip", "-json", "-batch", "-"], netns=netns, input=f"address show\n{listing}\n")
         seen, _, listed = output.strip().partition("\n")
         return {link["ifname"]: link for link in json.loads(seen)}, json.loads(listed or "[]")
 
-    def _ip(self, netns: str | None, commands: Sequence[str], *options: str) -> None:
+    def _run_ip(self, netns: str | None, commands: Sequence[str], *options: str) -> None:
         """Run a batch of `ip` commands in a namespace, continuing after failures."""
         if commands:
             LOG.debug("In %s: ip %s", netns or "the outer namespace", "; ".join(commands))
             self._yard.run(["ip", *options, "-force", "-batch", "-"], netns=netns, input="\n".join(commands) + "\n")
 
-    def _sysctls(self, netns: str | None, values: Mapping[str, int]) -> None:
+    def _set_sysctls(self, netns: str | None, values: Mapping[str, int]) -> None:
         lines = "".join(f"{key} {value}\n" for key, value in values.items())
         self._yard.run(["sh", "-ec", _SET_SYSCTLS], netns=netns, input=lines)
 
 
-def _taps(network: Network, seen: Mapping[str, Seen]) -> dict[str, list[str]]:
+def _find_taps(network: Network, seen: Mapping[str, IpRecord]) -> dict[str, list[str]]:
     """Return the existing tap devices of the network's enabled ports, by port id."""
-    ports = {names.short(port.id): port.id for port in network.ports if port.up}
+    ports = {names.shorten(port.id): port.id for port in network.ports if port.up}
     taps: dict[str, list[str]] = {}
     for name in seen:
         if (tap := names.TAP.fullmatch(name)) and tap["port"] in ports:

@@ -8,7 +8,7 @@ from typing import Final
 from kilonova.embedded.network.dataplane import links, names, nft
 from kilonova.embedded.network.dataplane.external_gateway import HOST
 from kilonova.embedded.network.dataplane.links import Link, Namespace
-from kilonova.embedded.network.dataplane.model import LOOPBACK, Leg, Router
+from kilonova.embedded.network.dataplane.model import LOOPBACK, Router, RouterInterface
 
 _SYSCTLS: Final = {
     **links.ROUTING,
@@ -24,12 +24,12 @@ def describe(router: Router) -> Namespace:
 
     Its `lo` stays down, because it would otherwise claim all of 127.0.0.0/8.
     """
-    name = names.router_namespace(router.id)
+    name = names.format_router_namespace(router.id)
     floating = tuple(ip_interface(floating_ip.address) for floating_ip in router.floating)
     return Namespace(
         name,
         cables=tuple(
-            Link(interface.link, links.veth(interface.link, name), interface.mtu, interface.bridge)
+            Link(interface.link, links.format_veth(interface.link, name), interface.mtu, interface.bridge)
             for interface in router.legs
         ),
         links=tuple(
@@ -42,26 +42,26 @@ def describe(router: Router) -> Namespace:
             for interface in router.legs
         ),
         sysctls=_SYSCTLS,
-        tables={"ip router": _translation(router, router.gateway)} if router.gateway else {},
+        tables={"ip router": _build_nat_table(router, router.gateway)} if router.gateway else {},
         routes=router.routes,
     )
 
 
-def _translation(router: Router, gateway: Leg) -> nft.Table:
-    outside = nft.quoted(gateway.link)
+def _build_nat_table(router: Router, gateway: RouterInterface) -> nft.Table:
+    outside = nft.quote(gateway.link)
     own = next((address.ip for address in gateway.addresses if address.version == 4), None)
     associated = [f"{floating_ip.address} . {floating_ip.fixed}" for floating_ip in router.floating]
     return (
         nft.chain(
             "public_source",
-            nft.lookup(
+            nft.format_map(
                 "snat to ip saddr map", {floating_ip.fixed: floating_ip.address for floating_ip in router.floating}
             ),
             f"snat to {own}" if own and router.snat else "",
         ),
         nft.hook(
             "prerouting",
-            nft.lookup(
+            nft.format_map(
                 "dnat to ip daddr map", {floating_ip.address: floating_ip.fixed for floating_ip in router.floating}
             ),
             kind="nat",
@@ -79,7 +79,7 @@ def _translation(router: Router, gateway: Leg) -> nft.Table:
         nft.chain("from_inside", f"ip saddr {LOOPBACK} drop", f"ip daddr {LOOPBACK} drop"),
         nft.hook(
             "forward",
-            nft.when("ct original ip daddr . ct reply ip saddr", associated, "accept"),
+            nft.format_match("ct original ip daddr . ct reply ip saddr", associated, "accept"),
             "ct status dnat drop",  # a connection to a floating IP that leads elsewhere now
             f"iifname {outside} ct state new,invalid drop" if router.snat else "",
         ),

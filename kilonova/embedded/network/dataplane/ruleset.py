@@ -15,7 +15,7 @@ from kilonova.embedded.network.dataplane.nft import Chain, Table
 from kilonova.rootless.client import Yard
 
 _TABLE: Final = re.compile(r"^table (\S+ \S+) \{$(.*?)^\}$", re.MULTILINE | re.DOTALL)
-_OTHER: Final = ".b"
+_ALTERNATE_SUFFIX: Final = ".b"
 _TRANSACTION: Final = 20_000  # characters; the kernel gets up to eight times as many bytes
 
 
@@ -30,30 +30,34 @@ class Ruleset:
         self._written: dict[str, Table] = {}
         self._listed: dict[str, str] = {}  # nft's listing differs from the text that was written
 
-    def look(self) -> None:
+    def refresh(self) -> None:
         """Reload the tables from the kernel, and invalidate the cached definition of each that has changed."""
         current = dict(_TABLE.findall(self._yard.run(["nft", "--stateless", "list", "ruleset"], netns=self._netns)))
         for name, _ in current.items() ^ self._listed.items():
-            self._written.pop(name.removesuffix(_OTHER), None)
+            self._written.pop(name.removesuffix(_ALTERNATE_SUFFIX), None)
         self._listed = current
 
     def write(self, tables: Mapping[str, Table]) -> None:
         """Replace each of the given tables that differs from the version last written."""
         changed = {name: table for name, table in tables.items() if self._written.get(name) != table}
-        self._run(step for name, table in changed.items() for step in self._replacement(name, table))
+        self._run(step for name, table in changed.items() for step in self._build_replacement(name, table))
         self._written |= changed
 
     def keep_only(self, kept: Collection[str], family: str = "") -> None:
         """Delete all tables that are not named in `kept`, optionally within one family only."""
         ours = [name for name in self._listed if name.startswith(family)]
-        self._run(_deletion(name) for name in ours if name.removesuffix(_OTHER) not in kept)
+        self._run(_format_deletion(name) for name in ours if name.removesuffix(_ALTERNATE_SUFFIX) not in kept)
 
-    def _replacement(self, name: str, table: Table) -> Iterator[str]:
-        old, new = (name, name + _OTHER) if " hook " in self._listed.get(name, "") else (name + _OTHER, name)
+    def _build_replacement(self, name: str, table: Table) -> Iterator[str]:
+        old, new = (
+            (name, name + _ALTERNATE_SUFFIX)
+            if " hook " in self._listed.get(name, "")
+            else (name + _ALTERNATE_SUFFIX, name)
+        )
         called, hooks = [chain for chain in table if not chain.hook], [chain for chain in table if chain.hook]
-        yield (_deletion(new) if new in self._listed else "") + f"add table {new}\n"
-        yield from _additions(new, called)
-        yield "".join(_additions(new, hooks)) + (_deletion(old) if old in self._listed else "")
+        yield (_format_deletion(new) if new in self._listed else "") + f"add table {new}\n"
+        yield from _format_additions(new, called)
+        yield "".join(_format_additions(new, hooks)) + (_format_deletion(old) if old in self._listed else "")
 
     def _run(self, steps: Iterable[str]) -> None:
         """Run the steps in few transactions, each step within one."""
@@ -66,13 +70,13 @@ class Ruleset:
                 self._yard.run(["nft", "-f", "-"], netns=self._netns, input=script)
         finally:
             if scripts:
-                self.look()
+                self.refresh()
 
 
-def _additions(table: str, chains: list[Chain]) -> Iterator[str]:
+def _format_additions(table: str, chains: list[Chain]) -> Iterator[str]:
     yield from (f"add chain {table} {chain.name} {{ {chain.hook} }}\n" for chain in chains)
     yield from (f"add rule {table} {chain.name} {rule}\n" for chain in chains for rule in chain.rules)
 
 
-def _deletion(table: str) -> str:
+def _format_deletion(table: str) -> str:
     return f"add table {table}\ndelete table {table}\n"  # succeeds even if the table does not exist

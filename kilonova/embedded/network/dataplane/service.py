@@ -18,17 +18,17 @@ from kilonova.core.concurrency import threads
 from kilonova.embedded.network.conventions import NetworkContext
 from kilonova.embedded.network.dataplane import desired_state, external_gateway, loopback, port_status
 from kilonova.embedded.network.dataplane.metadata_proxy import MetadataProxy
-from kilonova.embedded.network.dataplane.reconciler import Reconciler, Result
+from kilonova.embedded.network.dataplane.reconciler import Reconciler, ReconcileResult
 from kilonova.rootless.client import Yard
 
 LOG = logging.getLogger(__name__)
 
-_THOROUGH_EACH: Final = 30.0  # seconds
+_FULL_PASS_INTERVAL: Final = 30.0  # seconds
 _FIRST_RETRY: Final = 0.25
-_WATCH_EACH: Final = 1.0  # seconds between checks for changed host addresses or a new rootless namespace
+_WATCH_INTERVAL: Final = 1.0  # seconds between checks for changed host addresses or a new rootless namespace
 
 
-class Wires:
+class DataPlane:
     """The service that keeps the rootless namespace's networks in sync with the network database.
 
     After `stop` the networks keep working, except for metadata and loopback forwarding. tap_prefixes: the tap name
@@ -39,17 +39,17 @@ class Wires:
         self, yard: Yard, api: NetworkContext, metadata: MetadataProxy, tap_prefixes: Mapping[str, str]
     ) -> None:
         self._yard, self._api, self._metadata, self._tap_prefixes = yard, api, metadata, tap_prefixes
-        self._loopback, self._reconciler = loopback.Loopback(yard), Reconciler(yard)
+        self._loopback, self._reconciler = loopback.LoopbackForwarder(yard), Reconciler(yard)
         self._identity: object = None
         self._failures: dict[str, str] = {}
         self._next_thorough, self._stopping = 0.0, False
-        self._one_pass = threading.Lock()
+        self._pass_lock = threading.Lock()
 
     def start(self) -> None:
         """Build the networks, and start the threads that keep them in sync."""
         self._metadata.listeners.start()
         self._loopback.listeners.start()
-        self.mend()
+        self.reconcile()
         self._stopper, self._stopped = socket.socketpair()
         self._threads = [threads.start("wires", self._run), threads.start("wires-watch", self._watch)]
 
@@ -66,11 +66,11 @@ class Wires:
         self._loopback.listeners.stop()
         self._metadata.listeners.stop()
 
-    def mend(self, *, thorough: bool = False) -> dict[str, str]:
+    def reconcile(self, *, thorough: bool = False) -> dict[str, str]:
         """Run one reconciliation pass, log new failures, and return all failures by component."""
-        with self._one_pass:
+        with self._pass_lock:
             try:
-                failures = self._pass(thorough or clock.monotonic() >= self._next_thorough).failures
+                failures = self._run_pass(thorough or clock.monotonic() >= self._next_thorough).failures
             except OSError as error:
                 failures, self._next_thorough = {"the yard": str(error)}, 0.0
             for component, reason in failures.items() - self._failures.items():
@@ -78,19 +78,19 @@ class Wires:
             self._failures = failures
             return failures
 
-    def _pass(self, thorough: bool) -> Result:
+    def _run_pass(self, thorough: bool) -> ReconcileResult:
         if (identity := self._yard.identity()) != self._identity:
             self._identity, self._reconciler, thorough = identity, Reconciler(self._yard), True
-            self._metadata.update((), Result())
+            self._metadata.update((), ReconcileResult())
         rows = desired_state.read(self._api.database)
-        topology = desired_state.topology(rows)
+        topology = desired_state.build_topology(rows)
         self._metadata.forget_former_owners(topology.networks)
-        result = self._reconciler.mend(topology, thorough=thorough)
+        result = self._reconciler.reconcile(topology, thorough=thorough)
         if thorough:
-            self._next_thorough = clock.monotonic() + _THOROUGH_EACH
+            self._next_thorough = clock.monotonic() + _FULL_PASS_INTERVAL
         self._metadata.update(topology.networks, result)
         with result.attempt("the host's loopback"):
-            self._loopback.update(loopback.wanted(topology))
+            self._loopback.update(loopback.list_desired_forwards(topology))
         known = [port for port in rows.ports if port["network_id"] not in result.failures]
         wired = {
             port["id"]
@@ -107,9 +107,9 @@ class Wires:
             self._api.changed.clear()
             if self._stopping:
                 return
-            failed = self.mend()
+            failed = self.reconcile()
             self._api.changed.wait(retry if failed else self._next_thorough - clock.monotonic())
-            retry = min(2 * retry, _THOROUGH_EACH) if failed else _FIRST_RETRY
+            retry = min(2 * retry, _FULL_PASS_INTERVAL) if failed else _FIRST_RETRY
 
     def _watch(self) -> None:
         """Trigger a pass when links or the host's addresses change, or the rootless namespace is recreated."""
@@ -120,15 +120,15 @@ class Wires:
                     self._follow_links(selector)
                 except OSError as error:  # also when the kernel had more events than the socket holds
                     LOG.debug("Cannot watch the links of the rootless namespace: %s", error)
-                    selector.select(_WATCH_EACH)
+                    selector.select(_WATCH_INTERVAL)
 
     def _follow_links(self, selector: selectors.BaseSelector) -> None:
-        environment = self._yard.identity(), external_gateway.host_addresses()
+        environment = self._yard.identity(), external_gateway.read_host_addresses()
         with self._yard.link_events() as events:
             selector.register(events, selectors.EVENT_READ)
             self._api.changed.set()
-            while not self._stopping and environment == (self._yard.identity(), external_gateway.host_addresses()):
-                if selector.select(_WATCH_EACH):
+            while not self._stopping and environment == (self._yard.identity(), external_gateway.read_host_addresses()):
+                if selector.select(_WATCH_INTERVAL):
                     with suppress(BlockingIOError):
                         while events.recv(1, socket.MSG_DONTWAIT):
                             self._api.changed.set()

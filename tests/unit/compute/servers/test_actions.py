@@ -77,7 +77,7 @@ def test_a_volume_is_detached_only_while_the_host_is_up_or_when_there_is_none(
 
 
 def test_a_delete_cancels_every_workflow_and_other_actions_those_that_held_the_task_state() -> None:
-    assert actions.overridden_by(ROWS["delete"]) is None
+    assert actions.get_overridden_workflows(ROWS["delete"]) is None
     with_task = {row.workflow for row in ACTIONS if row.workflow and row.task_state and row.workflow != "delete"}
-    assert set(actions.overridden_by(ROWS["reboot-hard"]) or ()) == with_task
-    assert actions.overridden_by(ROWS["attach-volume"]) == ()
+    assert set(actions.get_overridden_workflows(ROWS["reboot-hard"]) or ()) == with_task
+    assert actions.get_overridden_workflows(ROWS["attach-volume"]) == ()

@@ -15,9 +15,9 @@ from tests.unit.db.rows import server
 
 @pytest.mark.parametrize("agent", [None, SimpleNamespace(up=False)], ids=["unknown", "down"])
 def test_the_user_is_told_at_once_and_not_which_host_it_is(agent: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("kilonova.compute.hosts.agent_now", lambda api, host: api.agent_of(host))
+    monkeypatch.setattr("kilonova.compute.hosts.get_agent_uncached", lambda api, host: api.agent_of(host))
     api: Any = SimpleNamespace(agent_of=lambda _host: agent)
     found = server("s", host="secret")
-    with pytest.raises(host_agent.HostSilent) as refused:
-        host_agent.ask(api, Context(overwrite=False), found, console_output, ConsoleOutput("secret", found.uuid))
+    with pytest.raises(host_agent.HostUnreachable) as refused:
+        host_agent.call_agent(api, Context(overwrite=False), found, console_output, ConsoleOutput("secret", found.uuid))
     assert refused.value.text == f"The host of instance {found.uuid} does not answer."

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kilonova.compute.servers.names import hostname_of
+from kilonova.compute.servers.names import derive_hostname
 
 NOTHING_LEFT = "Server-1234"
 
@@ -24,4 +24,4 @@ NOTHING_LEFT = "Server-1234"
     ],
 )
 def test_the_host_name_is_one_valid_label(name: str, hostname: str) -> None:
-    assert hostname_of(name, "1234") == hostname
+    assert derive_hostname(name, "1234") == hostname

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.compute.servers.ports import may_identify, voucher
+from kilonova.compute.servers.ports import get_owner_fields, may_identify
 from kilonova.core.context import Context
 
 PORT = {"id": "p1", "device_id": "s", "project_id": "mine"}
@@ -38,5 +38,5 @@ def test_a_port_identifies_a_server_when_all_agree(port: dict[str, Any], vif: di
 )
 def test_administrators_and_services_vouch_for_a_port_of_another_project(who: dict[str, Any], vouched: bool) -> None:
     ctx = Context(project_id="mine", overwrite=False, **who)
-    assert voucher(PORT | {"project_id": "theirs"}, ctx) == ({"project": "theirs"} if vouched else {})
-    assert voucher(PORT, ctx) == {}
+    assert get_owner_fields(PORT | {"project_id": "theirs"}, ctx) == ({"project": "theirs"} if vouched else {})
+    assert get_owner_fields(PORT, ctx) == {}

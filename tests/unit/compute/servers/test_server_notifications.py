@@ -11,7 +11,7 @@ import pytest
 
 from kilonova.bus.notification_sender import Notification
 from kilonova.compute.servers.actions import ACTIONS, CREATE
-from kilonova.compute.servers.notifications import NOTIFICATIONS, Occasion, made
+from kilonova.compute.servers.notifications import NOTIFICATIONS, NotificationContext, build_notification
 from kilonova.core import json
 from kilonova.core.context import Context
 from kilonova.core.scheduling.request_spec import FlavorSpec
@@ -56,7 +56,9 @@ UNVERSIONED = {
 
 def notification(name: str, phase: str = "end", *, in_versions: bool = True, **values: Any) -> Notification:
     ctx = Context(user_id="asker", project_id="p", request_id="req-1", overwrite=False)
-    found = made(NOTIFICATIONS[name], Occasion(SERVER, ctx, phase, **values), in_versions=in_versions)
+    found = build_notification(
+        NOTIFICATIONS[name], NotificationContext(SERVER, ctx, phase, **values), in_versions=in_versions
+    )
     assert json.loads(json.dumps(found.payload)) == found.payload, "nothing in it but what JSON has"
     return found
 
@@ -130,7 +132,7 @@ def test_the_older_format_has_volumes_at_the_end_only() -> None:
     found = notification("volume_attach", in_versions=False, params=params)
     assert (found.event_type, found.payload["volume_id"]) == ("compute.instance.volume.attach", "v")
     row = NOTIFICATIONS["volume_attach"]
-    assert [row.sent(phase, in_versions=False) for phase in ("start", "end", "error")] == [False, True, False]
+    assert [row.is_sent(phase, in_versions=False) for phase in ("start", "end", "error")] == [False, True, False]
 
 
 def test_a_failure_is_an_error_with_its_reason() -> None:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from kilonova.compute.servers.volume_zones import VolumeInOtherZone, zone_with
+from kilonova.compute.servers.volume_zones import VolumeInOtherZone, choose_zone
 from kilonova.compute.settings import ComputeSettings
 
 
 def zone(asked: str | None, *volumes: str, anywhere: bool = False) -> str | None:
     settings = ComputeSettings(cross_az_attach=anywhere, default_availability_zone="nova")
-    return zone_with(settings, asked, [{"availability_zone": name} for name in volumes])
+    return choose_zone(settings, asked, [{"availability_zone": name} for name in volumes])
 
 
 def test_a_server_without_a_zone_gets_that_of_its_volumes_unless_it_is_the_default_one() -> None:
