@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
-from kilonova.cells.cells import CELL0, Cells, Databases
+from kilonova.cells.cell_databases import CELL0, Cells, Databases
 from kilonova.core.errors import Unavailable
 from kilonova.core.scheduling.group_policy import HostRefused, objection
-from kilonova.db.queries import cell_mappings, leftovers, servers
+from kilonova.db.queries import cell_mappings, reconciliation, servers
 from kilonova.db.queries import group_hosts as queries
 from kilonova.db.queries.group_hosts import GroupRow, MemberHost
 from kilonova.sql.engine import Database, is_unreachable
@@ -106,12 +106,12 @@ def compare(cells: Cells, members: Mapping[str, str]) -> list[Difference]:
     uuids = list(members)
     with cells.api.read() as connection:
         recorded = queries.list_for_servers(connection, uuids)
-        busy = leftovers.find_unscheduled(connection, uuids)
+        busy = reconciliation.find_unscheduled(connection, uuids)
     actual: set[MemberHost] = set()
     for cell in cells.list_all():
         with cell.database.read() as connection:
-            states = leftovers.get_server_states(connection, uuids)
-            busy |= leftovers.find_migrating_servers(connection, uuids)
+            states = reconciliation.get_server_states(connection, uuids)
+            busy |= reconciliation.find_migrating_servers(connection, uuids)
         busy |= {server for server, row in states.items() if row.attended}
         actual |= {(server, row.host) for server, row in states.items() if row.host is not None and not row.deleted}
     return [

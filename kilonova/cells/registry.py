@@ -9,12 +9,12 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from kilonova.cells.cells import CELL0
+from kilonova.cells.cell_databases import CELL0
 from kilonova.core import ids
 from kilonova.core.errors import Conflict, Invalid, NotFound
 from kilonova.core.urls import masked_database, masked_transport
 from kilonova.db.queries import cell_mappings, hosts, servers, services
-from kilonova.sql import address
+from kilonova.sql import urls
 from kilonova.sql.engine import Database
 
 CELL0_NAME: Final = "cell0"
@@ -93,7 +93,7 @@ def map_cell0(api: Database, database_connection: str) -> bool:
 
     Raises Cell0Exists and AddressUnusable.
     """
-    address.parse(database_connection)
+    urls.parse(database_connection)
     with api.write() as connection:
         row = cell_mappings.find(connection, CELL0)
         if row is None:
@@ -240,7 +240,7 @@ def _get_cell(connection: Any, uuid: str) -> Any:
 
 
 def _check_urls(transport_url: str, database_connection: str) -> None:
-    address.parse(database_connection)
+    urls.parse(database_connection)
     scheme, separator, _ = transport_url.partition("://")
     if not scheme or not separator:
         raise TransportInvalid(address=masked_transport(transport_url))

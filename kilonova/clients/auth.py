@@ -130,7 +130,7 @@ def load_service_tokens(conf: Any, groups: Sequence[str], transport: Transport) 
     """
     from keystoneauth1 import exceptions, loading, session
 
-    from kilonova.clients import adapter
+    from kilonova.clients import requests_adapter
 
     for group in groups:
         if has_credentials(conf, group):
@@ -140,7 +140,9 @@ def load_service_tokens(conf: Any, groups: Sequence[str], transport: Transport) 
                 raise CredentialsUnusable(reason=f"[{group}]: {str(error).rstrip('.')}") from error
             if plugin is None:
                 raise CredentialsUnusable(reason=f"[{group}] auth_section names a section without auth_type")
-            return ServiceTokens(plugin, session.Session(auth=plugin, session=adapter.create_session(transport)))
+            return ServiceTokens(
+                plugin, session.Session(auth=plugin, session=requests_adapter.create_session(transport))
+            )
     raise CredentialsUnusable(reason=f"auth_type is set in none of the groups {', '.join(groups)}")
 
 
@@ -158,7 +160,7 @@ def create_password_tokens(
     from keystoneauth1 import session
     from keystoneauth1.identity import v3
 
-    from kilonova.clients import adapter
+    from kilonova.clients import requests_adapter as clients_requests_adapter
 
     plugin = v3.Password(
         auth_url=auth_url,
@@ -168,7 +170,9 @@ def create_password_tokens(
         user_domain_id=user_domain_id,
         project_domain_id=project_domain_id,
     )
-    return ServiceTokens(plugin, session.Session(auth=plugin, session=adapter.create_session(transport)))
+    return ServiceTokens(
+        plugin, session.Session(auth=plugin, session=clients_requests_adapter.create_session(transport))
+    )
 
 
 def build_endpoint_lookup(

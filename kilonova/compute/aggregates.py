@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping, Sequence
 
-from kilonova.cells.cells import API
+from kilonova.cells.cell_databases import API
 from kilonova.clients.placement import ProviderConflict, ProviderNotFound
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext

@@ -8,7 +8,7 @@ from typing import Any
 
 from kilonova.bus.bus import Bus
 from kilonova.bus.notifications import Notifications
-from kilonova.cells.cells import API, Cells
+from kilonova.cells.cell_databases import API, Cells
 from kilonova.clients.accelerators import Accelerators
 from kilonova.clients.baremetal import BareMetal
 from kilonova.clients.identity import Identity
@@ -17,7 +17,7 @@ from kilonova.clients.network import Network
 from kilonova.clients.placement import Placement
 from kilonova.clients.shares import Shares
 from kilonova.clients.volumes import Volumes
-from kilonova.compute.servers.password_seal import PasswordCipher
+from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.compute.settings import ComputeSettings
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db import api_schema, cell_schema

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Final
 
-from kilonova.cells.cells import Cell, Cells
+from kilonova.cells.cell_databases import Cell, Cells
 from kilonova.db.queries import archive as queries
 from kilonova.db.queries import requests
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from kilonova.cells.cells import CELL0
+from kilonova.cells.cell_databases import CELL0
 from kilonova.core import ids
 from kilonova.db.queries import cell_mappings, flavors
 from kilonova.sql.engine import Database

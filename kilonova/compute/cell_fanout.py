@@ -9,7 +9,7 @@ import logging
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
-from kilonova.cells.cells import Cell
+from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.sql.connection import Connection
 from kilonova.sql.connectivity import format_error

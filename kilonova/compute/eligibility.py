@@ -12,7 +12,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from kilonova.bus.calls import ComputeBoard, ListFilters, compute_board, list_filters
-from kilonova.compute import dry_run, flavors, images
+from kilonova.compute import flavors, images, scheduling_dry_run
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.flavors import FlavorFilter, ProjectInvalid
 from kilonova.core.context import Context
@@ -51,12 +51,14 @@ def compute_eligibility(api: ApiContext, ctx: Context, request: EligibilityReque
     Raises Invalid for an unknown name, and BoardBusy.
     """
     flavor = request.flavor or _pick_simplest_flavor(_resolve_flavors(api, ctx, None))
-    base_request = dry_run.DryRunRequest(flavor=flavor, image=request.image, project_id=request.project_id)
-    base = dry_run.build_spec(api, ctx, base_request)
+    base_request = scheduling_dry_run.DryRunRequest(flavor=flavor, image=request.image, project_id=request.project_id)
+    base = scheduling_dry_run.build_spec(api, ctx, base_request)
 
     def build_subject(kind: str, id: str, name: str | None, **part: Any) -> Subject:
         try:
-            return Subject(kind, id, name or id, dry_run.add_device_requests(api, ctx, replace(base, **part)))
+            return Subject(
+                kind, id, name or id, scheduling_dry_run.add_device_requests(api, ctx, replace(base, **part))
+            )
         except (Invalid, Forbidden) as error:
             return Subject(kind, id, name or id, refusal=error.text)
 
@@ -79,7 +81,7 @@ def _pick_simplest_flavor(choices: Sequence[FlavorSpec]) -> str | None:
 
 def _resolve_flavors(api: ApiContext, ctx: Context, references: Sequence[str] | None) -> list[FlavorSpec]:
     if references is not None:
-        return [dry_run.find_flavor(api, ctx, reference) for reference in references]
+        return [scheduling_dry_run.find_flavor(api, ctx, reference) for reference in references]
     flavor_filter = FlavorFilter(public=None, disabled=False, sort="memory_mb")
     return [
         row
@@ -90,7 +92,7 @@ def _resolve_flavors(api: ApiContext, ctx: Context, references: Sequence[str] | 
 
 def _resolve_images(api: ApiContext, ctx: Context, references: Sequence[str] | None) -> list[ImageSpec]:
     if references is not None:
-        return [dry_run.find_image(api, ctx, reference) for reference in references]
+        return [scheduling_dry_run.find_image(api, ctx, reference) for reference in references]
     records = api.images.as_user(ctx).list_images(status="active", limit=api.settings.max_limit)
     return [images.to_spec(record) for record in records]
 

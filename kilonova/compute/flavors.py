@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.markers import MarkerNotFound
+from kilonova.compute.pagination import MarkerNotFound
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, NotFound

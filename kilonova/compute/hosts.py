@@ -9,11 +9,11 @@ import msgspec
 
 from kilonova.bus import calls
 from kilonova.bus.calls import HostsChanged, Refresh
-from kilonova.cells.cells import Cell
+from kilonova.cells.cell_databases import Cell
 from kilonova.clients.placement import ProviderConflict, ProviderNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.errors import NotFound, Unavailable
-from kilonova.db.queries import aggregates, compute_nodes, host_use, hosts
+from kilonova.db.queries import aggregates, compute_nodes, host_workload, hosts
 from kilonova.db.queries.compute_nodes import ComputeNode
 
 LOG = logging.getLogger(__name__)
@@ -69,7 +69,7 @@ def filter_with_servers(api: ApiContext, names: Sequence[str]) -> set[str]:
     occupied: set[str] = set()
     for cell in api.cells:
         with cell.database.read() as connection:
-            occupied |= host_use.find_hosts_with_servers(connection, names)
+            occupied |= host_workload.find_hosts_with_servers(connection, names)
     return occupied
 
 

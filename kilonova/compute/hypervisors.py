@@ -8,10 +8,10 @@ from functools import partial
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell, read_each
-from kilonova.compute.markers import MarkerNotFound
+from kilonova.compute.pagination import MarkerNotFound
 from kilonova.core import clock, ids
 from kilonova.core.errors import Invalid, NotFound, Unsupported
-from kilonova.db.queries import compute_nodes, host_use
+from kilonova.db.queries import compute_nodes, host_workload
 from kilonova.db.queries.compute_nodes import ComputeNode
 from kilonova.sql.connection import Connection
 
@@ -148,7 +148,7 @@ def _get_hypervisor(api: ApiContext, key: str | int, with_servers: bool) -> Hype
 def _to_hypervisors(
     api: ApiContext, connection: Connection, nodes: Sequence[ComputeNode], with_servers: bool
 ) -> list[Hypervisor]:
-    servers_by_host = host_use.list_servers(connection, [node.host for node in nodes]) if with_servers else None
+    servers_by_host = host_workload.list_servers(connection, [node.host for node in nodes]) if with_servers else None
     now, down_time = clock.utcnow(), api.settings.service_down_time
     return [
         Hypervisor(

@@ -9,7 +9,7 @@ from typing import Any
 
 from kilonova.compute import quotas
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.markers import MarkerNotFound
+from kilonova.compute.pagination import MarkerNotFound
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, NotFound, OverQuota
 from kilonova.db.queries import keypairs
@@ -159,7 +159,7 @@ def _compute_certificate_fingerprint(public_key: str) -> str:
 
 
 def _generate_pair(kind: str, user_id: str) -> tuple[str, str, str]:
-    from kilonova.compute import keypair_making
+    from kilonova.compute import keypair_generation
 
-    pair = keypair_making.generate_x509_pair(user_id) if kind == "x509" else keypair_making.generate_ssh_pair()
+    pair = keypair_generation.generate_x509_pair(user_id) if kind == "x509" else keypair_generation.generate_ssh_pair()
     return pair[0], pair[1], compute_fingerprint(kind, pair[1])

@@ -9,7 +9,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.hosts import HostNotFound
 from kilonova.core import clock
 from kilonova.core.errors import Invalid, Unsupported
-from kilonova.db.queries import host_use
+from kilonova.db.queries import host_workload
 from kilonova.db.queries.compute_nodes import ComputeNode
 from kilonova.db.queries.hosts import COMPUTE
 
@@ -47,7 +47,7 @@ def list_resources(api: ApiContext, host: str) -> list[HostResourceRow]:
     """
     node = _get_node(api, host)
     with hosts.get_cell(api, host).database.read() as connection:
-        projects = [HostResourceRow(host, *row) for row in host_use.sum_usage_by_project(connection, host)]
+        projects = [HostResourceRow(host, *row) for row in host_workload.sum_usage_by_project(connection, host)]
     return [
         HostResourceRow(host, "(total)", node.vcpus, node.memory_mb, node.local_gb),
         HostResourceRow(host, "(used_now)", node.vcpus_used, node.memory_mb_used, node.local_gb_used),

@@ -17,12 +17,12 @@ from kilonova.compute import hosts, services
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions, moves
 from kilonova.compute.servers.moves import Move
-from kilonova.compute.waking import wake
+from kilonova.compute.workflow_wakeup import wake
 from kilonova.core import ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, NotFound
 from kilonova.core.server import Server
-from kilonova.db.queries import host_use, journal, move_batches, servers
+from kilonova.db.queries import host_workload, journal, move_batches, servers
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.db.queries.move_batches import UNFINISHED, Batch, Member
 from kilonova.db.queries.new_workflow import NO_PARAMS, NewWorkflow
@@ -79,7 +79,7 @@ class BatchKind:
 
 
 def _list_servers_on_host(connection: Connection, host: str) -> dict[str, str]:
-    return {server.uuid: server.display_name for server in host_use.list_servers(connection, [host]).get(host, ())}
+    return {server.uuid: server.display_name for server in host_workload.list_servers(connection, [host]).get(host, ())}
 
 
 def _list_drained_servers(connection: Connection, host: str) -> dict[str, str]:

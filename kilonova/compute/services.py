@@ -6,17 +6,17 @@ import logging
 from dataclasses import dataclass
 from functools import partial
 
-from kilonova.cells.cells import Cell
+from kilonova.cells.cell_databases import Cell
 from kilonova.compute import aggregates, hosts
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.availability import HIDDEN_SERVICES
+from kilonova.compute.availability_zones import HIDDEN_SERVICES
 from kilonova.compute.cell_fanout import read_each
 from kilonova.compute.hosts import HostNotFound
 from kilonova.compute.journaled_call import hold
 from kilonova.core import clock, ids
 from kilonova.core.context import service_context
 from kilonova.core.errors import Conflict, Invalid, Unavailable
-from kilonova.db.queries import compute_nodes, host_use, services, zones
+from kilonova.db.queries import compute_nodes, host_workload, services, zones
 from kilonova.db.queries import hosts as host_rows
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.db.queries.new_workflow import NewWorkflow
@@ -185,7 +185,7 @@ def set_forced_down(api: ApiContext, service: Service, cell: Cell, *, forced_dow
     """Set or clear the forced_down flag of a fenced host. Raises NotComputeService and EvacuationsPending."""
     _check_compute(service)
     with cell.database.write() as connection:
-        if not forced_down and service.forced_down and host_use.was_evacuated(connection, service.host):
+        if not forced_down and service.forced_down and host_workload.was_evacuated(connection, service.host):
             raise EvacuationsPending(host=service.host)
         services.set_forced_down(connection, service.id, forced_down=forced_down)
     _notify(api, service.host)
@@ -253,7 +253,9 @@ def delete(api: ApiContext, service: Service, cell: Cell) -> None:
 
 def _check_unused(api: ApiContext, cell: Cell, host: str) -> None:
     with cell.database.read() as connection:
-        if host_use.find_hosts_with_servers(connection, [host]):
+        if host_workload.find_hosts_with_servers(connection, [host]):
             raise ServiceInUse(host=host, what="servers")
-    if any(moving for _, moving in read_each(api, lambda connection: host_use.has_active_migration(connection, host))):
+    if any(
+        moving for _, moving in read_each(api, lambda connection: host_workload.has_active_migration(connection, host))
+    ):
         raise ServiceInUse(host=host, what="migrations in progress")

@@ -42,7 +42,7 @@ def cell0_address(conf: Any) -> str:
     """Return the URL of cell0: that of the cell with `_cell0` after the database's name."""
     if not is_named(conf, "database"):
         return _file(conf, CELL0_FILE)
-    from kilonova.sql.address import derive_url
+    from kilonova.sql.urls import derive_url
 
     return derive_url(conf.database.connection, "_cell0")
 

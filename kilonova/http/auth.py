@@ -269,7 +269,7 @@ def _protocol(conf: Any, transport: Transport | None, overrides: dict[str, Any])
         """keystonemiddleware's auth_token, with its requests sent through `transport`."""
 
         def _create_session(self, **options: Any) -> Any:
-            from kilonova.clients.adapter import create_session, disable_rate_limit
+            from kilonova.clients.requests_adapter import create_session, disable_rate_limit
 
             made = super()._create_session(**options)
             if transport is not None:

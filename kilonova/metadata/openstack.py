@@ -11,9 +11,9 @@ from kilonova.core import json
 from kilonova.core.numa import cpus
 from kilonova.core.numa.wire import read_guest
 from kilonova.metadata.devices import list_devices
+from kilonova.metadata.dynamic_vendor_data import STATIC
 from kilonova.metadata.network_data import build_network_data
 from kilonova.metadata.server_data import LATEST, ServerMetadata, format_listing
-from kilonova.metadata.vendor_services import STATIC
 
 VERSIONS = (
     "2012-08-10", "2013-04-04", "2013-10-17", "2015-10-15", "2016-06-30", "2016-10-06", "2017-02-22", "2018-08-27",

@@ -12,7 +12,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import instance_metadata
 from kilonova.compute.servers.instance_metadata import GuestData
 from kilonova.core.server import Server
-from kilonova.metadata import bus_addresses
+from kilonova.metadata import device_addresses
 from kilonova.metadata.settings import MetadataSettings
 
 LATEST = "latest"
@@ -47,7 +47,7 @@ class ServerMetadata:
             given = self.given_addresses
             return {
                 address.device: address
-                for address in (bus_addresses.fetch(self.api, self.server) if given is None else given)
+                for address in (device_addresses.fetch(self.api, self.server) if given is None else given)
             }
 
         return self._fetch_once("addresses", fetch)

@@ -10,8 +10,8 @@ from typing import Any
 from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import option, read_settings
 from kilonova.core import json
-from kilonova.metadata import vendor_services
-from kilonova.metadata.vendor_services import VendorServices
+from kilonova.metadata import dynamic_vendor_data
+from kilonova.metadata.dynamic_vendor_data import VendorServices
 
 LOG = logging.getLogger(__name__)
 
@@ -45,7 +45,7 @@ def from_conf(conf: Any) -> MetadataSettings:
         MetadataSettings,
         conf,
         static=_load_static_vendor_data(conf.api.vendordata_jsonfile_path) if _STATIC in providers else None,
-        vendor_services=vendor_services.from_conf(conf) if _DYNAMIC in providers else VendorServices(),
+        vendor_services=dynamic_vendor_data.from_conf(conf) if _DYNAMIC in providers else VendorServices(),
     )
 
 

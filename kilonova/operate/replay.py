@@ -14,7 +14,7 @@ from typing import Final
 
 from msgspec.structs import replace as changed
 
-from kilonova.compute.recording import RecordedRequest, Recording
+from kilonova.compute.scheduling_recording import RecordedRequest, Recording
 from kilonova.core import ids, liveness
 from kilonova.core.errors import KilonovaError
 from kilonova.core.scheduling.request_spec import RequestSpec

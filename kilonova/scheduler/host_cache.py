@@ -17,7 +17,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import datetime, timedelta
 
-from kilonova.cells.cells import Databases
+from kilonova.cells.cell_databases import Databases
 from kilonova.core import clock, seeds
 from kilonova.core.scheduling.host_fit import NO_HARDWARE, HardwareRequest
 from kilonova.core.scheduling.request_spec import FlavorSpec

@@ -12,14 +12,14 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from kilonova.cells.cells import Databases
+from kilonova.cells.cell_databases import Databases
 from kilonova.clients.identity import parse_compute_zones
 from kilonova.core import clock
 from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import RequestSpec
-from kilonova.db.queries import host_states, request_context
+from kilonova.db.queries import host_states, scheduling_context
 from kilonova.scheduler.host_cache import skip_unreadable_cell
 from kilonova.scheduler.request import SchedulingContext
 from kilonova.scheduler.request_filters.owner_nova_filter import NEEDED
@@ -133,7 +133,7 @@ class ContextLoader:
         now = clock.monotonic()
         if (lowest is not None and lowest >= NEEDED) or now - read_at < VERSIONS_FOR:
             return lowest
-        versions = self._read_cells(request_context.get_min_compute_version)
+        versions = self._read_cells(scheduling_context.get_min_compute_version)
         lowest = min((version for version in versions if version is not None), default=None)
         self._lowest = (now, lowest)
         return lowest
@@ -144,7 +144,7 @@ class ContextLoader:
         if clock.monotonic() - read_at < IMAGES_FOR:
             return counts
         merged: dict[str, Counter[tuple[str, str]]] = {}
-        for cell_counts in self._read_cells(request_context.count_image_properties):
+        for cell_counts in self._read_cells(scheduling_context.count_image_properties):
             merged.update(cell_counts)
         self._images = (clock.monotonic(), merged)
         return merged

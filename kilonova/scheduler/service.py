@@ -24,7 +24,7 @@ from kilonova.bus.calls import (
     Simulated,
 )
 from kilonova.cells import group_hosts
-from kilonova.cells.cells import Databases
+from kilonova.cells.cell_databases import Databases
 from kilonova.core import clock, liveness
 from kilonova.core.context import Context
 from kilonova.core.scheduling.capacity import Capacity

@@ -8,7 +8,7 @@ from typing import Any, Final, Protocol
 import sqlalchemy as sa
 
 from kilonova.sql import trace
-from kilonova.sql.statement import PreparedStatement, StatementCache, get_statement_cache
+from kilonova.sql.prepared_statements import PreparedStatement, StatementCache, get_statement_cache
 from kilonova.sql.upsert import build_increment
 
 POSITIONAL: Final = "format"

@@ -13,8 +13,8 @@ import sqlalchemy as sa
 
 from kilonova.core import clock
 from kilonova.core.errors import Conflict, Unavailable
-from kilonova.sql.address import mask_password
 from kilonova.sql.engine import Database, is_unreachable
+from kilonova.sql.urls import mask_password
 
 LOG = logging.getLogger(__name__)
 

@@ -21,8 +21,8 @@ from sqlalchemy.pool import QueuePool
 
 from kilonova.core import clock, json, regex
 from kilonova.sql import deadlocks, wal
-from kilonova.sql.address import create_engine, parse
 from kilonova.sql.connection import NODE_UNUSABLE, POSITIONAL, Connection, Observer, connect
+from kilonova.sql.urls import create_engine, parse
 from kilonova.sql.watchdog import Watchdog, get_connect_timeouts
 from kilonova.sql.write_lock import LOCK_TIMEOUT, WriteLock
 

@@ -22,10 +22,10 @@ from sqlalchemy.engine import Connection
 from sqlalchemy.pool import NullPool, StaticPool
 
 from kilonova.core.errors import Conflict, Unavailable
+from kilonova.sql import collation
 from kilonova.sql import connection as own
-from kilonova.sql import text
-from kilonova.sql.address import create_engine
 from kilonova.sql.engine import JSON_CODEC, Database
+from kilonova.sql.urls import create_engine
 
 VERSION_TABLE = "alembic_version"
 INCOMPLETE = "making"
@@ -132,7 +132,7 @@ def create_missing(database: Database, metadata: sa.MetaData) -> None:
     try:
         with engine.connect() as connection, _locked_transaction(connection):
             if not sa.inspect(connection).get_table_names():
-                text.set_exact_collation(connection)
+                collation.set_exact_collation(connection)
             metadata.create_all(connection)
     finally:
         engine.dispose()
@@ -171,7 +171,7 @@ def upgrade(database: Database, scripts: str, to: str = "head") -> None:
     try:
         with engine.connect() as connection, _locked_transaction(connection):
             if _read_revision(connection) is None:
-                text.set_exact_collation(connection)
+                collation.set_exact_collation(connection)
             _upgrade(connection, scripts, to)
     finally:
         engine.dispose()
@@ -186,7 +186,7 @@ def _create(
         for table in metadata.sorted_tables:
             if table.name in present:
                 raise DatabaseForeign(database=_mask_url(connection), table=table.name)
-        text.set_exact_collation(connection)
+        collation.set_exact_collation(connection)
         _version.create(connection, checkfirst=True)
         connection.execute(sa.insert(_version), {"version_num": INCOMPLETE})
     metadata.create_all(connection, checkfirst=not new)

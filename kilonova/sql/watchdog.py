@@ -21,7 +21,7 @@ from sqlalchemy.pool import NullPool
 
 from kilonova.core import clock
 from kilonova.core.concurrency import threads
-from kilonova.sql.address import create_engine, mask_password
+from kilonova.sql.urls import create_engine, mask_password
 
 LOG = logging.getLogger(__name__)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from kilonova.cells import derived_tables
-from kilonova.cells.cells import API, CELL0
+from kilonova.cells.cell_databases import API, CELL0
 from kilonova.conductor.heartbeat import CONDUCTOR, Heartbeat
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.network_cache import NetworkCache
@@ -16,12 +16,12 @@ from kilonova.conductor.volume_usage import VolumeUsage
 from kilonova.conf.http_server import url
 from kilonova.core.errors import Unavailable
 from kilonova.core.metrics import Meters
-from kilonova.db.prepare import require_cell
+from kilonova.db.schema_sync import require_cell
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import server_settings
 from kilonova.metadata import config_drive
 from kilonova.metadata import settings as metadata_settings
-from kilonova.sql import derived
+from kilonova.sql import derived_tables as sql_derived_tables
 from kilonova.wiring.metrics import meters
 from kilonova.wiring.parts import Cloud, Part, mounted, process
 from kilonova.wiring.region import Region, own_cell, region
@@ -47,8 +47,10 @@ def conductor(conf: Any, instance: int = 1) -> Cloud:
     try:
         cell = own_cell(conf, shared.cells)
         journals = [*(_region_journals(shared) if shared.of_region else []), *([cell] if cell else [])]
-        derived.correct_at_start(derived_tables.list_api_tables(shared.cells))
-        derived.correct_at_start(derived_tables.list_cell_tables(shared.cells.database(cell)) if cell else [])
+        sql_derived_tables.correct_at_start(derived_tables.list_api_tables(shared.cells))
+        sql_derived_tables.correct_at_start(
+            derived_tables.list_cell_tables(shared.cells.database(cell)) if cell else []
+        )
     except BaseException:
         shared.close()
         raise

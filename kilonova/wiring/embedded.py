@@ -24,11 +24,11 @@ from kilonova.core.metrics import OFF, Meters
 from kilonova.embedded.events import AppWithEvents
 from kilonova.embedded.identity import app as identity
 from kilonova.embedded.identity.bootstrap import bootstrap as bootstrap_identity
-from kilonova.embedded.identity.direct import DirectAuth, DirectTokens
+from kilonova.embedded.identity.in_process_auth import DirectAuth, DirectTokens
+from kilonova.embedded.identity.login_throttle import LoginThrottle
 from kilonova.embedded.identity.model import IdentitySettings
 from kilonova.embedded.identity.passwords import Verifier
 from kilonova.embedded.identity.tables import PROJECTS
-from kilonova.embedded.identity.throttle import LoginThrottle
 from kilonova.embedded.images import app as images
 from kilonova.embedded.images.bootstrap import bootstrap as bootstrap_images
 from kilonova.embedded.images.quotas import DEFAULTS as IMAGE_LIMITS

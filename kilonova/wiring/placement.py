@@ -16,7 +16,7 @@ from kilonova.placement.placement_context import settings as placement_settings
 from kilonova.placement.policy import make_policy
 from kilonova.placement.store import project_usages
 from kilonova.placement.store.prepare import prepare as prepare_placement
-from kilonova.sql import derived
+from kilonova.sql import derived_tables
 from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import SharedClock
 from kilonova.wiring.broker import NeedsSetting
@@ -59,5 +59,5 @@ def placement_service(conf: Any, host: str, port: int) -> Cloud:
 def _prepared(conf: Any) -> Database:
     database = databases.open_database(conf, "placement_database")
     prepare_placement(database)
-    derived.correct_at_start(project_usages.derived_tables(database))
+    derived_tables.correct_at_start(project_usages.derived_tables(database))
     return database

@@ -15,24 +15,24 @@ from typing import Any
 from kilonova.bus import notifications
 from kilonova.bus.address import place
 from kilonova.bus.bus import Bus, NoBroker
-from kilonova.cells.buses import CellBuses
-from kilonova.cells.cells import API, CELL0, Cells
+from kilonova.cells.bus_routing import CellBuses
+from kilonova.cells.cell_databases import API, CELL0, Cells
 from kilonova.compute import settings as compute_settings
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_cell
-from kilonova.compute.servers.password_seal import PasswordCipher
+from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.conf import databases
 from kilonova.conf.load import ConfigError
 from kilonova.core import clock, liveness
 from kilonova.core.errors import Invalid, Unavailable
-from kilonova.db.prepare import require_api, require_cell
 from kilonova.db.queries import cell_mappings, hosts
 from kilonova.db.queries import region as stored_region
 from kilonova.db.queries.hosts import AgentDirectory
+from kilonova.db.schema_sync import require_api, require_cell
 from kilonova.scheduler.resource_request import resource_amounts
-from kilonova.sql.address import mask_password, parse
 from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import SharedClock
+from kilonova.sql.urls import mask_password, parse
 from kilonova.wiring.broker import open_bus
 from kilonova.wiring.parts import Clients, clients_over
 from kilonova.wiring.service_users import ServiceUsers

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from typing import Any
 
 from kilonova.bus.bus import Bus
-from kilonova.cells.discovery import HostDiscovery
+from kilonova.cells.host_discovery import HostDiscovery
 from kilonova.conductor.heartbeat import SCHEDULER, Heartbeat
 from kilonova.conf import databases
 from kilonova.core import liveness
-from kilonova.db.prepare import require_cell
+from kilonova.db.schema_sync import require_cell
 from kilonova.scheduler.request_context import ExternalServices
 from kilonova.wiring.parts import Cloud, Part, process
 from kilonova.wiring.placement_preflight import check_placement

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from kilonova.bus import notifications
-from kilonova.cells.cells import Cells
+from kilonova.cells.cell_databases import Cells
 from kilonova.db.queries import requests
 from kilonova.scheduler import settings as scheduler_settings
 from kilonova.scheduler.explain.recorder import Recorder, Retention

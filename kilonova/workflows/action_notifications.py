@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
-from kilonova.cells.cells import API
+from kilonova.cells.cell_databases import API
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import notifications as of_servers
 from kilonova.compute.servers.actions import CREATE, ROWS, find_by_workflow

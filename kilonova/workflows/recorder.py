@@ -6,7 +6,7 @@ because their servers have no row in a cell yet.
 
 from __future__ import annotations
 
-from kilonova.cells.cells import API
+from kilonova.cells.cell_databases import API
 from kilonova.compute.servers.actions import TASK_STATE_WORKFLOWS, find_by_workflow
 from kilonova.db.queries import actions, servers
 from kilonova.sql.connection import Connection

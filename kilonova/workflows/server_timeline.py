@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Final
 
-from kilonova.cells.cells import API
+from kilonova.cells.cell_databases import API
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import history
+from kilonova.compute.servers import instance_actions
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core import json
 from kilonova.core.scheduling.decision import Decision
@@ -68,11 +68,11 @@ def read(api: ApiContext, found: FoundServer) -> list[ActionStory]:
 def _recorded_actions(api: ApiContext, found: FoundServer) -> dict[str, ActionStory]:
     """Return the instance actions by the id of their request, oldest first."""
     timelines: dict[str, ActionStory] = {}
-    for row in reversed(history.list_actions(api, found, limit=MAX_ACTIONS)):
+    for row in reversed(instance_actions.list_actions(api, found, limit=MAX_ACTIONS)):
         start, end = milliseconds(row.start_time), milliseconds(row.finish_time or row.start_time)
         action = timelines.setdefault(row.request_id, ActionStory(row.action, row.request_id, start, end))
         if row.message:
-            _, events = history.get_action(api, found, row.request_id)
+            _, events = instance_actions.get_action(api, found, row.request_id)
             action.result, action.error = "failed", next((event.details for event in events if event.details), "")
     return timelines
 

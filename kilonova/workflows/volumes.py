@@ -1,6 +1,6 @@
 """Workflows `attach_volume` and `detach_volume`, in the server's cell.
 
-The API request has already reserved the volume, or set it to "detaching" (`compute.servers.attachments`). For a server
+The API request has already reserved the volume, or set it to "detaching" (`compute.servers.volume_attachments`). For a server
 without a host only the rows and the attachment change, and its next host connects the volume.
 """
 
@@ -15,7 +15,7 @@ from kilonova.bus.guest_commands import DeviceChange, Ticket, guest_device
 from kilonova.clients.volumes import VolumeNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import device_volumes
-from kilonova.compute.servers.attachments import VolumeParams
+from kilonova.compute.servers.volume_attachments import VolumeParams
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import block_devices, servers
 from kilonova.sql.connection import Connection

@@ -21,8 +21,8 @@ from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import Server, ServerExtra
 from kilonova.db.cell_schema import instances, share_mapping
-from kilonova.db.prepare import prepare_cell
 from kilonova.db.queries import servers
+from kilonova.db.schema_sync import prepare_cell
 from kilonova.sql.engine import Database
 from tests.contract.action_table import ACTIONS, TASKS, VM_STATES, Expected
 from tests.unit.db.rows import server

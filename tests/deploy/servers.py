@@ -11,7 +11,7 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.core import ids
-from kilonova.sql.address import create_engine
+from kilonova.sql.urls import create_engine
 
 SERVERS = {"postgresql": "KILONOVA_TEST_POSTGRESQL", "mariadb": "KILONOVA_TEST_MARIADB"}
 

@@ -11,7 +11,7 @@ from functools import partial
 
 import pytest
 
-from kilonova.embedded.network.dataplane import forward_list, names
+from kilonova.embedded.network.dataplane import names, port_forwards_file
 from kilonova.rootless import uplink
 from kilonova.rootless.client import Yard
 from tests.guests.outside import MACHINE, OTHER_METADATA
@@ -272,7 +272,7 @@ def test_floating_ips_answer_on_the_loopback_of_the_host(site: Site) -> None:
     with socket.create_server((address, 2222)):
         rule = site.rule(group, tcp=2222)
         site.settle()
-    offered = {one.port: one.host_port or 0 for one in forward_list.read(site.yard.directory)}
+    offered = {one.port: one.host_port or 0 for one in port_forwards_file.read(site.yard.directory)}
     assert offered == {2222: 22222, 8080: 8080}
     for port, host_port in offered.items():
         with guest.listen(port) as listener, socket.create_connection((address, host_port), 10) as client:

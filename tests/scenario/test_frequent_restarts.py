@@ -13,7 +13,7 @@ from tests.scenario.stage import act, becomes, boot, stage
 @pytest.mark.integration
 def test_a_start_runs_the_actions_that_no_conductor_had_begun(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Housekeeper, "start", lambda _self: None)  # the process does not live until its first poll
-    monkeypatch.setattr("kilonova.compute.servers.begin.wake", lambda *_: None)
+    monkeypatch.setattr("kilonova.compute.servers.action_start.wake", lambda *_: None)
     with stage(tmp_path / "state") as here:
         server = boot(here.demo)["id"]
         act(here.demo, server, "os-stop")

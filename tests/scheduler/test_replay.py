@@ -9,8 +9,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from kilonova.compute import recording
-from kilonova.compute.recording import RecordedRequest, Recording, RecordingInvalid
+from kilonova.compute import scheduling_recording
+from kilonova.compute.scheduling_recording import RecordedRequest, Recording, RecordingInvalid
 from kilonova.core import json
 from kilonova.core.scheduling.request_spec import GroupSpec, RequestSpec
 from kilonova.operate.replay import ReplayOptions, Result, moved, replay
@@ -28,7 +28,7 @@ def recorded(*requests: RecordedRequest, hosts: int = 4, **host: Any) -> Recordi
     rows = tuple(row(f"h{number}", agent=None, last_seen_up=AT, **host) for number in range(hosts))
     traits = {"OWNER_NOVA": tuple(each.uuid for each in rows)}
     groups = (aggregate("east", "h0", metadata={"availability_zone": "east"}),)
-    return Recording(recording.FORMAT, AT, requests, rows, groups, traits)
+    return Recording(scheduling_recording.FORMAT, AT, requests, rows, groups, traits)
 
 
 EIGHT = tuple(RecordedRequest(spec(), 1, True) for _ in range(8))
@@ -94,8 +94,8 @@ def test_members_of_a_group_see_those_of_earlier_requests() -> None:
 def test_a_recording_is_read_as_it_was_written_and_another_document_is_refused_in_a_sentence() -> None:
     made = recorded(*EIGHT)
     document = json.loads(json.dumps(msgspec.to_builtins(made)))
-    assert recording.read(document) == made
+    assert scheduling_recording.read(document) == made
     unusable: list[object] = [[], {}, {"format": 2}, document | {"hosts": 3}, document | {"requests": [{"spec": {}}]}]
     for wrong in unusable:
         with pytest.raises(RecordingInvalid, match=r"^The recording cannot be used: .*\.$"):
-            recording.read(wrong)
+            scheduling_recording.read(wrong)

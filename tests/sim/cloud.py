@@ -21,7 +21,7 @@ from kilonova.agent.settings import AgentSettings
 from kilonova.bus.bus import Handler, NobodyServes
 from kilonova.bus.call import Call
 from kilonova.bus.local import LocalBus
-from kilonova.cells.cells import Cells
+from kilonova.cells.cell_databases import Cells
 from kilonova.clients.accelerators import HttpAccelerators
 from kilonova.clients.baremetal import HttpBareMetal
 from kilonova.clients.identity import HttpIdentity

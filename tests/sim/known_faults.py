@@ -9,10 +9,9 @@ from typing import Any, Final
 from unittest.mock import patch
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import actions, attachments
-from kilonova.compute.servers import begin as beginning
+from kilonova.compute.servers import action_start, actions, volume_attachments
 from kilonova.compute.servers.lookup import FoundServer, require_cell
-from kilonova.compute.waking import wake
+from kilonova.compute.workflow_wakeup import wake
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.server import BlockDevice
@@ -22,7 +21,7 @@ from kilonova.workflows.engine.step import Step
 from tests.sim import cloud
 from tests.workflows.harness import _changed
 
-_override = beginning.cancel_workflows
+_override = action_start.cancel_workflows
 
 
 def _attach_unrecorded(
@@ -44,7 +43,9 @@ def _attach_unrecorded(
     )
     with api.cells.database(cell).write() as connection:
         block_devices.insert(connection, server.uuid, [device])
-        new = beginning.accept_action(connection, api, ctx, cell, server, row, attachments.VolumeParams(device))
+        new = action_start.accept_action(
+            connection, api, ctx, cell, server, row, volume_attachments.VolumeParams(device)
+        )
     wake(api, cell, new.id, ctx)
     return device
 
@@ -85,10 +86,10 @@ _FORGETFUL: Final = [_changed(workflow, _forget_allocation) for workflow in WORK
 
 FAULTS: Final[dict[str, Callable[[], AbstractContextManager[Any]]]] = {
     "a volume is reserved before anything is written down": lambda: patch.object(
-        attachments, "attach", _attach_unrecorded
+        volume_attachments, "attach", _attach_unrecorded
     ),
-    "a pause ends after a later hard reboot": lambda: patch.object(beginning, "cancel_workflows", _override_nothing),
-    "a delete does not cancel a power action": lambda: patch.object(beginning, "cancel_workflows", _override_some),
+    "a pause ends after a later hard reboot": lambda: patch.object(action_start, "cancel_workflows", _override_nothing),
+    "a delete does not cancel a power action": lambda: patch.object(action_start, "cancel_workflows", _override_some),
     "an undo forgets an allocation": lambda: patch.object(cloud, "WORKFLOWS", _FORGETFUL),
 }
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
-from kilonova.compute.servers import power
+from kilonova.compute.servers import lock_and_reset
 from kilonova.compute.servers.actions import ROWS
 from kilonova.compute.servers.lookup import find
 from kilonova.core import ids
@@ -253,7 +253,7 @@ def _reset(cloud: SimulatedCloud, server: str, state: str) -> None:
         ctx = service_context()
         found = find(cloud.api, ctx, server)
         if found.server.launched_at is not None:
-            power.reset(cloud.api, ctx, found, state)
+            lock_and_reset.reset(cloud.api, ctx, found, state)
 
 
 # -- what breaks -------------------------------------------------------------------------------------------------------

@@ -74,7 +74,7 @@ def test_logging_skips_the_search_for_the_caller_without_its_source_file(monkeyp
 
 
 def test_compiled_statements_have_the_same_attributes() -> None:
-    """They are used in kilonova/sql/statement.py."""
+    """They are used in kilonova/sql/prepared_statements.py."""
     key, size = sa.Column("id", sa.Integer, primary_key=True), sa.Column("size", sa.Integer, default=1, onupdate=2)
     table = sa.Table("disks", sa.MetaData(), key, size, sa.Column("name", sa.Text))
     options = {"dialect": postgresql.dialect(paramstyle="format"), "column_keys": ["name"], "for_executemany": False}

@@ -10,7 +10,7 @@ import msgspec
 import sqlalchemy as sa
 
 from kilonova.compute.accelerators import get_profile_name
-from kilonova.compute.servers import volume_image
+from kilonova.compute.servers import volume_backed_snapshot
 from kilonova.compute.servers.device_volumes import DEVICE_METADATA_KEY
 from kilonova.compute.servers.moves import Move
 from kilonova.core import json, states
@@ -263,7 +263,9 @@ def _assert_images(cloud: Cloud, on_hosts: list[Server]) -> None:
 
 def _snapshots_for_images(cloud: Cloud) -> list[Any]:
     return [
-        row for row in _rows(cloud, "volumes", sa.select(SNAPSHOTS)) if volume_image.IMAGE_METADATA_KEY in row.metadata
+        row
+        for row in _rows(cloud, "volumes", sa.select(SNAPSHOTS))
+        if volume_backed_snapshot.IMAGE_METADATA_KEY in row.metadata
     ]
 
 

@@ -20,7 +20,7 @@ from typing import Any
 from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus.local import LocalBus
-from kilonova.cells.cells import Cells
+from kilonova.cells.cell_databases import Cells
 from kilonova.clients.accelerators import HttpAccelerators
 from kilonova.clients.baremetal import HttpBareMetal
 from kilonova.clients.identity import HttpIdentity
@@ -33,7 +33,7 @@ from kilonova.clients.volumes import HttpVolumes
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.bootstrap import bootstrap_cells, bootstrap_flavors
 from kilonova.compute.servers import external_events
-from kilonova.compute.servers.password_seal import PasswordCipher
+from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.compute.settings import ComputeSettings
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.network_cache import NetworkCache

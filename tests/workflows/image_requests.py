@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kilonova.compute.servers import snapshot, volume_image
+from kilonova.compute.servers import snapshot, volume_backed_snapshot
 from kilonova.compute.servers.lookup import find
 from kilonova.core.context import preserved
 from tests.workflows.cloud import Cloud
@@ -14,7 +14,7 @@ def create_image(cloud: Cloud, server: str) -> str:
     with preserved():
         ctx = _request(cloud)
         found = find(cloud.api, ctx, server)
-        take = volume_image.take if snapshot.is_volume_backed(cloud.api, found) else snapshot.take
+        take = volume_backed_snapshot.take if snapshot.is_volume_backed(cloud.api, found) else snapshot.take
         take(cloud.api, ctx, found, "picture", {})
     return server
 

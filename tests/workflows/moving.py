@@ -6,17 +6,17 @@ import dataclasses
 from collections.abc import Callable
 from typing import Any
 
-from kilonova.cells.cells import CELL0
+from kilonova.cells.cell_databases import CELL0
 from kilonova.compute.servers import evacuate as evacuating
-from kilonova.compute.servers import power
+from kilonova.compute.servers import lock_and_reset
 from kilonova.compute.servers import resize as resizing
 from kilonova.compute.servers import shelve as shelving
-from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import find
 from kilonova.compute.servers.moves import ChangeCell
 from kilonova.core.context import preserved
 from kilonova.db import cell_schema
-from kilonova.db.queries import requests, server_rows
+from kilonova.db.queries import cross_cell_copy, requests
 from tests.workflows.census import living
 from tests.workflows.cloud import Cloud
 from tests.workflows.stories import _request, booted, from_volume, guaranteed_port, server_group
@@ -47,7 +47,7 @@ migrate = asking(resizing.migrate, None)
 confirm = asking(resizing.confirm)
 confirm_after_reset = asking(resizing.confirm, "confirm-after-reset")
 revert = asking(resizing.revert)
-reset = asking(power.reset, "active")
+reset = asking(lock_and_reset.reset, "active")
 shelve = asking(shelving.shelve)
 offload = asking(shelving.offload)
 unshelve = asking(shelving.unshelve, {})
@@ -100,10 +100,10 @@ def server_in_the_wrong_cell(cloud: Cloud) -> str:
     mapping = requests.get_mapping(cloud.files["api"], server)
     assert mapping is not None
     with cloud.files["cell1"].write() as connection:
-        rows = server_rows.read(connection, server)
-        server_rows.delete(connection, server)
+        rows = cross_cell_copy.read(connection, server)
+        cross_cell_copy.delete(connection, server)
     with cloud.files["cell0"].write() as connection:
-        server_rows.insert(connection, server, rows)
+        cross_cell_copy.insert(connection, server, rows)
     with cloud.files["api"].write() as connection:
         requests.change_cell(connection, mapping, CELL0)
     return server

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from kilonova.compute import assisted_snapshots, flavors, server_groups
 from kilonova.compute.assisted_snapshots import AssistedSnapshot
-from kilonova.compute.servers import attachments, external_events, interfaces, shares
-from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers import external_events, interfaces, shares, volume_attachments
+from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.change_password import change as change_guest_password
 from kilonova.compute.servers.create import CreateRequest, create
 from kilonova.compute.servers.delete import delete
@@ -127,7 +127,7 @@ def attach(cloud: Cloud, uuid: str, volume_id: str) -> None:
     """Ask for a volume to be attached, in a request of its own."""
     with preserved():
         ctx = _request(cloud)
-        attachments.attach(
+        volume_attachments.attach(
             cloud.api,
             ctx,
             find(cloud.api, ctx, uuid),
@@ -144,7 +144,7 @@ def detach(cloud: Cloud, uuid: str, volume_id: str) -> None:
     """Ask for a volume to be detached, in a request of its own."""
     with preserved():
         ctx = _request(cloud)
-        attachments.detach(cloud.api, ctx, find(cloud.api, ctx, uuid), volume_id, shelved_allowed=True)
+        volume_attachments.detach(cloud.api, ctx, find(cloud.api, ctx, uuid), volume_id, shelved_allowed=True)
 
 
 def take_snapshot(cloud: Cloud, volume_id: str) -> None:

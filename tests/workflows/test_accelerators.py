@@ -12,9 +12,9 @@ from kilonova.bus.guest import GuestSpec
 from kilonova.clients.accelerators import HttpAccelerators
 from kilonova.clients.auth import build_endpoint_lookup
 from kilonova.clients.rest import EndpointNotFound, FixedToken, RemoteUnavailable, RestClient
-from kilonova.compute import dry_run
+from kilonova.compute import scheduling_dry_run
 from kilonova.compute.accelerators import DeviceProfileUnusable
-from kilonova.compute.dry_run import DryRunRequest
+from kilonova.compute.scheduling_dry_run import DryRunRequest
 from kilonova.compute.settings import ComputeSettings
 from kilonova.core import ids
 from kilonova.core.context import preserved
@@ -143,11 +143,11 @@ def test_simulations_and_capacities_ask_for_the_devices_too(cloud: Cloud) -> Non
     )
     with preserved():
         cloud.context.update_store()
-        most = dry_run.get_capacity(cloud.api, cloud.context, DryRunRequest(flavor="fpga"))
+        most = scheduling_dry_run.get_capacity(cloud.api, cloud.context, DryRunRequest(flavor="fpga"))
         assert most.fits == 8  # two a host
         cloud.cyborg.profiles = []
         with pytest.raises(DeviceProfileUnusable):
-            dry_run.simulate(cloud.api, cloud.context, DryRunRequest(flavor="fpga"), 1)
+            scheduling_dry_run.simulate(cloud.api, cloud.context, DryRunRequest(flavor="fpga"), 1)
 
 
 # -- build -------------------------------------------------------------------------------------------------------------

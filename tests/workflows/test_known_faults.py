@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import actions, attachments
+from kilonova.compute.servers import actions, volume_attachments
+from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.actions import ACTIONS, Action
-from kilonova.compute.servers.attachments import VolumeParams
-from kilonova.compute.servers.begin import start_action
 from kilonova.compute.servers.lookup import FoundServer, require_cell
+from kilonova.compute.servers.volume_attachments import VolumeParams
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.server import BlockDevice
@@ -59,7 +59,7 @@ def test_a_volume_that_is_reserved_before_anything_is_journaled(walk: Walk, monk
             block_devices.insert(connection, server.uuid, [device])
         start_action(api, ctx, found, "attach-volume", VolumeParams(device))
 
-    monkeypatch.setattr(attachments, "attach", attach)
+    monkeypatch.setattr(volume_attachments, "attach", attach)
     with pytest.raises(AssertionError, match="attach-volume, killed after volume POST"):
         faults.kill(walk, BY_NAME["attach-volume"])
 

@@ -8,7 +8,7 @@ import pytest
 
 from kilonova.bus.live_migration import Plan
 from kilonova.compute import services
-from kilonova.compute.servers import external_events, power
+from kilonova.compute.servers import external_events, lock_and_reset
 from kilonova.compute.servers.lookup import find
 from kilonova.core import ids, states
 from kilonova.db import cell_schema
@@ -200,7 +200,7 @@ def test_a_port_that_fails_on_the_destination_keeps_the_guest_on_its_source(clou
 def test_a_hard_reboot_follows_a_guest_that_left_while_its_state_was_reset(cloud: Cloud, server: str) -> None:
     def take_over() -> None:
         if places.passed[-1] == "after migrate":
-            power.reset(cloud.api, cloud.context, find(cloud.api, cloud.context, server), "active")
+            lock_and_reset.reset(cloud.api, cloud.context, find(cloud.api, cloud.context, server), "active")
             order(cloud, server, "reboot-hard")
 
     cloud.faults = places = Places(each=take_over)

@@ -9,7 +9,7 @@ from functools import partial
 import pytest
 
 from kilonova.bus.calls import GuestList, RemoveGuests, list_guests, remove_guests
-from kilonova.compute.servers import power
+from kilonova.compute.servers import lock_and_reset
 from kilonova.compute.servers.moves import ResizeUnconfirmed
 from kilonova.compute.servers.resize import NotResized
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
@@ -226,7 +226,7 @@ def test_no_change_of_a_server_is_lost_while_it_changes_its_cell(walk: Walk) -> 
 
     def lock() -> None:
         try:
-            moving.asking(power.lock, None)(walk.cloud, walk.server)
+            moving.asking(lock_and_reset.lock, None)(walk.cloud, walk.server)
         except servers.ChangingCell:
             refused.append(number)
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 import sqlalchemy as sa
 
-from kilonova.compute.servers.password_seal import PasswordsUnsupported
+from kilonova.compute.servers.password_encryption import PasswordsUnsupported
 from kilonova.core import ids, json
 from kilonova.core.server import Server
 from kilonova.db import api_schema, cell_schema

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from kilonova.bus.calls import Reconcile, Reconciled, reconcile
-from kilonova.compute.servers import power
+from kilonova.compute.servers import lock_and_reset
 from kilonova.compute.servers.lookup import find
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
@@ -82,7 +82,7 @@ def test_a_server_that_an_administrator_has_brought_back_is_counted_and_never_de
     cloud.run()
     with preserved():
         ctx = service_context()
-        power.reset(cloud.api, ctx, find(cloud.api, ctx, uuid), "active")
+        lock_and_reset.reset(cloud.api, ctx, find(cloud.api, ctx, uuid), "active")
     order(cloud, uuid, "reboot-hard")
     cloud.run()
     assert_stable(cloud)

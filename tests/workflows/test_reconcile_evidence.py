@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from kilonova.bus.calls import Reconcile
 from kilonova.compute import archive
 from kilonova.compute.servers import device_volumes
-from kilonova.compute.servers.ports import SERVER_PROFILE_KEY
+from kilonova.compute.servers.port_ownership import SERVER_PROFILE_KEY
 from kilonova.compute.settings import ComputeSettings
 from kilonova.conductor import reconciler_loop
 from kilonova.conductor.reconcilers import findings

@@ -9,7 +9,7 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.compute.servers.device_volumes import DEVICE_METADATA_KEY
-from kilonova.compute.servers.ports import SERVER_PROFILE_KEY
+from kilonova.compute.servers.port_ownership import SERVER_PROFILE_KEY
 from kilonova.conductor.reconciler_loop import RECONCILERS
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core import ids, states

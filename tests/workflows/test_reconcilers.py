@@ -9,7 +9,7 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.cells import group_hosts as taken
-from kilonova.cells.cells import API
+from kilonova.cells.cell_databases import API
 from kilonova.compute.servers.network_info import refresh
 from kilonova.compute.settings import ComputeSettings
 from kilonova.conductor.reconciler_loop import RECONCILERS, ReconcilerLoop

@@ -8,7 +8,7 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.bus.guest_commands import guest_power, guest_reboot
-from kilonova.compute.servers import power
+from kilonova.compute.servers import lock_and_reset
 from kilonova.compute.servers.lookup import find
 from kilonova.core.context import Context
 from kilonova.core.server import Server
@@ -71,7 +71,7 @@ def test_a_reset_ends_the_order_whose_task_it_clears(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
     order(cloud, uuid, "os-stop")
     admin = Context(user_id="a" * 32, project_id="e" * 32, roles=["admin"], is_admin=True, overwrite=False)
-    power.reset(cloud.api, admin, find(cloud.api, admin, uuid), "active")
+    lock_and_reset.reset(cloud.api, admin, find(cloud.api, admin, uuid), "active")
     cloud.run()
     assert vm_state(cloud, uuid) == "active"
 
@@ -82,7 +82,7 @@ def test_an_order_after_a_reset_wins_over_the_one_before_it(cloud: Cloud) -> Non
     order(cloud, uuid, "os-stop")
     cloud.work()
     admin = Context(user_id="a" * 32, project_id="e" * 32, roles=["admin"], is_admin=True, overwrite=False)
-    power.reset(cloud.api, admin, find(cloud.api, admin, uuid), "active")
+    lock_and_reset.reset(cloud.api, admin, find(cloud.api, admin, uuid), "active")
     order(cloud, uuid, "pause")
     cloud.run()
     late.deliver()

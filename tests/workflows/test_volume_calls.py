@@ -4,7 +4,7 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.clients.rest import RemoteUnavailable
-from kilonova.compute.servers.device_syntax import DeviceInvalid
+from kilonova.compute.servers.block_device_mapping import DeviceInvalid
 from kilonova.core import ids
 from kilonova.embedded.volumes.tables import attachments as attachment_rows
 from kilonova.embedded.volumes.tables import volumes as volume_rows

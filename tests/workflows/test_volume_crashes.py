@@ -12,7 +12,7 @@ import pytest
 from kilonova.clients.rest import RemoteUnavailable
 from kilonova.compute import journaled_call
 from kilonova.compute.journaled_call import RequestHoldTimeout
-from kilonova.compute.servers.attachments import AttachInvalid, DetachInvalid
+from kilonova.compute.servers.volume_attachments import AttachInvalid, DetachInvalid
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core.errors import KilonovaError
 from tests.workflows.census import assert_stable

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.api.compute.requests import ComputeRequest
-from kilonova.compute import availability
-from kilonova.compute.availability import Zone
+from kilonova.compute import availability_zones
+from kilonova.compute.availability_zones import Zone
 from kilonova.core import clock
 from kilonova.http.fields import Arr, Query, Raw, wrap
 from kilonova.http.op import Op
@@ -46,13 +46,13 @@ ZONE = View(
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the availability zones that servers can be in."""
     internal = req.api.settings.internal_service_availability_zone
-    found = [zone for zone in availability.list_zones(req.api, req.ctx) if zone.name != internal]
+    found = [zone for zone in availability_zones.list_zones(req.api, req.ctx) if zone.name != internal]
     return {"availabilityZoneInfo": ZONE.many(found, req, "index")}
 
 
 def detail(req: ComputeRequest) -> dict[str, Any]:
     """List all availability zones with their hosts and services."""
-    return {"availabilityZoneInfo": ZONE.many(availability.list_zones(req.api, req.ctx), req, "detail")}
+    return {"availabilityZoneInfo": ZONE.many(availability_zones.list_zones(req.api, req.ctx), req, "detail")}
 
 
 OPS: Final = (

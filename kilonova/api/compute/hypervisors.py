@@ -8,7 +8,7 @@ from kilonova.api.compute.requests import ComputeRequest
 from kilonova.compute import hypervisors
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.hypervisors import Hypervisor, PatternPagingInvalid
-from kilonova.compute.markers import MarkerNotFound
+from kilonova.compute.pagination import MarkerNotFound
 from kilonova.core import json
 from kilonova.http import paging
 from kilonova.http.fields import BOOL, FQDN, Arr, Param, Query, Type, wrap

@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import Any, Final
 
 from kilonova.api.compute.requests import ComputeRequest, ServerRequest
-from kilonova.compute.servers import history, lookup
+from kilonova.compute.servers import instance_actions, lookup
 from kilonova.compute.servers.fault_text import redact
 from kilonova.compute.servers.listing import parse_time
 from kilonova.compute.servers.lookup import FoundServer
@@ -86,7 +86,7 @@ def index(req: ServerRequest) -> dict[str, Any]:
     """List the actions on a server, newest first."""
     size = paging.page_size(req, req.api.settings.max_limit)
     since, before = changed_between(req.query)
-    rows = history.list_actions(
+    rows = instance_actions.list_actions(
         req.api, req.target, since=since, before=before, marker=req.query.get("marker"), limit=size
     )
     document = {"instanceActions": ACTION.many(rows, req, "list")}
@@ -108,7 +108,7 @@ def changed_between(query: dict[str, Any]) -> tuple[datetime | None, datetime | 
 
 def show(req: ServerRequest) -> dict[str, Any]:
     """Show an action on a server, with its events."""
-    action, events = history.get_action(req.api, req.target, req.path["id"])
+    action, events = instance_actions.get_action(req.api, req.target, req.path["id"])
     document = ACTION.one(action, req, "show", req.target)
     if req.flag("events_for_all") or req.allowed(_EVENTS, req.target):
         document["events"] = [EVENT.one(event, req, "show", req.target) for event in events]

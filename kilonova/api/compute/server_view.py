@@ -10,8 +10,8 @@ from functools import cache
 from typing import Any
 
 from kilonova.api.compute.requests import ComputeRequest
+from kilonova.compute.servers.details import ExpectedAttrs, ServerDetail
 from kilonova.compute.servers.fault_text import redact
-from kilonova.compute.servers.show import ExpectedAttrs, ServerDetail
 from kilonova.core import clock, states
 from kilonova.core.image_properties import KNOWN_PROPERTIES
 from kilonova.core.server import Server

@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from kilonova.api.compute.requests import ServerRequest
 from kilonova.api.compute.server_metadata import server_of
-from kilonova.compute.servers import attachments, volume_swap
-from kilonova.compute.servers.attachments import VolumeAttachmentNotFound
+from kilonova.compute.servers import volume_attachments, volume_swap
+from kilonova.compute.servers.volume_attachments import VolumeAttachmentNotFound
 from kilonova.core.server import BlockDevice
 from kilonova.http.fields import BOOL, DEVICE, NONNEG, TAG, UUID, Arr, Field, Obj, Param, Query, wrap
 from kilonova.http.op import Answer, Op
@@ -62,7 +62,7 @@ ATTACHMENT = View(
 
 def index(req: ServerRequest) -> dict[str, Any]:
     """List the volumes attached to a server."""
-    found = attachments.list_attachments(req.api, req.target)
+    found = volume_attachments.list_attachments(req.api, req.target)
     offset = req.query.get("offset", 0)
     limit = req.query.get("limit") or req.api.settings.max_limit
     page = found[offset : offset + limit]
@@ -74,7 +74,7 @@ def index(req: ServerRequest) -> dict[str, Any]:
 def create(req: ServerRequest) -> Answer:
     """Attach a volume to a server."""
     body = req.body["volumeAttachment"]
-    device = attachments.attach(
+    device = volume_attachments.attach(
         req.api,
         req.ctx,
         req.target,
@@ -92,7 +92,7 @@ def create(req: ServerRequest) -> Answer:
 
 def show(req: ServerRequest) -> dict[str, Any]:
     """Show a volume attachment."""
-    device = attachments.get_attachment(req.api, req.target, req.path["id"])
+    device = volume_attachments.get_attachment(req.api, req.target, req.path["id"])
     if req.flag("own_ids") and not device.attachment_id:
         raise VolumeAttachmentNotFound(volume=req.path["id"])
     return {"volumeAttachment": ATTACHMENT.one(device, req, "show")}
@@ -104,14 +104,14 @@ def update(req: ServerRequest) -> None:
     new = body["volumeId"] if body["volumeId"] != volume else None
     req.authorize(_RULE + ("update" if new is None else "swap"), req.target)
     if len(body) > 1 or new is None:
-        attachments.update_attachment(req.api, req.target, volume, body | {"volumeId": volume})
+        volume_attachments.update_attachment(req.api, req.target, volume, body | {"volumeId": volume})
     if new is not None:
         volume_swap.swap(req.api, req.ctx, req.target, volume, new)
 
 
 def delete(req: ServerRequest) -> None:
     """Detach a volume from a server."""
-    attachments.detach(req.api, req.ctx, req.target, req.path["id"], shelved_allowed=req.flag("shelved"))
+    volume_attachments.detach(req.api, req.ctx, req.target, req.path["id"], shelved_allowed=req.flag("shelved"))
 
 
 _FLAGS = {"async_attach": "2.101", "multiattach": "2.60", "shelved": "2.20", "own_ids": "2.89"}

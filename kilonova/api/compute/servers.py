@@ -7,7 +7,7 @@ from typing import Any, Final
 from kilonova.api.compute import server_fields as fields
 from kilonova.api.compute.requests import ComputeRequest, ServerRequest
 from kilonova.api.compute.server_view import INDEX, PARTIAL, SERVER, links_to, wants
-from kilonova.compute.servers import create, delete, down_cells, listing, lookup, show, update
+from kilonova.compute.servers import create, delete, details, down_cells, listing, lookup, update
 from kilonova.compute.servers.create import CreateRequest
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core.errors import Invalid
@@ -136,18 +136,18 @@ def _new_servers(req: ComputeRequest, server: dict[str, Any], hints: dict[str, A
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List servers by id and name."""
     found, asked = _list(req, "index")
-    shown = [show.ServerDetail(item.server, item.cell is not None, partial=item.partial) for item in found]
+    shown = [details.ServerDetail(item.server, item.cell is not None, partial=item.partial) for item in found]
     return _with_next(req, "servers", {"servers": _many(req, INDEX, shown, "index")}, found, asked)
 
 
 def detail(req: ComputeRequest) -> dict[str, Any]:
     """List servers with all their details."""
     found, asked = _list(req, "detail")
-    shown = show.load_details(req.api, req.ctx, found, wants(req.version, "detail"))
+    shown = details.load_details(req.api, req.ctx, found, wants(req.version, "detail"))
     return _with_next(req, "servers/detail", {"servers": _many(req, SERVER, shown, "detail")}, found, asked)
 
 
-def _many(req: ComputeRequest, view: View, shown: list[show.ServerDetail], shape: str) -> list[dict[str, Any]]:
+def _many(req: ComputeRequest, view: View, shown: list[details.ServerDetail], shape: str) -> list[dict[str, Any]]:
     """Representations of a list, in which partial servers come first."""
     partial = next((place for place, one in enumerate(shown) if not one.partial), len(shown))
     return PARTIAL.many(shown[:partial], req, shape) + view.many(shown[partial:], req, shape)
@@ -215,7 +215,7 @@ def _with_task(req: ServerRequest) -> str | None:
 
 def shown(req: ComputeRequest, found: FoundServer, shape: str) -> dict[str, Any]:
     """A server's representation, in one of the shapes of `server_view`."""
-    one = show.load_detail(req.api, req.ctx, found, wants(req.version, shape))
+    one = details.load_detail(req.api, req.ctx, found, wants(req.version, shape))
     return (PARTIAL if found.partial else SERVER).one(one, req, shape, one)
 
 

@@ -9,8 +9,8 @@ from kilonova.api.scheduler.decision_view import fate, host_names, story
 from kilonova.api.scheduler.policy import LIST, SHOW, SUMMARY
 from kilonova.api.scheduler.requests import SchedulerRequest
 from kilonova.api.scheduler.summary import owner_answer
-from kilonova.compute import decisions
-from kilonova.compute.decisions import DecisionFilter
+from kilonova.compute import scheduling_decisions
+from kilonova.compute.scheduling_decisions import DecisionFilter
 from kilonova.core import clock, ids
 from kilonova.core.scheduling.decision import Outcome
 from kilonova.http.fields import UUID, Bool, Enum, Param, Query, Str
@@ -49,7 +49,7 @@ LISTED = View(
 def index(req: SchedulerRequest) -> dict[str, Any]:
     """List scheduling decisions, newest first."""
     size = page_size(req, req.api.settings.max_limit)
-    found = decisions.list_page(req.api, _wanted(req.query), size, req.query.get("marker"))
+    found = scheduling_decisions.list_page(req.api, _wanted(req.query), size, req.query.get("marker"))
     document = {"decisions": LISTED.many(found, req)}
     marker = str(found[-1].id) if found else ""
     return with_links(document, "decisions_links", next_link(req, "decisions", len(found), size, marker))
@@ -74,7 +74,7 @@ def _moment(text: str | None) -> datetime | None:
 
 def show(req: SchedulerRequest) -> dict[str, Any]:
     """Show a decision with all its stages; `host` adds the result for that host, `with_hosts` for all."""
-    found = decisions.find(req.api, req.path["reference"])
+    found = scheduling_decisions.find(req.api, req.path["reference"])
     document = {"id": found.number, **story(found.decision, req.path["reference"].lower()), "older": list(found.older)}
     if "host" in req.query:
         document["fate"] = fate(found.decision, req.query["host"])
@@ -85,7 +85,7 @@ def show(req: SchedulerRequest) -> dict[str, Any]:
 
 def summary(req: SchedulerRequest) -> dict[str, Any]:
     """Show the result of a decision and its reason to the server's owner, without data of hosts."""
-    found = decisions.find_own(req.api, req.ctx, req.path["reference"])
+    found = scheduling_decisions.find_own(req.api, req.ctx, req.path["reference"])
     return {"summary": {"at": clock.iso_z(found.at), "outcome": found.outcome, "answer": owner_answer(found)}}
 
 

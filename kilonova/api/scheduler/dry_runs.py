@@ -13,8 +13,8 @@ from kilonova.api.compute.servers import hints_as_lists
 from kilonova.api.scheduler.decision_view import fate, host_names, story
 from kilonova.api.scheduler.policy import CAPACITY, RECORD, SIMULATE
 from kilonova.api.scheduler.requests import SchedulerRequest
-from kilonova.compute import dry_run, recording
-from kilonova.compute.dry_run import DryRunRequest
+from kilonova.compute import scheduling_dry_run, scheduling_recording
+from kilonova.compute.scheduling_dry_run import DryRunRequest
 from kilonova.http.fields import UUID, Bool, Field, Int, Map, Obj, Param, Query, Raw, Str, wrap
 from kilonova.http.op import Op
 
@@ -53,7 +53,7 @@ def _asked(body: dict[str, Any]) -> DryRunRequest:
 def simulate(req: SchedulerRequest) -> dict[str, Any]:
     """Make a scheduling decision without creating a server."""
     body = req.body["simulate"]
-    decision = dry_run.simulate(req.api, req.ctx, _asked(body), body.get("count", 1))
+    decision = scheduling_dry_run.simulate(req.api, req.ctx, _asked(body), body.get("count", 1))
     document = story(decision)
     if "host" in body:
         document["fate"] = fate(decision, body["host"])
@@ -64,13 +64,13 @@ def simulate(req: SchedulerRequest) -> dict[str, Any]:
 
 def capacity(req: SchedulerRequest) -> dict[str, Any]:
     """Count the servers that still fit, by zone and aggregate, and name the resource that runs out first."""
-    found = dry_run.get_capacity(req.api, req.ctx, _asked(req.body["capacity"]))
+    found = scheduling_dry_run.get_capacity(req.api, req.ctx, _asked(req.body["capacity"]))
     return {"capacity": msgspec.to_builtins(found)}
 
 
 def record(req: SchedulerRequest) -> dict[str, Any]:
     """Export the newest scheduling requests, oldest first, with the present state of all hosts."""
-    found = recording.record(req.api, int(req.query.get("decisions", _RECORDED)))
+    found = scheduling_recording.record(req.api, int(req.query.get("decisions", _RECORDED)))
     return {"recording": msgspec.to_builtins(found)}
 
 

@@ -44,10 +44,10 @@ def run(arguments: argparse.Namespace) -> int:
 def _forwards(path: Path) -> list[dict[str, Any]]:
     """Return the ports of floating IPs that the control plane offers on this machine."""
 
-    from kilonova.embedded.network.dataplane import forward_list
+    from kilonova.embedded.network.dataplane import port_forwards_file
 
     with qemu_guests.yard_of(path) as yard:
-        forwards = [forward._asdict() for forward in forward_list.read(yard.directory)]
+        forwards = [forward._asdict() for forward in port_forwards_file.read(yard.directory)]
     names = _server_names(path) if forwards else {}
     return [forward | {"name": names.get(forward["server"])} for forward in forwards]
 

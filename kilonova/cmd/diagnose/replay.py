@@ -59,12 +59,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Schedule the requests twice and print both results."""
-    from kilonova.compute import recording
+    from kilonova.compute import scheduling_recording
     from kilonova.conf.load import load
     from kilonova.operate import replay
     from kilonova.scheduler import settings
 
-    recorded = recording.read(scheduler_api.read_json(arguments.file))
+    recorded = scheduling_recording.read(scheduler_api.read_json(arguments.file))
     base = settings.from_conf(load(arguments.config_file, warn=False))
     terms = replay.ReplayOptions(base, empty=arguments.empty, seed=arguments.seed)
     other = replace(terms, settings=_changed(base, arguments.changes), ratios=_ratios(arguments.ratio))

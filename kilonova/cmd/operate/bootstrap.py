@@ -17,7 +17,7 @@ from kilonova.cmd.support import configuration, credentials
 from kilonova.core import clock
 
 if TYPE_CHECKING:
-    from kilonova.clients.accounts import KeystoneBootstrap
+    from kilonova.clients.keystone_bootstrap import KeystoneBootstrap
 
 PASSWORD: Final = "KILONOVA_SERVICE_PASSWORD"
 _INTERFACES: Final = ("public", "internal", "admin")
@@ -52,7 +52,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Create what is missing, and print each result."""
-    from kilonova.clients.accounts import KeystoneBootstrap
+    from kilonova.clients.keystone_bootstrap import KeystoneBootstrap
 
     logging.getLogger("keystoneauth").setLevel(logging.ERROR)  # this command reports the same errors itself
     login = credentials.from_client_config(arguments.os_cloud)
@@ -68,7 +68,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _wait(accounts: KeystoneBootstrap, seconds: float, say: Callable[[str], None] = configuration.say) -> None:
     """Wait until the identity service answers."""
-    from kilonova.clients.accounts import IdentityUnreachable
+    from kilonova.clients.keystone_bootstrap import IdentityUnreachable
 
     deadline, said = clock.monotonic() + seconds, float("-inf")
     while True:

@@ -72,7 +72,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace) -> int:
     """Run the chosen action on the API database, whose tables must exist."""
     from kilonova.conf import databases
-    from kilonova.db.prepare import require_api
+    from kilonova.db.schema_sync import require_api
     from kilonova.sql import connectivity
 
     action = ACTIONS[arguments.action]

@@ -20,7 +20,7 @@ from kilonova.cmd.support.service_process import BadConfiguration
 from kilonova.core.errors import KilonovaError
 
 if TYPE_CHECKING:
-    from kilonova.sql.derived import TableCheck
+    from kilonova.sql.derived_tables import TableCheck
     from kilonova.sql.engine import Database
 
 GROUPS: Final = {"api": "api_database", "cell": "database", "placement": "placement_database"}
@@ -90,7 +90,7 @@ def sync(arguments: argparse.Namespace) -> int:
 def version(arguments: argparse.Namespace) -> int:
     """Print the revision of each database. Raises BadConfiguration."""
     from kilonova.sql import connectivity, migrate
-    from kilonova.sql.address import mask_password
+    from kilonova.sql.urls import mask_password
 
     if not configuration.files(arguments) and not Path(configuration.load(arguments).state_path).exists():
         raise BadConfiguration(
@@ -118,7 +118,7 @@ def version(arguments: argparse.Namespace) -> int:
 def targets(arguments: argparse.Namespace) -> Iterator[DatabaseTarget]:
     """Yield the chosen databases. The API database comes first, because it contains the registry of cells."""
     from kilonova.conf import databases
-    from kilonova.db import prepare as compute
+    from kilonova.db import schema_sync
     from kilonova.placement.store import prepare as placement
 
     conf = configuration.load(arguments)
@@ -126,10 +126,12 @@ def targets(arguments: argparse.Namespace) -> Iterator[DatabaseTarget]:
     of = {kind: place if kind == "placement" else conf for kind in GROUPS}
     named = {kind for kind, group in GROUPS.items() if databases.is_named(of[kind], group)}
     chosen = set(arguments.kinds or named or GROUPS)
-    cell = (compute.prepare_cell, compute.CELL_REVISIONS, _check_cell)
+    cell = (schema_sync.prepare_cell, schema_sync.CELL_REVISIONS, _check_cell)
     if "api" in chosen:
         database = databases.open_database(conf, "api_database")
-        yield DatabaseTarget("api", database, compute.prepare_api, compute.API_REVISIONS, partial(_check_api, conf))
+        yield DatabaseTarget(
+            "api", database, schema_sync.prepare_api, schema_sync.API_REVISIONS, partial(_check_api, conf)
+        )
     if "placement" in chosen:
         database = databases.open_database(place, "placement_database")
         yield DatabaseTarget("placement", database, placement.prepare, placement.REVISIONS, _check_placement)
@@ -174,9 +176,9 @@ def _registered(conf: Any, patience: float) -> dict[str, str]:
 
 
 def _synced(target: DatabaseTarget, patience: float) -> str:
-    from kilonova.db.prepare import API_REVISIONS
+    from kilonova.db.schema_sync import API_REVISIONS
     from kilonova.sql import connectivity, migrate
-    from kilonova.sql.address import mask_password
+    from kilonova.sql.urls import mask_password
 
     connectivity.wait(target.database, patience, report=configuration.say)
     with connectivity.translate_errors(target.database):
@@ -212,14 +214,15 @@ def _derived_state(target: DatabaseTarget) -> str:
 
 def _check_api(conf: Any, api: Database, repair: bool) -> list[TableCheck]:
     from kilonova.cells import derived_tables
-    from kilonova.cells.cells import Cells
+    from kilonova.cells.cell_databases import Cells
     from kilonova.conf import databases
-    from kilonova.sql import connectivity, derived
+    from kilonova.sql import connectivity
+    from kilonova.sql import derived_tables as sql_derived_tables
 
     with connectivity.translate_errors(api):
         cells = Cells(api, databases.opener(conf))
     try:
-        return derived.check(derived_tables.list_api_tables(cells), repair=repair)
+        return sql_derived_tables.check(derived_tables.list_api_tables(cells), repair=repair)
     finally:
         for cell in cells.list_all():
             cell.database.dispose()
@@ -227,16 +230,16 @@ def _check_api(conf: Any, api: Database, repair: bool) -> list[TableCheck]:
 
 def _check_cell(database: Database, repair: bool) -> list[TableCheck]:
     from kilonova.cells import derived_tables
-    from kilonova.sql import derived
+    from kilonova.sql import derived_tables as derived
 
     return derived.check(derived_tables.list_cell_tables(database), repair=repair)
 
 
 def _check_placement(database: Database, repair: bool) -> list[TableCheck]:
     from kilonova.placement.store import project_usages
-    from kilonova.sql import derived
+    from kilonova.sql import derived_tables
 
-    return derived.check(project_usages.derived_tables(database), repair=repair)
+    return derived_tables.check(project_usages.derived_tables(database), repair=repair)
 
 
 def _state(revision: str | None, known: list[str]) -> str:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 from kilonova.cmd.support import configuration
 
 if TYPE_CHECKING:
-    from kilonova.cells.cells import Cells
+    from kilonova.cells.cell_databases import Cells
 
 ARCHIVE: Final = "archive_deleted_rows"
 PURGE: Final = "purge"
@@ -87,9 +87,9 @@ def _purge(arguments: argparse.Namespace, cells: Cells) -> int:
 @contextmanager
 def _cells(arguments: argparse.Namespace) -> Iterator[Cells]:
     """The registered cells. Their tables must be those of this version."""
-    from kilonova.cells.cells import Cells
+    from kilonova.cells.cell_databases import Cells
     from kilonova.conf import databases
-    from kilonova.db.prepare import require_api, require_cell
+    from kilonova.db.schema_sync import require_api, require_cell
     from kilonova.sql import connectivity
 
     conf = configuration.load(arguments)

@@ -12,7 +12,14 @@ from typing import Final
 
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.features import ACCELERATOR_PORTS, ACCELERATORS, ENCRYPTED_MEMORY, SHARES, VTPM, Feature
+from kilonova.compute.servers.guest_features import (
+    ACCELERATOR_PORTS,
+    ACCELERATORS,
+    ENCRYPTED_MEMORY,
+    SHARES,
+    VTPM,
+    Feature,
+)
 from kilonova.core import states as s
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, KilonovaError

@@ -9,7 +9,7 @@ from kilonova.clients.rest import RemoteConflict, RemoteNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions, network_info
 from kilonova.compute.servers.lookup import FoundServer, require_cell
-from kilonova.compute.servers.ports import Port, is_attached
+from kilonova.compute.servers.port_ownership import Port, is_attached
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid
 

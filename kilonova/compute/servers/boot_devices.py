@@ -14,8 +14,8 @@ import msgspec
 from kilonova.clients.volumes import SnapshotNotFound, VolumeNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.images import check_fits, get_for_boot
-from kilonova.compute.servers import device_names, device_syntax
-from kilonova.compute.servers.device_syntax import EPHEMERAL, SWAP, DeviceInvalid
+from kilonova.compute.servers import block_device_mapping, device_names
+from kilonova.compute.servers.block_device_mapping import EPHEMERAL, SWAP, DeviceInvalid
 from kilonova.compute.servers.volume_zones import choose_zone
 from kilonova.core import ids
 from kilonova.core.context import Context
@@ -56,10 +56,10 @@ def from_request(
     """
     if legacy and modern:
         raise DeviceInvalid(why="block_device_mapping and block_device_mapping_v2 cannot be used together.")
-    root_name = device_syntax.get_root_device_name(image)
-    requested = [device_syntax.from_legacy(entry, root_name) for entry in legacy or []]
+    root_name = block_device_mapping.get_root_device_name(image)
+    requested = [block_device_mapping.from_legacy(entry, root_name) for entry in legacy or []]
     for entry in modern or []:
-        requested.append(device_syntax.from_v2(entry, has_image=image is not None))
+        requested.append(block_device_mapping.from_v2(entry, has_image=image is not None))
         if image is not None and requested[-1].destination_type == "volume" and requested[-1].device_name == root_name:
             raise DeviceInvalid(why=f"{root_name} is the root disk, which the image {image.id} becomes.")
     source = image or _find_root_volume_image(api, ctx, requested)
@@ -91,7 +91,7 @@ def _add_image_devices(requested: list[BlockDevice], image: ImageSpec | None, ro
 
     A requested device replaces the image's device of the same name; with no_device it suppresses that device.
     """
-    image_devices = device_syntax.parse_image_mappings(image, root_name) if image is not None else []
+    image_devices = block_device_mapping.parse_image_mappings(image, root_name) if image is not None else []
     # Clients also request the image itself as the root disk.
     if any(device.boot_index == 0 for device in image_devices):
         requested = [device for device in requested if not (device.boot_index == 0 and device.source_type == "image")]
@@ -119,7 +119,7 @@ def _add_flavor_disks(devices: list[BlockDevice], flavor: FlavorSpec) -> list[Bl
     """Add the flavor's ephemeral and swap disks unless already listed, and default their sizes to the flavor's."""
     sizes = {EPHEMERAL: flavor.ephemeral_gb, SWAP: flavor.swap}
     present = {_get_local_disk_kind(device) for device in devices}
-    combined = devices + [device_syntax.build_local_disk(kind) for kind in sizes if kind not in present]
+    combined = devices + [block_device_mapping.build_local_disk(kind) for kind in sizes if kind not in present]
     sized = [
         msgspec.structs.replace(device, volume_size=sizes[kind])
         if (kind := _get_local_disk_kind(device)) and device.volume_size is None
@@ -134,7 +134,7 @@ def replace_swap(devices: list[BlockDevice], size: int) -> list[BlockDevice]:
     others = [device for device in devices if _get_local_disk_kind(device) != SWAP]
     names = [device.device_name for device in devices if _get_local_disk_kind(device) == SWAP]
     name = names[0] if names else next(device_names.iter_free({device.device_name for device in others}))
-    return [*others, device_syntax.build_local_disk(SWAP, name, size)] if size else others
+    return [*others, block_device_mapping.build_local_disk(SWAP, name, size)] if size else others
 
 
 def _get_local_disk_kind(device: BlockDevice) -> str | None:

@@ -12,9 +12,9 @@ from typing import Any
 
 from kilonova.clients.network import NetworkNotFound, PortNotFound
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import port_names
+from kilonova.compute.servers import port_dns
 from kilonova.compute.servers.port_binding import to_vif_network
-from kilonova.compute.servers.ports import get_owner_fields
+from kilonova.compute.servers.port_ownership import get_owner_fields
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Forbidden, Invalid, OverQuota
@@ -168,7 +168,7 @@ def _from_network(net: dict[str, Any], entry: dict[str, Any], port: dict[str, An
         "port": None,
         "fixed_ip": entry.get("fixed_ip"),
         "tag": entry.get("tag"),
-    } | port_names.get_dns_domain_entry(net, port)
+    } | port_dns.get_dns_domain_entry(net, port)
 
 
 def _from_port(api: ApiContext, ctx: Context, port_id: str, entry: dict[str, Any]) -> Interface:

@@ -13,13 +13,13 @@ from contextlib import suppress
 
 import msgspec
 
-from kilonova.cells.cells import API
+from kilonova.cells.cell_databases import API
 from kilonova.clients.volumes import VolumeNotFound, VolumeUnusable
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.journaled_call import JournaledCall
 from kilonova.compute.servers import device_volumes
-from kilonova.compute.servers.device_syntax import DeviceInvalid
-from kilonova.compute.waking import wake
+from kilonova.compute.servers.block_device_mapping import DeviceInvalid
+from kilonova.compute.workflow_wakeup import wake
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError, Unavailable

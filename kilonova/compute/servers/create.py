@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from kilonova.cells.cells import API
+from kilonova.cells.cell_databases import API
 from kilonova.compute import accelerators, images, journaled_call, quotas
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.flavors import get_for_boot as flavor_for_boot
@@ -23,13 +23,13 @@ from kilonova.compute.servers import (
     boot_volumes,
     destination,
     device_volumes,
-    guest_rules,
+    flavor_image_validation,
     unique_names,
 )
 from kilonova.compute.servers.boot_devices import BootDevices
 from kilonova.compute.servers.group_membership import join, resolve_group_hint
 from kilonova.compute.servers.names import derive_hostname, format_numbered_name
-from kilonova.compute.waking import wake
+from kilonova.compute.workflow_wakeup import wake
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid, OverQuota
@@ -169,7 +169,7 @@ def create(api: ApiContext, ctx: Context, request: CreateRequest) -> CreateResul
     _check_root(request, flavor, devices)
     check_limits(api, ctx, request.metadata, request.personality)
     boot_image = devices.image or ImageSpec()
-    pci_requests = guest_rules.check(flavor, boot_image, api.settings.pci_aliases)
+    pci_requests = flavor_image_validation.check(flavor, boot_image, api.settings.pci_aliases)
     profile_groups = accelerators.fetch_resource_groups(api, ctx, flavor)
     interfaces = boot_networks.resolve_interfaces(
         api, ctx, request.networks, may_attach_external=request.may_attach_external

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.availability import list_available_zones
+from kilonova.compute.availability_zones import list_available_zones
 from kilonova.compute.cell_fanout import read_each
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from kilonova.cells.cells import Cell
+from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import is_down
 from kilonova.compute.servers import lookup

@@ -9,7 +9,7 @@ from kilonova.clients.images import ImageNotFound
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions, moves
-from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.servers.moves import Move
 from kilonova.compute.servers.shelve import SHELVED_IMAGE

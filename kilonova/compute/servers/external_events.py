@@ -12,7 +12,7 @@ from functools import partial
 from kilonova.bus.calls import Event, Events, deliver_events
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import query_cell
-from kilonova.compute.servers import event_work
+from kilonova.compute.servers import event_actions
 from kilonova.core.context import Context
 from kilonova.core.states import SHELVED_OFFLOADED
 from kilonova.db.queries import requests, servers
@@ -56,11 +56,11 @@ def deliver(api: ApiContext, ctx: Context, events: Sequence[tuple[str, str, str,
         else:
             accepted.append(Event(mappings[server].cell_uuid or "", server, name, tag or "", status))
         results.append(EventResult(name, server, status if code == 200 else "failed", tag, code))
-    awaited = tuple(event for event in accepted if event.name not in event_work.EVENTS)
+    awaited = tuple(event for event in accepted if event.name not in event_actions.EVENTS)
     if awaited:
         api.bus.cast(deliver_events, Events(awaited), ctx=ctx)
     for event in accepted:
-        event_work.start(api, ctx, event.database, event.server, event.name, event.key)
+        event_actions.start(api, ctx, event.database, event.server, event.name, event.key)
     return results
 
 

@@ -11,9 +11,8 @@ from ipaddress import ip_address
 from typing import Any, Final
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.availability import get_host_zone
-from kilonova.compute.servers import lookup, shares, show
-from kilonova.compute.servers import ports as server_ports
+from kilonova.compute.availability_zones import get_host_zone
+from kilonova.compute.servers import details, lookup, port_ownership, shares
 from kilonova.compute.servers.lookup import FoundServer, ServerNotFound
 from kilonova.core import ids
 from kilonova.core.context import service_context
@@ -116,7 +115,7 @@ def find_server_by_address(api: ApiContext, address: str) -> str:
     matches = [
         server.uuid
         for server in lookup.load_from_cells(api, device_ids)
-        if any(server_ports.may_identify(port, server) for port in ports)
+        if any(port_ownership.may_identify(port, server) for port in ports)
     ]
     if len(matches) != 1:
         raise AddressNotFound(address=address)
@@ -132,7 +131,7 @@ def get_subnets(api: ApiContext, data: GuestData) -> dict[str, dict[str, Any]]:
 def list_security_groups(api: ApiContext, data: GuestData) -> list[str]:
     """Return the names of the security groups of the server's ports."""
     found = FoundServer(data.server, data.cell)
-    detail = show.load_detail(api, service_context(overwrite=False), found, show.ExpectedAttrs())
+    detail = details.load_detail(api, service_context(overwrite=False), found, details.ExpectedAttrs())
     return list(dict.fromkeys(detail.security_groups or ()))
 
 

@@ -14,8 +14,8 @@ import msgspec
 from kilonova.clients.placement import AllocationRefused
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.journaled_call import begin_call
-from kilonova.compute.servers import actions, boot_networks, port_claims, port_names
-from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers import actions, boot_networks, port_claims, port_dns
+from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.boot_networks import PortTaken
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.servers.port_binding import (
@@ -29,7 +29,7 @@ from kilonova.compute.servers.port_binding import (
     to_vif,
     unbind,
 )
-from kilonova.compute.servers.ports import Port, is_attached
+from kilonova.compute.servers.port_ownership import Port, is_attached
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound
@@ -161,7 +161,7 @@ def attach(
         lambda connection: change_vifs(connection, server.uuid, lambda vifs: _merge_bound_vif(vifs, vif)),
         remove=lambda: _unbind_unused(api, found, port) if user_port_id else api.network.delete_port(port["id"]),
     )
-    port_names.publish(api, ctx, server, port, entry)
+    port_dns.publish(api, ctx, server, port, entry)
     return Interface(port, request.tag)
 
 

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from kilonova.cells.cells import Cell
+from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import query_cell
-from kilonova.compute.markers import MarkerNotFound
+from kilonova.compute.pagination import MarkerNotFound
 from kilonova.compute.servers import down_cells
 from kilonova.compute.servers.down_cells import CellsDown
 from kilonova.compute.servers.labels import MAX_TAGS

@@ -10,10 +10,10 @@ from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.migrations import MigrationNotFound
 from kilonova.compute.servers import actions, moves
-from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.servers.moves import Move
-from kilonova.compute.waking import wake
+from kilonova.compute.workflow_wakeup import wake
 from kilonova.core import clock, ids
 from kilonova.core.concurrency import run_token
 from kilonova.core.context import Context

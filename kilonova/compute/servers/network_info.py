@@ -11,11 +11,11 @@ from typing import Any, Final
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import port_claims
+from kilonova.compute.servers.action_start import accept_action
 from kilonova.compute.servers.actions import ROWS
-from kilonova.compute.servers.begin import accept_action
 from kilonova.compute.servers.interfaces import DetachInterface
 from kilonova.compute.servers.port_binding import Vif, is_detaching, is_ready
-from kilonova.compute.waking import wake
+from kilonova.compute.workflow_wakeup import wake
 from kilonova.core.context import service_context
 from kilonova.core.server import Server
 from kilonova.db.queries import requests, servers

@@ -13,8 +13,8 @@ from typing import Any, Final
 
 from kilonova.clients.network import PortNotFound
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import port_names
-from kilonova.compute.servers.ports import SERVER_PROFILE_KEY
+from kilonova.compute.servers import port_dns
+from kilonova.compute.servers.port_ownership import SERVER_PROFILE_KEY
 from kilonova.core.errors import Invalid
 from kilonova.core.scheduling.port_resources import held_by
 from kilonova.core.server import Server
@@ -57,7 +57,7 @@ def build_port_body(server: Server, entry: dict[str, Any], groups: Sequence[str]
         body["fixed_ips"] = [{"ip_address": entry["fixed_ip"]}]
     if groups:
         body["security_groups"] = groups
-    return body | port_names.get_bind_attributes(server, entry)
+    return body | port_dns.get_bind_attributes(server, entry)
 
 
 def create_ports(api: ApiContext, server: Server, bodies: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
@@ -83,12 +83,12 @@ def bind(api: ApiContext, server: Server, port: str, entry: dict[str, Any]) -> d
         "device_owner": _get_device_owner(server),
         "binding:host_id": server.host,
     }
-    added = port_names.get_profile_entry(server, entry) | (
+    added = port_dns.get_profile_entry(server, entry) | (
         {"allocation": entry["allocation"]} if entry.get("allocation") else {}
     )
     if added:
         body["binding:profile"] = (api.network.show_port(port).get("binding:profile") or {}) | added
-    return api.network.update_port(port, body | port_names.get_bind_attributes(server, entry))
+    return api.network.update_port(port, body | port_dns.get_bind_attributes(server, entry))
 
 
 def move(api: ApiContext, server: Server, port: dict[str, Any], allocation: Any) -> dict[str, Any]:
@@ -147,9 +147,9 @@ def _omit_keys(profile: dict[str, Any] | None, *keys: str) -> dict[str, Any]:
 
 def unbind(api: ApiContext, port: dict[str, Any]) -> None:
     """Clear the device, host and DNS name of a user-provided port. A deleted port is ignored."""
-    body = {"device_id": "", "device_owner": "", "binding:host_id": None} | port_names.get_unbind_attributes(port)
+    body = {"device_id": "", "device_owner": "", "binding:host_id": None} | port_dns.get_unbind_attributes(port)
     profile = port.get("binding:profile") or {}
-    if (cleaned := _omit_keys(profile, "allocation", MIGRATING_TO, port_names.DNS_NAME_PROFILE_KEY)) != profile:
+    if (cleaned := _omit_keys(profile, "allocation", MIGRATING_TO, port_dns.DNS_NAME_PROFILE_KEY)) != profile:
         body["binding:profile"] = cleaned
     try:
         _delete_inactive_bindings(api, port)

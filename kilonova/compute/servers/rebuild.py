@@ -15,8 +15,8 @@ import msgspec
 from kilonova.compute import images
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.keypairs import get_for_boot as key_for_boot
-from kilonova.compute.servers import actions, guest_rules, lookup, unique_names, update, volume_status
-from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers import actions, flavor_image_validation, lookup, unique_names, update, volume_status
+from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.create import CertificatesUnsupported, check_limits
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import clock, ids, states
@@ -191,7 +191,7 @@ def _check_image(
     flavor = msgspec.convert(server.flavor, FlavorSpec)
     images.check_use(image, is_bfv=is_bfv, resized=body.get("OS-DCF:diskConfig") == "AUTO")
     images.check_fits(image, flavor, root_gb=_get_root_device(devices).volume_size if is_bfv else flavor.root_gb)
-    guest_rules.check(flavor, image, api.settings.pci_aliases)
+    flavor_image_validation.check(flavor, image, api.settings.pci_aliases)
     if other:
         size = (flavor.vcpus, flavor.memory_mb, flavor.extra_specs)
         if guest_topology(*size, image.properties) != guest_topology(*size, server.image_properties):

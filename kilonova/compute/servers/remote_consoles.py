@@ -13,7 +13,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit, urlunsplit
 
 from kilonova.bus.calls import console_address
 from kilonova.bus.consoles import CONSOLE_TYPES, ConsoleAddress, ConsoleOf
-from kilonova.cells.cells import Cell
+from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_each
 from kilonova.compute.servers import actions, host_agent

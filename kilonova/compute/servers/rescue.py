@@ -11,7 +11,7 @@ from kilonova.clients.placement import ProviderNotFound
 from kilonova.compute import images
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions, lookup, volume_status
-from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core import ids
 from kilonova.core.context import Context

@@ -11,9 +11,9 @@ from kilonova.compute import flavors, hosts, images, quotas
 from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.journaled_call import begin_call
-from kilonova.compute.servers import actions, guest_rules, moves
-from kilonova.compute.servers.begin import start_action
-from kilonova.compute.servers.features import SHARES
+from kilonova.compute.servers import actions, flavor_image_validation, moves
+from kilonova.compute.servers.action_start import start_action
+from kilonova.compute.servers.guest_features import SHARES
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.servers.moves import Move
 from kilonova.core import ids, states
@@ -69,7 +69,7 @@ def resize(
         ids.new_uuid(),
         stopped=server.vm_state == states.STOPPED,
         flavor=flavor,
-        pci_requests=guest_rules.check(flavor, spec.image, api.settings.pci_aliases),
+        pci_requests=flavor_image_validation.check(flavor, spec.image, api.settings.pci_aliases),
         auto_disk_config=None if disk_config is None else disk_config == "AUTO",
         same_host=api.settings.allow_resize_to_same_host,
         cross_cell=cross_cell and not SHARES.used_by(api, server),

@@ -9,7 +9,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.security_groups import SecurityGroups, load_remote_groups
 from kilonova.compute.servers.boot_networks import list_shared_groups
 from kilonova.compute.servers.lookup import FoundServer
-from kilonova.compute.servers.ports import Port, is_attached
+from kilonova.compute.servers.port_ownership import Port, is_attached
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, NotFound

@@ -13,8 +13,8 @@ from kilonova.clients.placement import ProviderNotFound
 from kilonova.clients.rest import EndpointNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions
-from kilonova.compute.servers.begin import start_action
-from kilonova.compute.servers.features import get_hw_setting
+from kilonova.compute.servers.action_start import start_action
+from kilonova.compute.servers.guest_features import get_hw_setting
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import ids
 from kilonova.core.context import Context

@@ -9,9 +9,9 @@ import msgspec
 
 from kilonova.compute import hosts, quotas
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.availability import get_host_zone
-from kilonova.compute.servers import actions, attachments, destination, lookup, moves, volume_zones
-from kilonova.compute.servers.begin import start_action
+from kilonova.compute.availability_zones import get_host_zone
+from kilonova.compute.servers import actions, destination, lookup, moves, volume_attachments, volume_zones
+from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.compute.servers.moves import Move
 from kilonova.core import ids, states
@@ -88,5 +88,5 @@ def unshelve(api: ApiContext, ctx: Context, found: FoundServer, body: Mapping[st
 
 def _check_zone(api: ApiContext, ctx: Context, found: FoundServer, zone: str) -> None:
     destination.check_zone(api, ctx, zone)
-    for device in () if api.settings.cross_az_attach else attachments.list_attachments(api, found):
+    for device in () if api.settings.cross_az_attach else volume_attachments.list_attachments(api, found):
         volume_zones.check(zone, api.volumes.show(None, device.volume_id or "")["availability_zone"])

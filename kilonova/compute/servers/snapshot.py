@@ -14,8 +14,8 @@ import msgspec
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.journaled_call import begin_call
 from kilonova.compute.servers import actions, lookup
-from kilonova.compute.servers.image_record import build_image_record
 from kilonova.compute.servers.lookup import FoundServer
+from kilonova.compute.servers.snapshot_properties import build_image_record
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, KilonovaError, Unavailable

@@ -12,9 +12,9 @@ import msgspec
 
 from kilonova.clients.volumes import VolumeNotFound, VolumeUnusable
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.availability import get_host_zone
+from kilonova.compute.availability_zones import get_host_zone
 from kilonova.compute.journaled_call import begin_call
-from kilonova.compute.servers import attachments, volume_zones
+from kilonova.compute.servers import volume_attachments, volume_zones
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import ids
 from kilonova.core.context import Context
@@ -56,7 +56,7 @@ def swap(api: ApiContext, ctx: Context, found: FoundServer, old: str, new: str) 
     """
     server, _ = require_cell(found)
     old_volume = api.volumes.show(None, old)
-    device = attachments.get_attachment(api, found, old)
+    device = volume_attachments.get_attachment(api, found, old)
     if old_volume.get("migration_status") in _NOT_MIGRATING:
         raise VolumeNotMigrating(volume=old)
     new_volume = _fetch_new_volume(api, old, new)

@@ -27,7 +27,7 @@ from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import idle_servers
 from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.core.errors import KilonovaError
-from kilonova.db.queries import leftovers, repair_evidence, requests
+from kilonova.db.queries import reconciliation, repair_evidence, requests
 
 LOG = logging.getLogger(__name__)
 
@@ -44,14 +44,14 @@ def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
         after = 0
         while True:
             with cell.database.read() as connection:
-                batch = leftovers.list_node_page(connection, after)
+                batch = reconciliation.list_node_page(connection, after)
             if not batch:
                 break
             after = batch[-1].id
             held = _allocations(api, state, [node.uuid for node in batch])
             yield from _orphans(api, _servers_in(held))
             with cell.database.read() as connection:
-                hosted = leftovers.list_idle_on_hosts(connection, [node.host for node in batch])
+                hosted = reconciliation.list_idle_on_hosts(connection, [node.host for node in batch])
             for server in hosted:
                 if server.compute_id in held and server.uuid not in held[server.compute_id]:
                     text = f"Server {server.uuid} held nothing of its host {server.host} in Placement; it is claimed"
@@ -117,7 +117,7 @@ def _without_server(api: ApiContext, consumers: set[str]) -> list[str]:
     orphans = [uuid for uuid, row in idle_servers(api, consumers).items() if row is None or row.deleted or not row.host]
     for cell in api.cells.list_all():
         with cell.database.read() as connection:
-            moves = leftovers.find_active_migrations(connection, orphans)
+            moves = reconciliation.find_active_migrations(connection, orphans)
         orphans = [uuid for uuid in orphans if uuid not in moves]
     return orphans
 

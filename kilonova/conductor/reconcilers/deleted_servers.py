@@ -10,7 +10,7 @@ from kilonova.compute.servers import delete
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.core import clock
-from kilonova.db.queries import leftovers, servers
+from kilonova.db.queries import reconciliation, servers
 
 
 def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
@@ -18,7 +18,7 @@ def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
     interval = api.settings.reclaim_instance_interval
     for cell in api.cells if interval > 0 else ():
         with cell.database.read() as connection:
-            uuids = leftovers.list_reclaimable(connection, clock.after(-interval))
+            uuids = reconciliation.list_reclaimable(connection, clock.after(-interval))
         for server in servers.get_many(cell.database, uuids):
             text = f"Server {server.uuid} was deleted more than {interval} seconds ago and is deleted for good"
             yield Finding(

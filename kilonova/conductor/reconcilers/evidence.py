@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from kilonova.cells.cells import API
+from kilonova.cells.cell_databases import API
 from kilonova.compute.api_context import ApiContext
 from kilonova.db.queries import journal_history, repair_evidence, requests, servers
 from kilonova.db.queries.repair_evidence import JournalEntry

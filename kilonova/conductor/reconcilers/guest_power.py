@@ -12,17 +12,17 @@ from functools import partial
 from typing import Final
 
 from kilonova.bus.calls import Guest, Guests
-from kilonova.cells.cells import Cell
+from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.conductor.guest_states import VM_STATES
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.core import states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict
-from kilonova.db.queries import leftovers, servers
-from kilonova.db.queries.leftovers import IdleServerRow
+from kilonova.db.queries import reconciliation, servers
+from kilonova.db.queries.reconciliation import IdleServerRow
 
 _OFF: Final = (states.NOSTATE, states.SHUTDOWN, states.CRASHED)
 _STAY_OFF: Final = (states.STOPPED, states.SOFT_DELETED)
@@ -43,8 +43,8 @@ def differences(api: ApiContext, cell: Cell, response: Guests, stop: Stop) -> It
     """
     by_server = {(guest.server, guest.host): guest for guest in response.guests}
     with cell.database.read() as connection:
-        idle = leftovers.list_idle_on_hosts(connection, response.hosts)
-        moving = leftovers.find_migrating_servers(connection, [server.uuid for server in idle])
+        idle = reconciliation.list_idle_on_hosts(connection, response.hosts)
+        moving = reconciliation.find_migrating_servers(connection, [server.uuid for server in idle])
     for server in idle:
         guest = by_server.get((server.uuid, server.host))
         if server.uuid in moving:

@@ -29,10 +29,10 @@ from kilonova.bus.calls import (
     remove_guests,
     stop_guests,
 )
-from kilonova.cells.cells import Cell
+from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import lookup
-from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.moves import ChangeCell
 from kilonova.conductor.reconcilers import guest_power, stray_guests
 from kilonova.conductor.reconcilers.findings import Finding
@@ -41,8 +41,8 @@ from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.core import clock, liveness, states
 from kilonova.core.context import service_context
 from kilonova.core.errors import Conflict, KilonovaError, NotFound
-from kilonova.db.queries import leftovers
-from kilonova.db.queries.leftovers import Agent, ServerStateRow
+from kilonova.db.queries import reconciliation
+from kilonova.db.queries.reconciliation import Agent, ServerStateRow
 
 _BATCH = 500  # hosts in one call
 
@@ -51,7 +51,7 @@ def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
     """Yield findings for guests without a server, and for servers whose state differs from their guest's."""
     for cell in api.cells:
         with cell.database.read() as connection:
-            agents = leftovers.list_agents(connection)
+            agents = reconciliation.list_agents(connection)
         for agent in agents:
             up = liveness.is_up(agent.last_seen_up, clock.utcnow(), api.settings.service_down_time)
             if up and not _due(api, state, agent):
@@ -86,7 +86,7 @@ def _compare(api: ApiContext, cell: Cell, agent: Agent) -> Iterator[Finding]:
 
 def _batches(cell: Cell, agent: Agent) -> Iterator[tuple[str, ...]]:
     with cell.database.read() as connection:
-        hosts = leftovers.list_agent_hosts(connection, agent.id)
+        hosts = reconciliation.list_agent_hosts(connection, agent.id)
     for start in range(0, len(hosts), _BATCH):
         yield tuple(hosts[start : start + _BATCH])
 
@@ -94,12 +94,12 @@ def _batches(cell: Cell, agent: Agent) -> Iterator[tuple[str, ...]]:
 def _without_server(api: ApiContext, cell: Cell, agent: Agent, response: Guests) -> Iterator[Finding]:
     uuids = sorted({guest.server for guest in response.guests})
     with cell.database.read() as connection:
-        moving = leftovers.find_migrating_servers(connection, uuids)
-        known = leftovers.get_server_states(connection, uuids)
+        moving = reconciliation.find_migrating_servers(connection, uuids)
+        known = reconciliation.get_server_states(connection, uuids)
     outside_cell = idle_servers(api, {guest.server for guest in response.guests if guest.server not in known})
     for other in api.cells if outside_cell else ():  # a server that was resized to another cell has its original here
         with other.database.read() as connection:
-            moving |= leftovers.find_migrating_servers(connection, sorted(outside_cell))
+            moving |= reconciliation.find_migrating_servers(connection, sorted(outside_cell))
     for guest in response.guests:
         server = known.get(guest.server)
         key, subject = f"guest {guest.server} {guest.host}", f"Guest {guest.server} on host {guest.host}"
@@ -129,7 +129,7 @@ def _arrived_unnoticed(api: ApiContext, cell: Cell, guest: Guest, server: Server
     if server.deleted or server.vm_state != states.ERROR or server.host == guest.host:
         return False
     with cell.database.read() as connection:
-        if not leftovers.was_live_migrated_to(connection, guest.server, guest.host):
+        if not reconciliation.was_live_migrated_to(connection, guest.server, guest.host):
             return False
     return guest.power_state == states.RUNNING or not stray_guests.runs_on(api, server.host, guest.server)
 

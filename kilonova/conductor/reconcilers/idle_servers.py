@@ -11,8 +11,8 @@ from typing import Final
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import states
-from kilonova.db.queries import leftovers, repair_evidence
-from kilonova.db.queries.leftovers import ServerStateRow
+from kilonova.db.queries import reconciliation, repair_evidence
+from kilonova.db.queries.reconciliation import ServerStateRow
 
 GRACE_S: Final = 60.0
 """Seconds for which every run must find the same problem before it is repaired.
@@ -27,11 +27,11 @@ def idle_servers(api: ApiContext, uuids: Collection[str]) -> dict[str, ServerSta
     A server that is in no cell counts as deleted if an archive or its mapping says so; otherwise its value is None.
     """
     with api.cells.api.read() as connection:
-        pending = leftovers.find_unscheduled(connection, sorted(uuids))
+        pending = reconciliation.find_unscheduled(connection, sorted(uuids))
     idle: dict[str, ServerStateRow | None] = dict.fromkeys(uuid for uuid in uuids if uuid not in pending)
     for cell in api.cells.list_all():
         with cell.database.read() as connection:
-            rows = leftovers.get_server_states(connection, sorted(idle))
+            rows = reconciliation.get_server_states(connection, sorted(idle))
         for uuid, row in rows.items():
             if row.attended:
                 del idle[uuid]

@@ -14,14 +14,14 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
-from kilonova.cells.cells import Cell
+from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import delete
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import idle_servers
 from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.core import states
-from kilonova.db.queries import actions, block_devices, leftovers, requests, servers
+from kilonova.db.queries import actions, block_devices, reconciliation, requests, servers
 from kilonova.workflows.moves.change_cell import delete_unmapped
 
 _BRING_BACK: Final = ("restore", "resetState")
@@ -38,7 +38,7 @@ def _without_row(api: ApiContext, state: Memory) -> Iterator[Finding]:
     after = 0
     while not state.pause(0):
         with api.cells.api.read() as connection:
-            batch = leftovers.list_mapping_page(connection, after)
+            batch = reconciliation.list_mapping_page(connection, after)
         if not batch:
             return
         after = batch[-1][0]
@@ -58,10 +58,10 @@ def _forget(api: ApiContext, uuid: str) -> bool:
 
 
 def _wrong_mappings(api: ApiContext, state: Memory, cell: Cell) -> Iterator[Finding]:
-    after: leftovers.ServerUsageRow | None = None
+    after: reconciliation.ServerUsageRow | None = None
     while not state.pause(0):
         with cell.database.read() as connection:
-            batch = leftovers.list_idle_page(connection, after)
+            batch = reconciliation.list_idle_page(connection, after)
         if not batch:
             break
         after = batch[-1]

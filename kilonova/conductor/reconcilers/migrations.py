@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from functools import cache, partial
 
 from kilonova.bus.calls import GuestList, RemoveGuests, list_guests, remove_evacuated
-from kilonova.cells.cells import Cell
+from kilonova.cells.cell_databases import Cell
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import resize
@@ -26,8 +26,8 @@ from kilonova.conductor.reconcilers.timeouts import owner_of
 from kilonova.core import clock, states
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
 from kilonova.db.queries import migrations, servers
-from kilonova.db.queries.leftovers import ServerStateRow
 from kilonova.db.queries.migrations import Migration
+from kilonova.db.queries.reconciliation import ServerStateRow
 
 LOG = logging.getLogger(__name__)
 

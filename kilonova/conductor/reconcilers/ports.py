@@ -15,19 +15,19 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
 
-from kilonova.cells.cells import Cell
+from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import network_info
 from kilonova.compute.servers.interfaces import ATTACHMENT_PROFILE_KEY
 from kilonova.compute.servers.port_binding import MIGRATING_TO, sync_bindings, unbind
-from kilonova.compute.servers.ports import SERVER_PROFILE_KEY, Port
+from kilonova.compute.servers.port_ownership import SERVER_PROFILE_KEY, Port
 from kilonova.conductor.reconcilers import evidence
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import has_ended, idle_servers
 from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.core import ids
-from kilonova.db.queries import leftovers, servers
-from kilonova.db.queries.leftovers import IdleServerRow, ServerStateRow
+from kilonova.db.queries import reconciliation, servers
+from kilonova.db.queries.reconciliation import IdleServerRow, ServerStateRow
 from kilonova.workflows.moves.sync_services import bind_ports
 
 _HOSTS = 100  # hosts whose ports are compared in one batch
@@ -42,7 +42,7 @@ def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
                 return
             ports = api.network.list_ports(**{"binding:host_id": hosts}, fields=_FIELDS)
             with cell.database.read() as connection:
-                idle = leftovers.list_idle_on_hosts(connection, hosts)
+                idle = reconciliation.list_idle_on_hosts(connection, hosts)
             used = {(vif["id"], server.uuid) for server in idle for vif in server.network_info}
             yield from _unused_ports(api, [port for port in ports if (port["id"], _server_of(port)) not in used])
             settled = (port for port in ports if MIGRATING_TO not in _profile(port))
@@ -59,7 +59,7 @@ def _hosts(cell: Cell) -> Iterator[list[str]]:
     after = 0
     while True:
         with cell.database.read() as connection:
-            batch = leftovers.list_node_page(connection, after)
+            batch = reconciliation.list_node_page(connection, after)
         if not batch:
             return
         after = batch[-1].id

@@ -14,7 +14,7 @@ from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.conductor.reconcilers.timeouts import owner_of
 from kilonova.core import clock
 from kilonova.core.errors import Conflict
-from kilonova.db.queries import leftovers, servers
+from kilonova.db.queries import reconciliation, servers
 
 
 def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
@@ -29,7 +29,7 @@ def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
     state.facts["due"] = now + interval
     for cell in api.cells:
         with cell.database.read() as connection:
-            uuids = leftovers.list_shelved(connection)
+            uuids = reconciliation.list_shelved(connection)
         for server in servers.get_many(cell.database, uuids):
             since = server.system_metadata.get(shelve.SHELVED_AT)
             if since and clock.age(datetime.fromisoformat(since)) >= offload_time:

@@ -17,15 +17,15 @@ from collections.abc import Iterator
 from functools import partial
 
 from kilonova.cells import group_hosts
-from kilonova.cells.cells import API
+from kilonova.cells.cell_databases import API
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.create import BootParams
-from kilonova.compute.waking import wake
+from kilonova.compute.workflow_wakeup import wake
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
-from kilonova.db.queries import block_devices, journal, leftovers, requests, servers
+from kilonova.db.queries import block_devices, journal, reconciliation, requests, servers
 from kilonova.db.queries.new_workflow import NewWorkflow
 
 GRACE_S = 60.0
@@ -40,10 +40,12 @@ def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
     held: list[tuple[str, str, str]] = []
     for cell in api.cells:
         with cell.database.read() as connection:
-            held += [(cell.uuid, *build) for build in leftovers.list_held_workflows(connection, clock.after(-GRACE_S))]
+            held += [
+                (cell.uuid, *build) for build in reconciliation.list_held_workflows(connection, clock.after(-GRACE_S))
+            ]
     with api.cells.api.read() as connection:
-        old = leftovers.list_old_build_requests(connection, clock.after(-GRACE_S))
-        booting = leftovers.list_booting(connection)
+        old = reconciliation.list_old_build_requests(connection, clock.after(-GRACE_S))
+        booting = reconciliation.list_booting(connection)
     for cell_uuid, workflow, server in held:
         if server not in booting:
             text = f"The build {workflow} of server {server} is still held; it goes on, unless it is in the wrong cell"

@@ -16,7 +16,7 @@ from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.core import clock, states
 from kilonova.core.server import Server
-from kilonova.db.queries import leftovers, servers
+from kilonova.db.queries import reconciliation, servers
 from kilonova.sql.engine import Database
 
 GRACE_S = 60.0
@@ -27,7 +27,7 @@ def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
     """Yield a finding for each server that has a task_state but no workflow."""
     for cell in api.cells:
         with cell.database.read() as connection:
-            uuids = leftovers.list_stuck(connection, clock.after(-GRACE_S))
+            uuids = reconciliation.list_stuck(connection, clock.after(-GRACE_S))
         for server in servers.get_many(cell.database, uuids):
             text = f"No workflow works on server {server.uuid}, whose task_state is {server.task_state}"
             if server.task_state == "deleting":

@@ -8,18 +8,18 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from kilonova.cells.cells import Cell
+from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.begin import cancel_workflows, start_action
+from kilonova.compute.servers.action_start import cancel_workflows, start_action
 from kilonova.compute.servers.lookup import FoundServer
-from kilonova.compute.waking import wake
+from kilonova.compute.workflow_wakeup import wake
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.core import clock, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict
 from kilonova.core.server import Server
-from kilonova.db.queries import leftovers, servers
+from kilonova.db.queries import reconciliation, servers
 
 
 def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
@@ -27,19 +27,23 @@ def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
     settings = api.settings
     for cell in api.cells:
         yield from _late(
-            api, cell, settings.instance_build_timeout, leftovers.list_building_since, "was not built", _fail
+            api, cell, settings.instance_build_timeout, reconciliation.list_building_since, "was not built", _fail
         )
         reboot = partial(_act, "reboot-hard")
-        yield from _late(api, cell, settings.reboot_timeout, leftovers.list_rebooting_since, "did not reboot", reboot)
+        yield from _late(
+            api, cell, settings.reboot_timeout, reconciliation.list_rebooting_since, "did not reboot", reboot
+        )
         unrescue = partial(_act, "unrescue")
-        yield from _late(api, cell, settings.rescue_timeout, leftovers.list_rescued_since, "was in rescue", unrescue)
+        yield from _late(
+            api, cell, settings.rescue_timeout, reconciliation.list_rescued_since, "was in rescue", unrescue
+        )
 
 
 def _late(
     api: ApiContext,
     cell: Cell,
     seconds: int,
-    query: leftovers.OverdueQuery,
+    query: reconciliation.OverdueQuery,
     description: str,
     end: Callable[[ApiContext, Cell, Server, int], bool],
 ) -> Iterator[Finding]:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import logging
 
-from kilonova.cells.cells import Cell
+from kilonova.cells.cell_databases import Cell
 from kilonova.clients.rest import Doc
 from kilonova.clients.volumes import VolumeNotFound, VolumeUnusable
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import lookup
-from kilonova.compute.servers.attachments import VolumeParams
-from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer
+from kilonova.compute.servers.volume_attachments import VolumeParams
 from kilonova.conductor.reconcilers import evidence
 from kilonova.conductor.reconcilers.idle_servers import idle_servers, is_gone
 from kilonova.core import states
@@ -19,7 +19,7 @@ from kilonova.core.context import Context, service_context
 from kilonova.core.errors import Conflict
 from kilonova.core.server import BlockDevice, Server
 from kilonova.db.queries import block_devices, servers
-from kilonova.db.queries.leftovers import VolumeAttachmentRow
+from kilonova.db.queries.reconciliation import VolumeAttachmentRow
 from kilonova.workflows.steps import disks
 
 LOG = logging.getLogger(__name__)

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from kilonova.cells.cells import Cell
+from kilonova.cells.cell_databases import Cell
 from kilonova.clients.rest import Doc, EndpointNotFound, RemoteForbidden
 from kilonova.clients.volumes import VolumeNotFound
 from kilonova.compute.api_context import ApiContext
@@ -24,8 +24,8 @@ from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import has_ended, idle_servers, is_gone
 from kilonova.conductor.reconcilers.memory import Memory
 from kilonova.core import states
-from kilonova.db.queries import block_devices, hosts, leftovers, repair_evidence
-from kilonova.db.queries.leftovers import ServerStateRow, VolumeAttachmentRow
+from kilonova.db.queries import block_devices, hosts, reconciliation, repair_evidence
+from kilonova.db.queries.reconciliation import ServerStateRow, VolumeAttachmentRow
 
 _HALF_DONE = ("reserved", "attaching")
 _HINT = "Does the service user have the admin role, and is this the right endpoint?"
@@ -62,7 +62,9 @@ def _of_volume_service(api: ApiContext, state: Memory, page: list[Doc]) -> Itera
     known: set[tuple[str, str]] = set()
     for cell in api.cells:
         with cell.database.read() as connection:
-            known |= leftovers.get_attachments(connection, [uuid for uuid, row in idle.items() if not is_gone(row)])
+            known |= reconciliation.get_attachments(
+                connection, [uuid for uuid, row in idle.items() if not is_gone(row)]
+            )
     for row in with_server:
         if row["instance"] not in idle:
             continue
@@ -123,7 +125,7 @@ def _is_replaced(api: ApiContext, attachment: Doc) -> bool:
     for cell in api.cells:
         with cell.database.read() as connection:
             if repair_evidence.get_last_migration_hosts(connection, server):
-                own |= leftovers.get_attachments(connection, [server])
+                own |= reconciliation.get_attachments(connection, [server])
     listed = api.volumes.list_attachments(None, all_tenants=True, volume_id=attachment["volume_id"]) if own else []
     return any((server, entry["id"]) in own and entry["status"] == "attached" for entry in listed)
 
@@ -158,7 +160,7 @@ def _of_servers(api: ApiContext, state: Memory, listed_ids: set[str]) -> Iterato
         after = 0
         while not state.pause(0):
             with cell.database.read() as connection:
-                batch = leftovers.list_volume_page(connection, after)
+                batch = reconciliation.list_volume_page(connection, after)
             if not batch:
                 break
             after = batch[-1].id

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import sqlalchemy as sa
 
 from kilonova.db import api_schema, cell_schema
-from kilonova.db.queries.leftovers import split_chunks
+from kilonova.db.queries.reconciliation import split_chunks
 from kilonova.sql.connection import Connection
 
 _UUIDS: sa.BindParameter[str] = sa.bindparam("b_uuids", expanding=True)

@@ -9,12 +9,12 @@ from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
 from kilonova.embedded.error_formats import IDENTITY
 from kilonova.embedded.identity import auth, catalogue, credentials, domains, limits, projects, roles, tokens, users
-from kilonova.embedded.identity.access import ENVIRON_TOKEN, Policy, get_user_target
-from kilonova.embedded.identity.conventions import render_list
+from kilonova.embedded.identity.api_conventions import render_list
+from kilonova.embedded.identity.login_throttle import LoginThrottle
 from kilonova.embedded.identity.model import Identity, IdentitySettings, Op, Request, Token
+from kilonova.embedded.identity.policy import ENVIRON_TOKEN, Policy, get_user_target
 from kilonova.embedded.identity.tables import metadata
-from kilonova.embedded.identity.throttle import LoginThrottle
-from kilonova.embedded.resource.absent import UnimplementedApi, build_empty_list_ops, build_rejected_create_ops
+from kilonova.embedded.resource.unimplemented import UnimplementedApi, build_empty_list_ops, build_rejected_create_ops
 from kilonova.embedded.store import open_tables
 from kilonova.http.app import App, HttpService
 from kilonova.http.op import Answer

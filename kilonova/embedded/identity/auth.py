@@ -7,12 +7,12 @@ from typing import Any
 
 from kilonova.core.errors import Forbidden
 from kilonova.embedded.identity import grants, tokens
-from kilonova.embedded.identity.access import get_caller_token
+from kilonova.embedded.identity.api_conventions import ANY_QUERY, render_list
 from kilonova.embedded.identity.catalogue import build_catalogue
-from kilonova.embedded.identity.conventions import ANY_QUERY, render_list
 from kilonova.embedded.identity.domains import DOMAIN
 from kilonova.embedded.identity.login import login
 from kilonova.embedded.identity.model import Op, Request, Token
+from kilonova.embedded.identity.policy import get_caller_token
 from kilonova.embedded.identity.projects import list_accessible_domains, list_user_projects
 from kilonova.embedded.resource import handlers
 from kilonova.embedded.store import Row

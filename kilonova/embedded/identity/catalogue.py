@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from kilonova.embedded.identity.conventions import ANY_QUERY, declare
+from kilonova.embedded.identity.api_conventions import ANY_QUERY, declare
 from kilonova.embedded.identity.model import Op, Token
 from kilonova.embedded.identity.tables import ENDPOINTS, REGIONS, SERVICES
 from kilonova.embedded.resource import handlers

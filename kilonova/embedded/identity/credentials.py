@@ -10,9 +10,9 @@ import sqlalchemy as sa
 
 from kilonova.core import clock, ids
 from kilonova.core.errors import Conflict, Forbidden, Invalid, Unsupported
-from kilonova.embedded.identity.access import get_caller_token, get_user_target
-from kilonova.embedded.identity.conventions import ANY_QUERY, CONVENTIONS, declare
+from kilonova.embedded.identity.api_conventions import ANY_QUERY, CONVENTIONS, declare
 from kilonova.embedded.identity.model import Op, Request, Revocation, Token
+from kilonova.embedded.identity.policy import get_caller_token, get_user_target
 from kilonova.embedded.identity.tables import CREDENTIALS, ROLES, USERS
 from kilonova.embedded.identity.tokens import revoke_all
 from kilonova.embedded.list_queries import match_columns

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kilonova.core.errors import Forbidden
-from kilonova.embedded.identity.conventions import ENABLED, build_crud_ops, common_attributes, declare
+from kilonova.embedded.identity.api_conventions import ENABLED, build_crud_ops, common_attributes, declare
 from kilonova.embedded.identity.model import Request, Revocation
 from kilonova.embedded.identity.projects import remove_project
 from kilonova.embedded.identity.tables import DOMAINS, GRANTS, PROJECTS, USERS

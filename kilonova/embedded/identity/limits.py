@@ -6,11 +6,11 @@ from dataclasses import replace
 from typing import Any
 
 from kilonova.core.errors import Conflict, Forbidden, Invalid
-from kilonova.embedded.identity.conventions import ANY_QUERY, CONVENTIONS, build_search, declare, render_list
+from kilonova.embedded.identity.api_conventions import ANY_QUERY, CONVENTIONS, build_search, declare, render_list
 from kilonova.embedded.identity.model import Op, Request
 from kilonova.embedded.identity.tables import LIMITS, PROJECTS, REGIONS, REGISTERED_LIMITS, SERVICES
 from kilonova.embedded.list_queries import match_columns
-from kilonova.embedded.resource import changes, handlers
+from kilonova.embedded.resource import crud, handlers
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Handler, Resource, Search, get_caller
 from kilonova.embedded.store import Duplicate, Row
 from kilonova.http.fields import Arr, Int, Str, wrap
@@ -101,7 +101,7 @@ def _show(req: Request) -> Row:
         own = project is not None and LIMITS.find(c, {"id": key, "project_id": project})
     if not own:
         req.authorize("read")
-    return handlers.render_one(req, LIMIT, changes.show(get_caller(req), LIMIT, key))
+    return handlers.render_one(req, LIMIT, crud.show(get_caller(req), LIMIT, key))
 
 
 # -- declarations ------------------------------------------------------------------------------------------------
@@ -143,7 +143,7 @@ def _build_ops(resource: Resource, show: Handler) -> tuple[Op, ...]:
     """Return the API operations for registered limits or project limits, which are created in bulk."""
 
     def create(req: Request) -> Any:
-        rows = changes.create(get_caller(req), resource, req.body[resource.plural])
+        rows = crud.create(get_caller(req), resource, req.body[resource.plural])
         return render_list(req, resource.plural, handlers.render_many(req, resource, rows))
 
     path, admin = f"/v3/{resource.plural}", "admin_required"

@@ -11,8 +11,8 @@ from typing import Any
 
 from kilonova.conf.settings import option
 from kilonova.core import clock
+from kilonova.embedded.identity.login_throttle import LoginThrottle
 from kilonova.embedded.identity.passwords import Verifier
-from kilonova.embedded.identity.throttle import LoginThrottle
 from kilonova.embedded.store import Row
 from kilonova.http import op
 from kilonova.sql.engine import Database

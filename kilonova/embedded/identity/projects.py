@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from kilonova.embedded.identity import grants
-from kilonova.embedded.identity.access import get_caller_token, get_user_target
-from kilonova.embedded.identity.conventions import (
+from kilonova.embedded.identity.api_conventions import (
     ANY_QUERY,
     ENABLED,
     MAX_TAGS,
@@ -15,6 +14,7 @@ from kilonova.embedded.identity.conventions import (
     render_list,
 )
 from kilonova.embedded.identity.model import Op, Request, Revocation
+from kilonova.embedded.identity.policy import get_caller_token, get_user_target
 from kilonova.embedded.identity.tables import CREDENTIALS, DOMAINS, GRANTS, LIMITS, PROJECTS, USERS
 from kilonova.embedded.identity.tokens import revoke_all
 from kilonova.embedded.resource import handlers

@@ -7,7 +7,7 @@ from typing import Any
 
 from kilonova.core.errors import NotFound
 from kilonova.embedded.identity import grants, tokens
-from kilonova.embedded.identity.conventions import (
+from kilonova.embedded.identity.api_conventions import (
     ANY_QUERY,
     build_crud_ops,
     common_attributes,

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from kilonova.embedded.identity.access import get_user_target
-from kilonova.embedded.identity.conventions import ENABLED, build_crud_ops, common_attributes, declare
+from kilonova.embedded.identity.api_conventions import ENABLED, build_crud_ops, common_attributes, declare
+from kilonova.embedded.identity.login_throttle import user_account
 from kilonova.embedded.identity.model import Op, Request, Revocation
+from kilonova.embedded.identity.policy import get_user_target
 from kilonova.embedded.identity.projects import check_domain, get_domain_values
 from kilonova.embedded.identity.tables import CREDENTIALS, GRANTS, USERS
-from kilonova.embedded.identity.throttle import user_account
 from kilonova.embedded.identity.tokens import BadCredentials, revoke_all
-from kilonova.embedded.resource import changes
+from kilonova.embedded.resource import crud
 from kilonova.embedded.resource.definition import Attribute, Caller, get_caller
 from kilonova.embedded.store import Row
 from kilonova.http.client_address import client_address
@@ -63,7 +63,7 @@ def _delete(c: Connection, caller: Caller, row: Row) -> None:
 def _change_password(req: Request) -> None:
     body, api = req.body["user"], req.api
     caller = get_caller(req)
-    row = changes.show(caller, USER, req.path["user_id"])
+    row = crud.show(caller, USER, req.path["user_id"])
     is_valid = api.throttle.check(
         client_address(req.environ),
         user_account(row["id"]),
@@ -71,7 +71,7 @@ def _change_password(req: Request) -> None:
     )
     if not is_valid:
         raise BadCredentials
-    changes.update(caller, USER, row["id"], {}, {"password_hash": api.verifier.hash(body["password"])})
+    crud.update(caller, USER, row["id"], {}, {"password_hash": api.verifier.hash(body["password"])})
 
 
 def _get_default_project(row: Row, req: Request) -> Any:

@@ -9,11 +9,11 @@ from typing import Any
 from kilonova.core import clock, ids
 from kilonova.core.errors import Conflict, NotFound
 from kilonova.embedded.error_formats import IMAGES as ERROR_FORMAT
-from kilonova.embedded.images import data, definitions, members, quotas, schemas
-from kilonova.embedded.images.access import Policy
-from kilonova.embedded.images.files import ImageFiles
+from kilonova.embedded.images import image_data, members, metadefs, quotas, schemas
+from kilonova.embedded.images.file_store import ImageFiles
+from kilonova.embedded.images.json_patch import VALIDATORS, apply
 from kilonova.embedded.images.listing import list_images
-from kilonova.embedded.images.patch import VALIDATORS, apply
+from kilonova.embedded.images.policy import Policy
 from kilonova.embedded.images.records import (
     CREATE,
     DEFAULTS,
@@ -35,7 +35,7 @@ from kilonova.embedded.images.records import (
     render_image,
 )
 from kilonova.embedded.images.tables import DELETED_IMAGES, IMAGES, MEMBERS, metadata
-from kilonova.embedded.resource.absent import UnimplementedApi, build_empty_list_ops, build_rejected_create_ops
+from kilonova.embedded.resource.unimplemented import UnimplementedApi, build_empty_list_ops, build_rejected_create_ops
 from kilonova.embedded.store import Duplicate, Row, open_tables, transact
 from kilonova.http.app import App, HttpService
 from kilonova.http.fields import Query
@@ -196,8 +196,8 @@ OPS: tuple[Op, ...] = (
     Op("GET", f"{_IMAGE}/tasks", _list_tasks, target=load_target_image, policy="get_image"),
     Op("PUT", _TAG, _update_tag, target=load_target_image, policy="modify_image", ok=204, errors=(409,)),
     Op("DELETE", _TAG, _update_tag, target=load_target_image, policy="modify_image", ok=204, errors=(409,)),
-    *data.OPS,
-    *definitions.OPS,
+    *image_data.OPS,
+    *metadefs.OPS,
     *members.OPS,
     *quotas.OPS,
     *schemas.OPS,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 from urllib.parse import urlencode
 
-from kilonova.embedded.images.access import is_admin
 from kilonova.embedded.images.filters import BadQuery, Query, parse_conditions, parse_uint
+from kilonova.embedded.images.policy import is_admin
 from kilonova.embedded.images.records import VISIBILITIES, ImageNotFound, Request, find, render_image
 from kilonova.embedded.images.search import OwnerFilter, Search, Source, fetch_page
 from kilonova.embedded.store import MarkerNotFound, Row

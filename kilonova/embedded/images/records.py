@@ -9,8 +9,8 @@ from typing import Any
 from kilonova.core import clock
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid, KilonovaError, NotFound
-from kilonova.embedded.images.access import is_admin, is_allowed
-from kilonova.embedded.images.files import ImageFiles
+from kilonova.embedded.images.file_store import ImageFiles
+from kilonova.embedded.images.policy import is_admin, is_allowed
 from kilonova.embedded.images.tables import IMAGES, MEMBERS
 from kilonova.embedded.resource.definition import Attribute
 from kilonova.embedded.store import Row

@@ -9,20 +9,20 @@ from typing import Any
 
 from kilonova.embedded import error_formats
 from kilonova.embedded.events import AppWithEvents, Notifier, Outbox
-from kilonova.embedded.network import bindings, errors, groups, qos, quotas, routers, tags, topology
-from kilonova.embedded.network.conventions import POLICY, NetworkContext, Op, Request
-from kilonova.embedded.network.floating import FLOATING_IP
-from kilonova.embedded.network.groups import GROUP, RULE
+from kilonova.embedded.network import bindings, errors, qos, quotas, routers, security_groups, tags, topology
+from kilonova.embedded.network.api_conventions import POLICY, NetworkContext, Op, Request
+from kilonova.embedded.network.floating_ips import FLOATING_IP
 from kilonova.embedded.network.networks import NETWORK, SUBNET
 from kilonova.embedded.network.plugged_ports import list_recent_plug_events
 from kilonova.embedded.network.ports import PORT
 from kilonova.embedded.network.qos import QOS_POLICY
 from kilonova.embedded.network.rbac import RBAC_POLICY
 from kilonova.embedded.network.routers import ROUTER
+from kilonova.embedded.network.security_groups import GROUP, RULE
 from kilonova.embedded.network.tables import METADATA
-from kilonova.embedded.resource import changes, handlers
-from kilonova.embedded.resource.absent import UnimplementedApi, build_empty_list_ops, build_rejected_create_ops
+from kilonova.embedded.resource import crud, handlers
 from kilonova.embedded.resource.definition import Handler, Resource, get_caller
+from kilonova.embedded.resource.unimplemented import UnimplementedApi, build_empty_list_ops, build_rejected_create_ops
 from kilonova.embedded.store import Row, open_tables
 from kilonova.http.app import App, HttpService
 from kilonova.http.fields import Any_, Field, Obj, Query
@@ -105,7 +105,7 @@ def _with_default_group(handler: Handler) -> Handler:
 
     def wrapper(req: Request) -> Any:
         project_ids = [*req.query.get("project_id", ()), *req.query.get("tenant_id", ())]
-        groups.ensure_default(get_caller(req), project_ids[0] if len(project_ids) == 1 else None)
+        security_groups.ensure_default(get_caller(req), project_ids[0] if len(project_ids) == 1 else None)
         return handler(req)
 
     return wrapper
@@ -118,7 +118,7 @@ def _build_create_handler(resource: Resource) -> Handler:
     def handler(req: Request) -> Any:
         bodies = req.body.get(resource.plural)
         if isinstance(bodies, list):
-            rows = changes.create(get_caller(req), resource, bodies)
+            rows = crud.create(get_caller(req), resource, bodies)
             return {resource.plural: resource.view.many(rows, req, "create")}
         if resource.name not in req.body:
             raise errors.HTTPBadRequest(f"The body must have the key '{resource.name}'.")

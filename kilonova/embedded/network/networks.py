@@ -7,9 +7,8 @@ import ipaddress
 import sqlalchemy as sa
 
 from kilonova.embedded.list_queries import CALLER_PROJECT
-from kilonova.embedded.network import addresses, dns, errors, qos
-from kilonova.embedded.network import types as t
-from kilonova.embedded.network.conventions import ADMINS, CONVENTIONS, NAMED
+from kilonova.embedded.network import addresses, dns, errors, field_types, qos
+from kilonova.embedded.network.api_conventions import ADMINS, CONVENTIONS, NAMED
 from kilonova.embedded.network.tables import (
     NETWORKS,
     PORTS,
@@ -20,7 +19,7 @@ from kilonova.embedded.network.tables import (
     ports,
     subnets,
 )
-from kilonova.embedded.resource.changes import fetch
+from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
 from kilonova.embedded.store import Row
 from kilonova.http.fields import Enum, Field, Int, Null, Obj
@@ -103,20 +102,20 @@ NETWORK = Resource(
     "network", "networks", networks, errors.NetworkNotFound, CONVENTIONS,
     (
         *NAMED,
-        Attribute("admin_state_up", t.FLAG, True),
+        Attribute("admin_state_up", field_types.FLAG, True),
         Attribute("status", default="ACTIVE"),
-        Attribute("shared", t.FLAG, False, set_by=ADMINS),
-        Attribute("router:external", t.FLAG, False, set_by=ADMINS, column="external"),
-        Attribute("is_default", t.FLAG, False, set_by=ADMINS),
-        Attribute("port_security_enabled", t.FLAG, True),
+        Attribute("shared", field_types.FLAG, False, set_by=ADMINS),
+        Attribute("router:external", field_types.FLAG, False, set_by=ADMINS, column="external"),
+        Attribute("is_default", field_types.FLAG, False, set_by=ADMINS),
+        Attribute("port_security_enabled", field_types.FLAG, True),
         Attribute("mtu", Int(68, 9216), 1500),
         Attribute("provider:network_type", Enum("local", "flat", "vlan", "vxlan", "gre", "geneve"), "local",
                   set="create", set_by=ADMINS, seen_by=ADMINS, column="network_type"),
-        Attribute("provider:physical_network", t.text(64, null=True),
+        Attribute("provider:physical_network", field_types.text(64, null=True),
                   set="create", set_by=ADMINS, seen_by=ADMINS, column="physical_network"),
         Attribute("provider:segmentation_id", Int(1, 2**24 - 1, null=True),
                   set="create", set_by=ADMINS, seen_by=ADMINS, column="segmentation_id"),
-        Attribute("qos_policy_id", t.UUID_OR_NONE),
+        Attribute("qos_policy_id", field_types.UUID_OR_NONE),
         Attribute("dns_domain", dns.ZONE, ""),
         Attribute("subnets", default=(), column=""),
         Attribute("ipv4_address_scope", column=""),
@@ -208,20 +207,20 @@ def _delete_subnet(c: Connection, caller: Caller, row: Row) -> None:
     subnets.remove(c, row)
 
 
-_POOL = Obj(Field("start", t.ADDRESS, required=True), Field("end", t.ADDRESS, required=True))
+_POOL = Obj(Field("start", field_types.ADDRESS, required=True), Field("end", field_types.ADDRESS, required=True))
 _MODE = Enum(None, "slaac", "dhcpv6-stateful", "dhcpv6-stateless")
 SUBNET = Resource(
     "subnet", "subnets", subnets, errors.SubnetNotFound, CONVENTIONS,
     (
         *NAMED,
-        Attribute("network_id", t.UUID, REQUIRED, set="create"),
+        Attribute("network_id", field_types.UUID, REQUIRED, set="create"),
         Attribute("ip_version", Int(4, 6), REQUIRED, set="create"),
-        Attribute("cidr", t.CIDR, REQUIRED, set="create"),
-        Attribute("gateway_ip", t.ADDRESS_OR_NONE, _NO_GATEWAY_GIVEN),
-        Attribute("allocation_pools", t.List(_POOL, null=True)),
-        Attribute("enable_dhcp", t.FLAG, True),
-        Attribute("dns_nameservers", t.List(t.ADDRESS, 5, full=errors.DNSNameServersExhausted), ()),
-        Attribute("host_routes", t.List(t.ROUTE, 20, full=errors.HostRoutesExhausted), ()),
+        Attribute("cidr", field_types.CIDR, REQUIRED, set="create"),
+        Attribute("gateway_ip", field_types.ADDRESS_OR_NONE, _NO_GATEWAY_GIVEN),
+        Attribute("allocation_pools", field_types.List(_POOL, null=True)),
+        Attribute("enable_dhcp", field_types.FLAG, True),
+        Attribute("dns_nameservers", field_types.List(field_types.ADDRESS, 5, full=errors.DNSNameServersExhausted), ()),
+        Attribute("host_routes", field_types.List(field_types.ROUTE, 20, full=errors.HostRoutesExhausted), ()),
         Attribute("ipv6_ra_mode", _MODE, set="create"),
         Attribute("ipv6_address_mode", _MODE, set="create"),
         Attribute("subnetpool_id", Null, set="create", column=""),

@@ -13,9 +13,8 @@ import sqlalchemy as sa
 from kilonova.core import ids
 from kilonova.embedded.events import Event
 from kilonova.embedded.list_queries import CALLER_PROJECT, Conditions, condition
-from kilonova.embedded.network import addresses, dns, errors, groups, port_resources, qos
-from kilonova.embedded.network import types as t
-from kilonova.embedded.network.conventions import (
+from kilonova.embedded.network import addresses, dns, errors, field_types, port_resources, qos, security_groups
+from kilonova.embedded.network.api_conventions import (
     ADMINS,
     CONVENTIONS,
     NAMED,
@@ -35,7 +34,7 @@ from kilonova.embedded.network.tables import (
     port_groups,
     ports,
 )
-from kilonova.embedded.resource.changes import build_row, fetch
+from kilonova.embedded.resource.crud import build_row, fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
 from kilonova.embedded.store import Row
 from kilonova.http.fields import Converted, Enum, Field, Obj
@@ -229,7 +228,7 @@ def _resolve_security(c: Connection, caller: Caller, network: Row, row: Row, own
     elif requested != network["port_security_enabled"] and not owns_network:
         raise errors.PolicyNotAuthorized(action="setting 'port_security_enabled' of a port on another's network")
     if row["port_security_enabled"]:
-        row["security_groups"] = groups.resolve_for_port(c, caller, row["project_id"], row["security_groups"])
+        row["security_groups"] = security_groups.resolve_for_port(c, caller, row["project_id"], row["security_groups"])
         return
     _check_without_port_security(row, row)
     row["security_groups"] = []
@@ -293,7 +292,9 @@ def _change_security(c: Connection, caller: Caller, row: Row, changes: Row) -> N
     if not new["port_security_enabled"]:
         _check_without_port_security(new, changes)
     if "security_groups" in changes:
-        changes["security_groups"] = groups.resolve_for_port(c, caller, row["project_id"], changes["security_groups"])
+        changes["security_groups"] = security_groups.resolve_for_port(
+            c, caller, row["project_id"], changes["security_groups"]
+        )
         port_groups.delete(c, row["id"])
         _join_groups(c, row["id"], changes["security_groups"])
 
@@ -383,11 +384,11 @@ _IN_GROUPS = sa.select(PORT_GROUPS.c.port_id).where(
 )
 
 
-_FIXED = Obj(*t.FIXED_IP.fields, min=1)
-_PAIR = Obj(Field("ip_address", t.ADDRESS_OR_PREFIX, required=True), Field("mac_address", t.MAC))
+_FIXED = Obj(*field_types.FIXED_IP.fields, min=1)
+_PAIR = Obj(Field("ip_address", field_types.ADDRESS_OR_PREFIX, required=True), Field("mac_address", field_types.MAC))
 _DHCP_OPTION = Obj(
-    Field("opt_name", t.text(64), required=True),
-    Field("opt_value", t.text(null=True)),
+    Field("opt_name", field_types.text(64), required=True),
+    Field("opt_value", field_types.text(null=True)),
     Field("ip_version", Enum(4, 6, "4", "6")),
 )
 PORT = Resource(
@@ -395,20 +396,20 @@ PORT = Resource(
     replace(CONVENTIONS, may_delete=lambda caller, resource, row: require_writer(caller, resource)),
     (
         *NAMED,
-        Attribute("network_id", t.UUID, REQUIRED, set="create"),
-        Attribute("admin_state_up", t.FLAG, True),
+        Attribute("network_id", field_types.UUID, REQUIRED, set="create"),
+        Attribute("admin_state_up", field_types.FLAG, True),
         Attribute("status", default="DOWN"),
-        Attribute("mac_address", t.MAC),
-        Attribute("fixed_ips", t.List(_FIXED, 50, null=True)),
-        Attribute("device_id", t.TEXT, ""),
-        Attribute("device_owner", t.TEXT, ""),
-        Attribute("security_groups", t.List(t.UUID, merge=True, null=True)),
-        Attribute("port_security_enabled", t.FLAG),
-        Attribute("allowed_address_pairs", t.List(_PAIR, 10, full=errors.AllowedAddressPairExhausted), ()),
-        Attribute("extra_dhcp_opts", t.List(_DHCP_OPTION), ()),
+        Attribute("mac_address", field_types.MAC),
+        Attribute("fixed_ips", field_types.List(_FIXED, 50, null=True)),
+        Attribute("device_id", field_types.TEXT, ""),
+        Attribute("device_owner", field_types.TEXT, ""),
+        Attribute("security_groups", field_types.List(field_types.UUID, merge=True, null=True)),
+        Attribute("port_security_enabled", field_types.FLAG),
+        Attribute("allowed_address_pairs", field_types.List(_PAIR, 10, full=errors.AllowedAddressPairExhausted), ()),
+        Attribute("extra_dhcp_opts", field_types.List(_DHCP_OPTION), ()),
         Attribute("binding:vnic_type", Enum(*VNIC_TYPES), "normal", column="binding_vnic_type"),
         # Null unbinds, as compute services ask for it.
-        Attribute("binding:host_id", Converted(t.text(null=True), str, ""), "",
+        Attribute("binding:host_id", Converted(field_types.text(null=True), str, ""), "",
                   set_by=SERVICES, seen_by=SERVICES, column="binding_host_id"),
         Attribute("binding:profile", Converted(Obj(open=True, null=True), dict, {}), {},
                   set_by=SERVICES_ONLY, seen_by=SERVICES, column="binding_profile"),
@@ -417,7 +418,7 @@ PORT = Resource(
         Attribute("ip_allocation", default="immediate"),
         Attribute("dns_name", dns.NAME, ""),
         Attribute("dns_assignment", column="", get=lambda row, req: dns.build_assignment(row)),
-        Attribute("qos_policy_id", t.UUID_OR_NONE),
+        Attribute("qos_policy_id", field_types.UUID_OR_NONE),
         Attribute("qos_network_policy_id"),
         Attribute("resource_request", seen_by=ADMINS, column=""),
     ),

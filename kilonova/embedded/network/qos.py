@@ -15,7 +15,8 @@ import sqlalchemy as sa
 
 from kilonova.embedded.list_queries import Conditions, match_columns
 from kilonova.embedded.network import errors
-from kilonova.embedded.network.conventions import CONVENTIONS, MANAGERS, NAMED, POLICY, Op, Request, require_owner
+from kilonova.embedded.network.api_conventions import CONVENTIONS, MANAGERS, NAMED, POLICY, Op, Request, require_owner
+from kilonova.embedded.network.field_types import FLAG
 from kilonova.embedded.network.tables import (
     FLOATING_IPS,
     NETWORKS,
@@ -24,9 +25,8 @@ from kilonova.embedded.network.tables import (
     qos_policies,
     qos_rules,
 )
-from kilonova.embedded.network.types import FLAG
-from kilonova.embedded.resource import changes, handlers
-from kilonova.embedded.resource.changes import fetch
+from kilonova.embedded.resource import crud, handlers
+from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource, When, get_caller
 from kilonova.embedded.store import Row
 from kilonova.http.fields import Any_, Enum, Field, Int, Obj, Query
@@ -289,24 +289,24 @@ def _list_rules(resource: Resource, req: Request) -> Row:
 
 def _show_rule(resource: Resource, req: Request) -> Row:
     _resolve_path(req, resource, change=False)
-    return handlers.render_one(req, resource, changes.show(get_caller(req), resource, req.path["id"]))
+    return handlers.render_one(req, resource, crud.show(get_caller(req), resource, req.path["id"]))
 
 
 def _create_rule(resource: Resource, req: Request) -> Row:
     scope = _resolve_path(req, resource, change=True)
-    (row,) = changes.create(get_caller(req), resource, [req.body[resource.name]], scope)
+    (row,) = crud.create(get_caller(req), resource, [req.body[resource.name]], scope)
     return handlers.render_one(req, resource, row)
 
 
 def _update_rule(resource: Resource, req: Request) -> Row:
     _resolve_path(req, resource, change=True)
-    row = changes.update(get_caller(req), resource, req.path["id"], req.body[resource.name])
+    row = crud.update(get_caller(req), resource, req.path["id"], req.body[resource.name])
     return handlers.render_one(req, resource, row)
 
 
 def _remove_rule(resource: Resource, req: Request) -> None:
     _resolve_path(req, resource, change=True)
-    changes.delete(get_caller(req), resource, req.path["id"])
+    crud.delete(get_caller(req), resource, req.path["id"])
 
 
 def _build_ops(resource: Resource) -> tuple[Op, ...]:

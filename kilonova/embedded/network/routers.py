@@ -7,12 +7,12 @@ from typing import Any
 
 from kilonova.embedded.network import errors, quotas
 from kilonova.embedded.network import ports as port_rules
-from kilonova.embedded.network.conventions import CONVENTIONS, NAMED, require_owner
+from kilonova.embedded.network.api_conventions import CONVENTIONS, NAMED, require_owner
+from kilonova.embedded.network.field_types import FIXED_IP, FLAG, ROUTE, UUID, List
 from kilonova.embedded.network.networks import NETWORK, SUBNET
 from kilonova.embedded.network.ports import PORT, ROUTER_GATEWAY, ROUTER_INTERFACE
 from kilonova.embedded.network.tables import floating_ips, ports, routers, subnets
-from kilonova.embedded.network.types import FIXED_IP, FLAG, ROUTE, UUID, List
-from kilonova.embedded.resource.changes import fetch
+from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import Attribute, Caller, Resource
 from kilonova.embedded.store import Row, transact
 from kilonova.http.fields import AnyOf, Enum, Field, Obj

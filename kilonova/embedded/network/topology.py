@@ -6,12 +6,12 @@ from typing import Any
 
 from kilonova.embedded.network import errors
 from kilonova.embedded.network import routers as router_rules
-from kilonova.embedded.network.conventions import INTERNAL_ROLES, NetworkContext, require_writer
-from kilonova.embedded.network.groups import get_or_create_default
+from kilonova.embedded.network.api_conventions import INTERNAL_ROLES, NetworkContext, require_writer
 from kilonova.embedded.network.networks import NETWORK, SUBNET, delete_network
 from kilonova.embedded.network.routers import ROUTER
+from kilonova.embedded.network.security_groups import get_or_create_default
 from kilonova.embedded.network.tables import METADATA, milestones, networks, ports, routers, topologies
-from kilonova.embedded.resource.changes import create_internal
+from kilonova.embedded.resource.crud import create_internal
 from kilonova.embedded.resource.definition import Caller
 from kilonova.embedded.store import Row, open_tables, transact
 from kilonova.sql.connection import Connection

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from kilonova.embedded.resource import changes, lists
+from kilonova.embedded.resource import crud, lists
 from kilonova.embedded.resource.definition import Handler, Resource, get_caller
 from kilonova.embedded.store import Row
 from kilonova.http.op import AnyRequest
@@ -70,14 +70,14 @@ def get_no_values(req: AnyRequest) -> Row:
 
 def build_show_handler(resource: Resource) -> Handler:
     """Return a handler that shows the resource whose id is in the URL path."""
-    return lambda req: render_one(req, resource, changes.show(get_caller(req), resource, req.path["id"]))
+    return lambda req: render_one(req, resource, crud.show(get_caller(req), resource, req.path["id"]))
 
 
 def build_create_handler(resource: Resource, given: ExtraValues = get_no_values) -> Handler:
     """Return a handler that creates a resource from the request body and renders it in the `create` shape."""
 
     def handler(req: AnyRequest) -> Row:
-        (row,) = changes.create(get_caller(req), resource, [req.body[resource.name]], given(req))
+        (row,) = crud.create(get_caller(req), resource, [req.body[resource.name]], given(req))
         return render_one(req, resource, row, "create")
 
     return handler
@@ -87,7 +87,7 @@ def build_update_handler(resource: Resource, given: ExtraValues = get_no_values)
     """Return a handler that updates the resource whose id is in the URL path."""
 
     def handler(req: AnyRequest) -> Row:
-        row = changes.update(get_caller(req), resource, req.path["id"], req.body[resource.name], given(req))
+        row = crud.update(get_caller(req), resource, req.path["id"], req.body[resource.name], given(req))
         return render_one(req, resource, row)
 
     return handler
@@ -95,4 +95,4 @@ def build_update_handler(resource: Resource, given: ExtraValues = get_no_values)
 
 def build_delete_handler(resource: Resource) -> Handler:
     """Return a handler that deletes the resource whose id is in the URL path."""
-    return lambda req: changes.delete(get_caller(req), resource, req.path["id"])
+    return lambda req: crud.delete(get_caller(req), resource, req.path["id"])

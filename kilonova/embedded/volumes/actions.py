@@ -6,10 +6,11 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from kilonova.core import clock
-from kilonova.embedded.resource.changes import commit, fetch
+from kilonova.embedded.resource.crud import commit, fetch
 from kilonova.embedded.resource.definition import Caller, get_caller
 from kilonova.embedded.store import Row
 from kilonova.embedded.volumes import quotas
+from kilonova.embedded.volumes.api_conventions import ENTRIES, NAME, TEXT, Op, Request, check_entry_limit
 from kilonova.embedded.volumes.attachments import (
     build_attachment,
     check_attachment_limit,
@@ -17,7 +18,6 @@ from kilonova.embedded.volumes.attachments import (
     remove_attachment,
     sync_volume_status,
 )
-from kilonova.embedded.volumes.conventions import ENTRIES, NAME, TEXT, Op, Request, check_entry_limit
 from kilonova.embedded.volumes.errors import AttachmentNotFound, InvalidInput, InvalidStatus, KeyNotFound
 from kilonova.embedded.volumes.server_events import EXTENDING, build_events
 from kilonova.embedded.volumes.tables import USAGE, attachments, volumes

@@ -10,23 +10,23 @@ from typing import TYPE_CHECKING
 from kilonova.core import clock
 from kilonova.embedded import error_formats
 from kilonova.embedded.events import AppWithEvents, Outbox
-from kilonova.embedded.resource.absent import UnimplementedApi, build_empty_list_ops, build_reject_handler
+from kilonova.embedded.resource.unimplemented import UnimplementedApi, build_empty_list_ops, build_reject_handler
 from kilonova.embedded.store import Row, open_tables
 from kilonova.embedded.volumes import (
     actions,
     attachments,
     create,
-    migrating,
+    pool_migration,
     quotas,
     reimage,
     server_events,
     snapshots,
-    types,
-    upload,
+    upload_to_image,
+    volume_types,
     volumes,
 )
+from kilonova.embedded.volumes.api_conventions import Compute, Images, Op, Request, VolumeContext
 from kilonova.embedded.volumes.backend import SimulatedBackend
-from kilonova.embedded.volumes.conventions import Compute, Images, Op, Request, VolumeContext
 from kilonova.embedded.volumes.errors import InvalidInput, NotServed
 from kilonova.embedded.volumes.jobs import JobRunner
 from kilonova.embedded.volumes.policy import POLICY
@@ -194,7 +194,18 @@ def _add_project_paths(ops: Iterable[Op]) -> tuple[Op, ...]:
     return (*rows, *inside)
 
 
-_API_MODULES = (volumes, create, actions, reimage, upload, attachments, migrating, snapshots, types, quotas)
+_API_MODULES = (
+    volumes,
+    create,
+    actions,
+    reimage,
+    upload_to_image,
+    attachments,
+    pool_migration,
+    snapshots,
+    volume_types,
+    quotas,
+)
 OPS: tuple[Op, ...] = (
     *(Op("GET", path, _list_versions, ok=300, auth=False) for path in ("", "/")),
     *(Op("GET", path, _list_versions, auth=False) for path in ("/v3", "/v3/")),
@@ -230,9 +241,9 @@ def make_app(
     """
     open_tables(database, METADATA, "volumes")
     quotas.LIMITS.correct_usage(database)
-    types.bootstrap(database)
+    volume_types.bootstrap(database)
     backend = files or SimulatedBackend()
-    migrating.abort_interrupted(database, backend)
+    pool_migration.abort_interrupted(database, backend)
     on_sent = partial(server_events.mark_delivered, database)
     outbox = Outbox(compute, on_sent) if compute is not None else None
     emit = on_sent if outbox is None else outbox.put

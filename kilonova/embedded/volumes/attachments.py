@@ -11,11 +11,11 @@ from typing import Any
 from kilonova.core import clock
 from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource import handlers
-from kilonova.embedded.resource.changes import build_row, fetch
+from kilonova.embedded.resource.crud import build_row, fetch
 from kilonova.embedded.resource.definition import Attribute, Caller, Resource, get_caller
 from kilonova.embedded.store import Row
+from kilonova.embedded.volumes.api_conventions import CONVENTIONS, HIDDEN, LIST, TEXT, Op, Request
 from kilonova.embedded.volumes.backend import CREATING, REIMAGING, UPLOADING, has_job
-from kilonova.embedded.volumes.conventions import CONVENTIONS, HIDDEN, LIST, TEXT, Op, Request
 from kilonova.embedded.volumes.errors import (
     AttachmentConflict,
     AttachmentNotFound,

@@ -12,12 +12,12 @@ from typing import Any
 from kilonova.core import json
 from kilonova.core.errors import NotFound
 from kilonova.embedded.resource import handlers
-from kilonova.embedded.resource.changes import build_row, commit, fetch
+from kilonova.embedded.resource.crud import build_row, commit, fetch
 from kilonova.embedded.resource.definition import Caller, get_caller
 from kilonova.embedded.store import Row
-from kilonova.embedded.volumes import quotas, types
+from kilonova.embedded.volumes import quotas, volume_types
+from kilonova.embedded.volumes.api_conventions import Op, Request
 from kilonova.embedded.volumes.backend import CREATING, Backend, get_snapshot_filename, get_volume_filename, has_job
-from kilonova.embedded.volumes.conventions import Op, Request
 from kilonova.embedded.volumes.errors import InvalidInput, InvalidStatus
 from kilonova.embedded.volumes.snapshots import SNAPSHOT
 from kilonova.embedded.volumes.tables import snapshots, volumes
@@ -153,7 +153,7 @@ def _select_type(c: Connection, caller: Caller, row: Row, requested: str | None)
         source_type = type_rows.get(c, (volumes.get(c, origin) or {}).get("type_id", ""))
         if source_type is not None:
             return source_type
-    return types.get_type(c, caller, requested)
+    return volume_types.get_type(c, caller, requested)
 
 
 def build_image_metadata(image: Mapping[str, Any]) -> dict[str, str]:

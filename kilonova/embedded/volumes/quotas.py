@@ -5,7 +5,7 @@ from __future__ import annotations
 from kilonova.embedded.resource import lists
 from kilonova.embedded.resource.project_limits import UNLIMITED, ProjectLimits
 from kilonova.embedded.store import Row, transact
-from kilonova.embedded.volumes.conventions import Op, Request
+from kilonova.embedded.volumes.api_conventions import Op, Request
 from kilonova.embedded.volumes.errors import NotAllowed, OverLimit
 from kilonova.embedded.volumes.policy import ADMINS
 from kilonova.embedded.volumes.tables import USAGE, quota_classes, quotas

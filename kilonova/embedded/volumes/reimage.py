@@ -6,11 +6,11 @@ events for its servers.
 
 from __future__ import annotations
 
-from kilonova.embedded.resource.changes import commit, fetch
+from kilonova.embedded.resource.crud import commit, fetch
 from kilonova.embedded.resource.definition import get_caller
+from kilonova.embedded.volumes.api_conventions import Op, Request
 from kilonova.embedded.volumes.attachments import sync_volume_status
 from kilonova.embedded.volumes.backend import REIMAGING, get_volume_filename
-from kilonova.embedded.volumes.conventions import Op, Request
 from kilonova.embedded.volumes.create import build_image_metadata, check_size, fetch_active_image
 from kilonova.embedded.volumes.errors import InvalidStatus, SeveralAttachments
 from kilonova.embedded.volumes.server_events import build_events

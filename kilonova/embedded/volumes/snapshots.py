@@ -6,13 +6,12 @@ from dataclasses import replace
 
 from kilonova.core import clock
 from kilonova.embedded.list_queries import match_columns
-from kilonova.embedded.resource import changes, handlers
-from kilonova.embedded.resource.changes import fetch
+from kilonova.embedded.resource import crud, handlers
+from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource, get_caller
 from kilonova.embedded.store import Row, transact
 from kilonova.embedded.volumes import quotas
-from kilonova.embedded.volumes.backend import CREATING, get_snapshot_filename, get_volume_filename, has_job
-from kilonova.embedded.volumes.conventions import (
+from kilonova.embedded.volumes.api_conventions import (
     COMMON,
     CONVENTIONS,
     ENTRIES,
@@ -23,6 +22,7 @@ from kilonova.embedded.volumes.conventions import (
     Op,
     Request,
 )
+from kilonova.embedded.volumes.backend import CREATING, get_snapshot_filename, get_volume_filename, has_job
 from kilonova.embedded.volumes.errors import InvalidStatus, SnapshotNotFound
 from kilonova.embedded.volumes.metadata import build_metadata_ops
 from kilonova.embedded.volumes.tables import snapshots
@@ -44,7 +44,7 @@ def _get_progress(row: Row, req: Request) -> str:
 def _create(req: Request) -> Row:
     caller = get_caller(req)
     body = req.body["snapshot"] | ({"force": True} if req.flag("in_use") else {})
-    (row,) = changes.create(caller, SNAPSHOT, [body], {"user_id": caller.user_id or ""})
+    (row,) = crud.create(caller, SNAPSHOT, [body], {"user_id": caller.user_id or ""})
     return handlers.render_one(req, SNAPSHOT, row | {"status": "creating"}, "create")
 
 

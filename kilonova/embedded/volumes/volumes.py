@@ -8,11 +8,10 @@ from typing import Any
 from kilonova.core import clock
 from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource import handlers, lists
-from kilonova.embedded.resource.changes import fetch
+from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import Attribute, Caller, Resource, get_caller
 from kilonova.embedded.store import Row
-from kilonova.embedded.volumes.backend import CREATING, UPLOADING, get_snapshot_filename, get_volume_filename
-from kilonova.embedded.volumes.conventions import (
+from kilonova.embedded.volumes.api_conventions import (
     COMMON,
     CONVENTIONS,
     ENTRIES,
@@ -24,6 +23,7 @@ from kilonova.embedded.volumes.conventions import (
     Request,
     build_links_getter,
 )
+from kilonova.embedded.volumes.backend import CREATING, UPLOADING, get_snapshot_filename, get_volume_filename
 from kilonova.embedded.volumes.errors import InvalidInput, InvalidStatus, VolumeNotFound
 from kilonova.embedded.volumes.metadata import build_metadata_ops
 from kilonova.embedded.volumes.policy import ADMINS

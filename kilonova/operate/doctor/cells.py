@@ -9,11 +9,11 @@ from functools import partial
 from typing import Any
 
 from kilonova.cells import registry
-from kilonova.cells.cells import CELL0
+from kilonova.cells.cell_databases import CELL0
 from kilonova.conf.databases import opener
 from kilonova.core import liveness
-from kilonova.db.prepare import API_REVISIONS, CELL_REVISIONS
 from kilonova.db.queries import hosts, region, services
+from kilonova.db.schema_sync import API_REVISIONS, CELL_REVISIONS
 from kilonova.operate.doctor import databases
 from kilonova.operate.doctor.report import Caution, Problem, Report
 from kilonova.sql.engine import Database

@@ -12,10 +12,10 @@ from kilonova.core import clock, clock_skew
 from kilonova.operate.doctor.report import Caution, Finding, Problem, Report
 from kilonova.operate.placement import status
 from kilonova.placement.store.prepare import REVISIONS
-from kilonova.sql import connectivity, migrate, proxies
-from kilonova.sql.address import mask_password
+from kilonova.sql import connectivity, migrate, proxy_checks
 from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import read_database_time
+from kilonova.sql.urls import mask_password
 
 
 def check(
@@ -70,9 +70,9 @@ def _connect(database: Database, revisions: str) -> None:
 
 
 def _check_proxies(database: Database) -> None:
-    if len(nodes := proxies.list_galera_nodes(database.url)) > 1:
+    if len(nodes := proxy_checks.list_galera_nodes(database.url)) > 1:
         raise Caution(f"Connections reach several nodes of Galera ({', '.join(nodes)}). It must have one writer.")
-    if proxies.prepares_through_pooler(database):
+    if proxy_checks.prepares_through_pooler(database):
         raise Caution("A pooler such as PgBouncer answers. In transaction mode it may need ?prepare_threshold=none.")
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from kilonova.compute.servers.password_seal import PasswordCipher
+from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.conf import load
 from kilonova.operate.doctor.report import Caution, Report
 

@@ -15,8 +15,8 @@ import sqlalchemy as sa
 from sqlalchemy.engine import Connection
 
 from kilonova.core.errors import Invalid
-from kilonova.sql.address import mask_password
 from kilonova.sql.external_database import translate_errors
+from kilonova.sql.urls import mask_password
 
 PAGE: Final = 1000
 

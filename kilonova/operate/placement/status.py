@@ -22,9 +22,9 @@ from kilonova.placement.store.schema import (
 )
 from kilonova.placement.store.schema import changes as change_rows
 from kilonova.sql import connectivity, migrate
-from kilonova.sql.address import mask_password
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
+from kilonova.sql.urls import mask_password
 
 
 class Result(enum.IntEnum):

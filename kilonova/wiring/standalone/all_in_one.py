@@ -20,12 +20,12 @@ from kilonova.api.scheduler import app as scheduler_api
 from kilonova.bus import notifications
 from kilonova.bus.local import LocalBus
 from kilonova.cells import derived_tables
-from kilonova.cells.cells import Cells
+from kilonova.cells.cell_databases import Cells
 from kilonova.compute import journaled_call
 from kilonova.compute import settings as compute_settings
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.bootstrap import bootstrap_cells, bootstrap_flavors
-from kilonova.compute.servers.password_seal import PasswordCipher
+from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.conductor.heartbeat import CONDUCTOR, SCHEDULER, Heartbeat
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.network_cache import NetworkCache
@@ -56,7 +56,8 @@ from kilonova.placement.store import project_usages
 from kilonova.placement.store.prepare import prepare as prepare_placement
 from kilonova.scheduler.request_context import ExternalServices
 from kilonova.scheduler.resource_request import resource_amounts
-from kilonova.sql import connectivity, derived
+from kilonova.sql import connectivity
+from kilonova.sql import derived_tables as sql_derived_tables
 from kilonova.sql.migrate import prepare
 from kilonova.virt.driver import Driver
 from kilonova.virt.simulated.driver import SimulatedDriver
@@ -210,7 +211,7 @@ def _placement(dbs: Databases, embedded: Embedded, auth_uri: str, policy: Policy
     if conf.api.auth_strategy == NOAUTH:
         raise ConfigError(f"[api] auth_strategy = {NOAUTH} is for a Placement of its own: compute's calls have tokens.")
     prepare_placement(database)
-    derived.correct_at_start(project_usages.derived_tables(database))
+    sql_derived_tables.correct_at_start(project_usages.derived_tables(database))
     app = placement.make_app(
         database, placement_settings(conf.placement), policy=policy, auth_uri=auth_uri, meters=embedded.settings.meters
     )
@@ -328,5 +329,5 @@ def _cells(dbs: Databases) -> tuple[Cells, str]:
     for cell in cells.list_all():
         connectivity.wait(cell.database)
         prepare(cell.database, cell_schema.metadata, "kilonova.db.migrations.cell")
-    derived.correct_at_start(derived_tables.list_all_tables(cells))
+    sql_derived_tables.correct_at_start(derived_tables.list_all_tables(cells))
     return cells, cell1

@@ -17,9 +17,9 @@ from kilonova.core import ids
 from kilonova.core.concurrency import threads
 from kilonova.core.errors import Conflict, Unavailable
 from kilonova.sql import connectivity, file_integrity
-from kilonova.sql.address import mask_password, parse
 from kilonova.sql.engine import Database
 from kilonova.sql.file_integrity import DatabaseFileDamaged
+from kilonova.sql.urls import mask_password, parse
 from kilonova.wiring.standalone import database_templates
 
 LOG = logging.getLogger(__name__)

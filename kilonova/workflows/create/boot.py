@@ -24,15 +24,15 @@ import msgspec
 
 from kilonova.bus.calls import SelectDestinations, select_destinations
 from kilonova.cells import group_hosts
-from kilonova.cells.cells import CELL0
+from kilonova.cells.cell_databases import CELL0
 from kilonova.clients.placement import ConsumerConflict
 from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.availability import get_host_zone
+from kilonova.compute.availability_zones import get_host_zone
 from kilonova.compute.servers import boot_volumes, device_volumes
 from kilonova.compute.servers.actions import CREATE
 from kilonova.compute.servers.create import BootParams
-from kilonova.compute.waking import wake
+from kilonova.compute.workflow_wakeup import wake
 from kilonova.core import clock, ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Unavailable

@@ -12,7 +12,7 @@ import msgspec
 
 from kilonova.bus.guest_commands import Destroy, Power, Spawn, Ticket, guest_destroy, guest_power, guest_spawn
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.availability import get_host_zone
+from kilonova.compute.availability_zones import get_host_zone
 from kilonova.core import clock, json, states
 from kilonova.core.errors import KilonovaError
 from kilonova.core.pci.placement import providers_of

@@ -17,10 +17,10 @@ from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.move_batches import KINDS, find_obstacle
 from kilonova.compute.servers import actions, moves, resize
-from kilonova.compute.servers.begin import accept_action
+from kilonova.compute.servers.action_start import accept_action
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.compute.servers.moves import Move
-from kilonova.compute.waking import wake
+from kilonova.compute.workflow_wakeup import wake
 from kilonova.core import clock, ids, states
 from kilonova.core.context import Context, from_message
 from kilonova.core.errors import Conflict, Invalid, Unavailable

@@ -16,7 +16,7 @@ from kilonova.compute.servers.moves import ChangeCell
 from kilonova.core import states
 from kilonova.core.context import Context
 from kilonova.core.errors import NotFound, TryAgain
-from kilonova.db.queries import journal, requests, server_rows, servers
+from kilonova.db.queries import cross_cell_copy, journal, requests, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.advance import Cancelled
 from kilonova.workflows.engine.step import NOTHING, TRIES, Done, Failure, NoState, Run, Step, Workflow, Write, declare
@@ -58,14 +58,14 @@ def copy(api: ApiContext, run: CellRun) -> None:
     """
     run.on_fenced(partial(delete_unmapped, api, run.params.cell, run.subject), at_end=True)
     with api.cells.database(run.database).read() as connection:
-        frozen, rows = servers.read(connection, run.subject), server_rows.read(connection, run.subject)
+        frozen, rows = servers.read(connection, run.subject), cross_cell_copy.read(connection, run.subject)
     run.note("read", True)  # fails if another conductor has taken over and may have unfrozen the rows
     with api.cells.database(run.params.cell).write() as connection:
         servers.lock(connection, run.subject)
         existing = servers.read(connection, run.subject, deleted=True)
         if frozen is not None and (existing is None or existing.version < frozen.version):
-            server_rows.delete(connection, run.subject)
-            server_rows.insert(connection, run.subject, rows)
+            cross_cell_copy.delete(connection, run.subject)
+            cross_cell_copy.insert(connection, run.subject, rows)
 
 
 def map_server(api: ApiContext, run: CellRun) -> None:
@@ -100,7 +100,7 @@ def finish(api: ApiContext, run: CellRun, _failure: Failure | None = None) -> Wr
 
     def write(connection: Connection) -> None:
         if servers.update(connection, run.subject, {"task_state": None}, tasks=(states.CHANGING_CELL,)) and moved:
-            server_rows.delete(connection, run.subject)
+            cross_cell_copy.delete(connection, run.subject)
 
     return write
 
@@ -128,5 +128,5 @@ def delete_unmapped(api: ApiContext, cell: str, uuid: str, besides: str = "") ->
     with api.cells.database(cell).write() as connection:
         servers.lock(connection, uuid)
         if unchanged := servers.read(connection, uuid) == copied:
-            server_rows.delete(connection, uuid)
+            cross_cell_copy.delete(connection, uuid)
     return unchanged

@@ -28,7 +28,7 @@ from kilonova.bus.guest_commands import (
 )
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.begin import start_follow_up
+from kilonova.compute.servers.action_start import start_follow_up
 from kilonova.compute.servers.moves import ChangeCell, Move
 from kilonova.core import clock, states
 from kilonova.core.errors import Invalid

@@ -12,7 +12,7 @@ import msgspec
 
 from kilonova.bus.guest_commands import Destroy, Power, Ticket, guest_destroy, guest_power
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.begin import start_follow_up
+from kilonova.compute.servers.action_start import start_follow_up
 from kilonova.compute.servers.moves import Move
 from kilonova.compute.servers.shelve import SHELVED_AT, SHELVED_IMAGE, ShelveParams, build_offload_params
 from kilonova.core import clock, states

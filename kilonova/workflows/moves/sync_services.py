@@ -19,7 +19,7 @@ from kilonova.compute.servers.port_binding import Vif
 from kilonova.core.errors import TryAgain
 from kilonova.core.location import Location
 from kilonova.core.server import Server
-from kilonova.db.queries import block_devices, leftovers, migrations, servers
+from kilonova.db.queries import block_devices, migrations, reconciliation, servers
 from kilonova.workflows.engine.step import Outcome, StepFunction
 from kilonova.workflows.moves import allocations
 from kilonova.workflows.moves.state import MoveRun, MoveState
@@ -128,5 +128,5 @@ def _own_allocations(api: ApiContext, server: Server, known: Iterable[Location |
 def check_idle(api: ApiContext, run: MoveRun) -> None:
     """Raise TryAgain if a workflow is running for the server."""
     with api.cells.database(run.database).read() as connection:
-        if any(row.attended for row in leftovers.get_server_states(connection, [run.subject]).values()):
+        if any(row.attended for row in reconciliation.get_server_states(connection, [run.subject]).values()):
             raise TryAgain(f"Another workflow works on server {run.subject}.")

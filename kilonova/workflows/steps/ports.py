@@ -1,7 +1,7 @@
 """Creates, binds, unbinds and deletes the ports of a server. All functions are idempotent.
 
 A port that was created for a server has the server's uuid in its binding profile, which only services can write
-(`compute.servers.ports.SERVER_PROFILE_KEY`). A retried step finds it by this mark and its network. Other ports that only name
+(`compute.servers.port_ownership.SERVER_PROFILE_KEY`). A retried step finds it by this mark and its network. Other ports that only name
 the server as their device are ignored.
 
 The server's row describes each port as a vif (`compute.servers.port_binding`).
@@ -13,9 +13,9 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Any
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import port_binding, port_names
+from kilonova.compute.servers import port_binding, port_dns
 from kilonova.compute.servers.port_binding import Vif
-from kilonova.compute.servers.ports import SERVER_PROFILE_KEY, is_created_for
+from kilonova.compute.servers.port_ownership import SERVER_PROFILE_KEY, is_created_for
 from kilonova.core import json
 from kilonova.core.context import Context
 from kilonova.core.scheduling.port_resources import with_allocation
@@ -73,7 +73,7 @@ def ensure(
     vifs = [port_binding.to_vif(port, entry) for port, entry in bound]
     check_bound(vifs)
     for port, entry in bound:
-        port_names.publish(api, ctx, server, port, entry)
+        port_dns.publish(api, ctx, server, port, entry)
     return vifs
 
 

@@ -14,8 +14,8 @@ from kilonova.bus.guest_commands import Snapshot, Ticket, guest_snapshot
 from kilonova.clients.images import ImageConflict
 from kilonova.clients.rest import RemoteUnauthorized, RemoteUnavailable
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.image_record import build_image_record
 from kilonova.compute.servers.lookup import ServerNotFound
+from kilonova.compute.servers.snapshot_properties import build_image_record
 from kilonova.db.queries import servers
 from kilonova.workflows.engine.step import AnyRun, CommandFailed, Outcome, StepFunction
 from kilonova.workflows.steps import guests, user_token

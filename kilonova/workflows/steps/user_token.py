@@ -13,7 +13,7 @@ from contextlib import contextmanager
 
 from kilonova.clients.rest import RemoteUnauthorized
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.password_seal import PasswordUnreadable
+from kilonova.compute.servers.password_encryption import PasswordUnreadable
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden
 from kilonova.workflows.engine.step import AnyRun

@@ -10,7 +10,7 @@ from kilonova.embedded.identity.app import NOT_SERVED
 from kilonova.embedded.identity.bootstrap import bootstrap
 from kilonova.embedded.identity.model import Identity
 from kilonova.embedded.identity.tables import USERS
-from kilonova.embedded.resource.absent import UnimplementedApi
+from kilonova.embedded.resource.unimplemented import UnimplementedApi
 from tests.http.identity.account import BASE, PASSWORD, SERVICE_PASSWORD, Client, id_of, login, password_login
 
 

@@ -18,7 +18,7 @@ import pytest
 
 from kilonova.embedded.images import bootstrap
 from kilonova.embedded.images.app import make_app, make_context
-from kilonova.embedded.images.files import ImageFiles
+from kilonova.embedded.images.file_store import ImageFiles
 from kilonova.embedded.images.records import ImageContext
 from kilonova.embedded.images.tables import IMAGES
 from kilonova.sql.engine import Database

@@ -9,7 +9,7 @@ import pytest
 from kilonova.core import clock, ids
 from kilonova.embedded.images import records
 from kilonova.embedded.images.app import NOT_SERVED
-from kilonova.embedded.resource.absent import UnimplementedApi
+from kilonova.embedded.resource.unimplemented import UnimplementedApi
 from tests.http.images.picture import V20, V21, Client
 
 

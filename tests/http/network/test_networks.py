@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from kilonova.embedded.network.app import NOT_SERVED
-from kilonova.embedded.resource.absent import UnimplementedApi
+from kilonova.embedded.resource.unimplemented import UnimplementedApi
 
 
 def test_a_project_has_exactly_one_usable_network_from_the_start(demo: Any, other: Any) -> None:

@@ -11,7 +11,13 @@ from typing import Any
 import pytest
 
 from kilonova.embedded.network.app import make_app
-from kilonova.embedded.network.dataplane import desired_state, group_rules, loopback, model, port_status
+from kilonova.embedded.network.dataplane import (
+    desired_state,
+    loopback_forwarding,
+    model,
+    port_status,
+    security_group_rules,
+)
 from kilonova.sql.engine import Database
 from tests.http.network.conftest import Client, Remembered
 
@@ -77,18 +83,18 @@ def test_the_members_of_a_group_are_not_repeated_for_each_rule(demo: Client, dat
     member = server_port(demo, range(0))
     server_port(demo, range(1, 11), remote_group_id=member["security_groups"][0])
     ports = [port for one in desired_state.build_topology(desired_state.read(database)).networks for port in one.ports]
-    rules = str(group_rules.build_chains(ports, tracked=True))
+    rules = str(security_group_rules.build_chains(ports, tracked=True))
     assert rules.count(member["fixed_ips"][0]["ip_address"]) == 2  # as source and as destination
 
 
 def test_one_project_cannot_take_all_ports_on_the_loopback(
     demo: Client, other: Client, database: Database, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(loopback, "LOOPBACK", model.LOOPBACK.supernet(new_prefix=0))
+    monkeypatch.setattr(loopback_forwarding, "LOOPBACK", model.LOOPBACK.supernet(new_prefix=0))
     for client, numbers in ((other, range(1, 6)), (demo, range(22, 23))):
         port = server_port(client, numbers)
         client.make("floatingip", floating_network_id=network(client, "public"), port_id=port["id"])
-    forwards = loopback.list_desired_forwards(desired_state.build_topology(desired_state.read(database)))
+    forwards = loopback_forwarding.list_desired_forwards(desired_state.build_topology(desired_state.read(database)))
     assert {forward.port for forward in forwards[:2]} == {5, 22}
 
 

@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from kilonova.embedded.resource.absent import UnimplementedApi
+from kilonova.embedded.resource.unimplemented import UnimplementedApi
 from kilonova.embedded.volumes.app import NOT_SERVED
 from tests.http.volumes.conftest import IMAGE
 

@@ -9,7 +9,7 @@ import pytest
 
 from kilonova.bus import calls
 from kilonova.bus.bus import Handler, NobodyServes, NoBroker
-from kilonova.cells.buses import CellBuses
+from kilonova.cells.bus_routing import CellBuses
 
 
 class Heard:

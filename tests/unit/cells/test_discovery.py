@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from kilonova.cells import registry
-from kilonova.cells.cells import Cells, CellUnknown
-from kilonova.cells.discovery import HostDiscovery
+from kilonova.cells.cell_databases import Cells, CellUnknown
+from kilonova.cells.host_discovery import HostDiscovery
 from kilonova.core import clock, ids
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import hosts, services
@@ -109,7 +109,7 @@ def test_a_host_that_another_cell_has_is_warned_of_once(site: Site, caplog: pyte
     made = site.discovery()
     made.run_once()
     site.add_host(1, "h1")
-    with caplog.at_level(logging.DEBUG, logger="kilonova.cells.discovery"):
+    with caplog.at_level(logging.DEBUG, logger="kilonova.cells.host_discovery"):
         caplog.clear()
         made.run_once()
         made.run_once()

@@ -15,7 +15,7 @@ from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.main import main
 from kilonova.conf.load import load
 from kilonova.core import clock, ids, json
-from kilonova.db import prepare
+from kilonova.db import schema_sync
 from kilonova.db.queries import cell_mappings
 from kilonova.operate.doctor import databases, endpoints, examination, network, users
 from kilonova.operate.doctor.report import Report, finding_of
@@ -31,7 +31,7 @@ def state(tmp_path_factory):
     (folder / "empty.db").touch()
     for name in ("cell", "unregistered", "api"):
         database = Database(f"sqlite:///{folder}/{name}.db")
-        (prepare.prepare_cell if name == "cell" else prepare.prepare_api)(database)
+        (schema_sync.prepare_cell if name == "cell" else schema_sync.prepare_api)(database)
         if name == "api":
             registry.map_cell0(database, f"sqlite:///{folder}/missing.db")
             cell_mappings.ensure(database, ids.new_uuid(), "cell1", "none:///", f"sqlite:///{folder}/cell.db")

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.db.prepare import prepare_api
+from kilonova.db.schema_sync import prepare_api
 from kilonova.http.transport import SocketTransport
 from kilonova.sql.engine import Database
 

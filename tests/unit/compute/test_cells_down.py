@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import sqlalchemy as sa
 
-from kilonova.compute import availability, hypervisors, services
+from kilonova.compute import availability_zones, hypervisors, services
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.hypervisors import HypervisorNotFound
 from kilonova.db.queries.services import ServiceNotFound
@@ -28,12 +28,12 @@ def test_filters_hold_for_bare_records_too(api: ApiContext) -> None:
 
 def test_the_api_s_own_service_is_never_listed(api: ApiContext) -> None:
     assert "nova-osapi_compute" not in [one.binary for one in services.list_all(api)]
-    (internal,) = [zone for zone in availability.list_zones(api) if zone.name == "internal"]
+    (internal,) = [zone for zone in availability_zones.list_zones(api) if zone.name == "internal"]
     assert [service.binary for service in internal.hosts["controller"]] == ["nova-conductor"]
 
 
 def test_zones_and_hypervisors_are_those_of_the_other_cells(api: ApiContext) -> None:
-    assert [zone.name for zone in availability.list_zones(api)] == ["internal", "nova"]
+    assert [zone.name for zone in availability_zones.list_zones(api)] == ["internal", "nova"]
     assert [one.node.host for one in hypervisors.list_page(api, None, None)] == ["here"]
     assert [one.node.host for one in hypervisors.search_by_hostname(api, "er")] == ["here"]
     assert hypervisors.get_statistics(api)["count"] == 1

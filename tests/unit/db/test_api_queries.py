@@ -15,9 +15,9 @@ from kilonova.db.queries import (
     aggregates,
     flavors,
     journal,
-    leftovers,
     quota_usage,
     quotas,
+    reconciliation,
     requests,
     server_groups,
     zones,
@@ -204,7 +204,7 @@ def test_requests_that_wait_for_a_cell_and_the_boots_under_way_are_told(api: Dat
         params = {"servers": made}
         assert journal.insert(connection, journal.API, NewWorkflow(ids.new_uuid(), "boot", made[0], params, {}))
     with api.read() as connection:
-        assert set(leftovers.list_old_build_requests(connection, clock.utcnow() + timedelta(hours=1))) == set(made)
-        assert leftovers.list_old_build_requests(connection, clock.utcnow() - timedelta(hours=1)) == []
-        assert leftovers.find_unscheduled(connection, [*made, "none"]) == set(made)
-        assert leftovers.list_booting(connection) == set(made)
+        assert set(reconciliation.list_old_build_requests(connection, clock.utcnow() + timedelta(hours=1))) == set(made)
+        assert reconciliation.list_old_build_requests(connection, clock.utcnow() - timedelta(hours=1)) == []
+        assert reconciliation.find_unscheduled(connection, [*made, "none"]) == set(made)
+        assert reconciliation.list_booting(connection) == set(made)

@@ -8,7 +8,7 @@ from kilonova.core import clock, ids
 from kilonova.core.context import service_context
 from kilonova.core.server import BlockDevice, ServerExtra
 from kilonova.db.cell_schema import migrations
-from kilonova.db.queries import actions, block_devices, host_use, hosts, journal, leftovers, servers
+from kilonova.db.queries import actions, block_devices, host_workload, hosts, journal, reconciliation, servers
 from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.sql.engine import Database
 from tests.unit.db.rows import nodes, server
@@ -53,8 +53,8 @@ def test_servers_are_found_by_their_host(cell: Database) -> None:
     assert {row.uuid for row in servers.get_many(cell, [there, gone, "none"])} == {there, gone}
     assert servers.get_hosts(cell, [there, gone, nowhere]) == {there: "h1", nowhere: None}
     with cell.read() as connection:
-        assert [row.uuid for row in host_use.list_servers(connection, ["h1", "h2"])["h1"]] == [there]
-        assert host_use.find_hosts_with_servers(connection, ["h1", "h2"]) == {"h1"}
+        assert [row.uuid for row in host_workload.list_servers(connection, ["h1", "h2"])["h1"]] == [there]
+        assert host_workload.find_hosts_with_servers(connection, ["h1", "h2"]) == {"h1"}
 
 
 def test_disks_come_in_the_order_they_were_added_and_are_found_by_volume(cell: Database) -> None:
@@ -93,20 +93,20 @@ def test_servers_that_no_workflow_attends_to_are_found(cell: Database) -> None:
             assert journal.insert(connection, journal.CELL, new, held=held)
         assert not journal.insert(connection, journal.CELL, new)
     with cell.read() as connection:
-        assert leftovers.list_stuck(connection, clock.utcnow() - AN_HOUR / 2) == [left]
-        standing = leftovers.get_server_states(connection, [left, attended, "none"])
+        assert reconciliation.list_stuck(connection, clock.utcnow() - AN_HOUR / 2) == [left]
+        standing = reconciliation.get_server_states(connection, [left, attended, "none"])
         assert {uuid: one.attended for uuid, one in standing.items()} == {left: False, attended: True}
         assert {one.deleted for one in standing.values()} == {False}
-        assert leftovers.list_held_workflows(connection, clock.utcnow() + AN_HOUR) == [(new.id, "held")]
-        assert leftovers.list_held_workflows(connection, before) == []
+        assert reconciliation.list_held_workflows(connection, clock.utcnow() + AN_HOUR) == [(new.id, "held")]
+        assert reconciliation.list_held_workflows(connection, before) == []
 
 
 def test_moves_that_are_not_over_are_told_from_those_that_are(cell: Database) -> None:
     under_way, over = move(cell, "s1", "migrating"), move(cell, "s2", "confirmed")
     with cell.read() as connection:
-        assert leftovers.find_active_migrations(connection, [under_way, over, "none"]) == {under_way}
-        assert leftovers.find_migrating_servers(connection, ["s1", "s2"]) == {"s1"}
-        assert leftovers.find_active_migrations(connection, []) == set()
+        assert reconciliation.find_active_migrations(connection, [under_way, over, "none"]) == {under_way}
+        assert reconciliation.find_migrating_servers(connection, ["s1", "s2"]) == {"s1"}
+        assert reconciliation.find_active_migrations(connection, []) == set()
 
 
 def test_agents_and_the_nodes_behind_an_id_are_told(cell: Database) -> None:
@@ -114,10 +114,10 @@ def test_agents_and_the_nodes_behind_an_id_are_told(cell: Database) -> None:
     with cell.read() as connection:
         assert hosts.has_agent(connection, "a1")
         assert not hosts.has_agent(connection, "a2")
-        assert [(agent.id, agent.epoch) for agent in leftovers.list_agents(connection)] == [("a1", 7)]
-        assert leftovers.list_agent_hosts(connection, "a1") == ["h1", "h2"]
-        first, second = leftovers.list_node_page(connection, 0)
-        assert leftovers.list_node_page(connection, first.id) == [second]
+        assert [(agent.id, agent.epoch) for agent in reconciliation.list_agents(connection)] == [("a1", 7)]
+        assert reconciliation.list_agent_hosts(connection, "a1") == ["h1", "h2"]
+        first, second = reconciliation.list_node_page(connection, 0)
+        assert reconciliation.list_node_page(connection, first.id) == [second]
 
 
 def test_the_newest_actions_of_a_server_are_kept(cell: Database) -> None:

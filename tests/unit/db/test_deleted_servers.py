@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from kilonova.core import ids
 from kilonova.db.api_schema import instance_mappings
 from kilonova.db.cell_schema import instances
-from kilonova.db.queries import leftovers, quota_usage
+from kilonova.db.queries import quota_usage, reconciliation
 from kilonova.db.queries.servers import FIELDS
 from kilonova.sql.engine import Database
 from tests.reads import Meter, analyse
@@ -36,11 +36,11 @@ def test_a_look_at_all_servers_reads_no_deleted_ones(cell: Database) -> None:
         scan, meter = Meter(connection), Meter(connection)
         scan.execute(sa.select(sa.func.count()).where(instances.c.launched_on.is_(None)))
         reader: Any = meter
-        found = leftovers.list_idle_page(reader, None)
+        found = reconciliation.list_idle_page(reader, None)
         assert [row.uuid for row in found] == [row.uuid for row in made[DELETED:]]
         assert meter.cost < scan.cost / 10, meter.texts
         for place, row in enumerate(found):
-            assert leftovers.list_idle_page(reader, row) == found[place + 1 :]
+            assert reconciliation.list_idle_page(reader, row) == found[place + 1 :]
     engine.dispose()
 
 
@@ -56,7 +56,7 @@ def test_a_look_at_all_mappings_reads_none_of_deleted_servers(api: Database) -> 
         scan, meter = Meter(connection), Meter(connection)
         scan.execute(sa.select(sa.func.count()).where(instance_mappings.c.vcpus == 0))
         reader: Any = meter
-        assert len(leftovers.list_mapping_page(reader, 0)) == 9
+        assert len(reconciliation.list_mapping_page(reader, 0)) == 9
         assert [row.missing.instances for row in quota_usage.find_drift(reader)] == [9, 9]
         assert meter.cost < scan.cost / 5, meter.texts
     engine.dispose()

@@ -14,10 +14,10 @@ import sqlalchemy as sa
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.core.server import ServerExtra
 from kilonova.db.api_schema import instance_mappings, quota_usages
-from kilonova.db.prepare import API_REVISIONS
 from kilonova.db.queries import quota_usage, requests
 from kilonova.db.queries.quota_usage import Usage
 from kilonova.db.queries.requests import BuildRequest
+from kilonova.db.schema_sync import API_REVISIONS
 from kilonova.sql import migrate
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database

@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from kilonova.embedded.identity.throttle import LoginThrottle, TooManyWrongPasswords, user_account
+from kilonova.embedded.identity.login_throttle import LoginThrottle, TooManyWrongPasswords, user_account
 
 SOMEBODY = user_account("somebody")
 

@@ -16,7 +16,7 @@ from kilonova.core import json
 from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.core.numa.wire import guest_text
 from kilonova.core.server import BlockDevice, ServerExtra, ServerShare
-from kilonova.metadata import bus_addresses, openstack
+from kilonova.metadata import device_addresses, openstack
 from kilonova.metadata.server_data import ServerMetadata
 from kilonova.metadata.settings import MetadataSettings
 from tests.unit.db.rows import server
@@ -80,7 +80,7 @@ def test_the_host_is_asked_for_addresses_but_the_guest_does_not_depend_on_it(
         return Diagnostics(1, "libvirt", addresses=(address,))
 
     monkeypatch.setattr(host_agent, "call_agent", ask)
-    monkeypatch.setattr(bus_addresses, "_TIMEOUT_S", 0.01 if host == "hangs" else None)
+    monkeypatch.setattr(device_addresses, "_TIMEOUT_S", 0.01 if host == "hangs" else None)
     reading = ServerMetadata(API, MetadataSettings(), GuestData(server("s"), "cell", ServerExtra(), (), None, b""))
     assert reading.device_addresses == ({"port": address} if host == "answers" else {})
     ended.set()

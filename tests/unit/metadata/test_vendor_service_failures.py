@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from kilonova.clients.rest import Body, FixedToken, RestClient, TransportError
 from kilonova.core import clock
-from kilonova.metadata.vendor_services import VendorService, VendorServices
+from kilonova.metadata.dynamic_vendor_data import VendorService, VendorServices
 
 SERVER = {"instance-id": "s"}
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kilonova.sql.address import DatabaseUrlInvalid, derive_url, parse
 from kilonova.sql.engine import Database
+from kilonova.sql.urls import DatabaseUrlInvalid, derive_url, parse
 from tests.deploy.servers import databases
 
 

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 
-from kilonova.db.prepare import prepare_api, prepare_cell
+from kilonova.db.schema_sync import prepare_api, prepare_cell
 from kilonova.embedded.store import open_tables
 from kilonova.placement.store.prepare import prepare as prepare_placement
 from kilonova.sql import migrate

@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from kilonova.cells.cells import Cells
+from kilonova.cells.cell_databases import Cells
 from kilonova.compute.bootstrap import bootstrap_cells
 from kilonova.conf.load import load
 from kilonova.core import ids
-from kilonova.db.prepare import prepare_api
 from kilonova.db.queries import cell_mappings
+from kilonova.db.schema_sync import prepare_api
 from kilonova.sql.engine import Database
 from kilonova.wiring.broker import NeedsSetting, open_bus
 from kilonova.wiring.region import CellNotMapped, RegionUnknown, own_cell, region

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kilonova.compute.servers.interfaces import AttachInterface
-from kilonova.compute.servers.ports import SERVER_PROFILE_KEY
+from kilonova.compute.servers.port_ownership import SERVER_PROFILE_KEY
 from kilonova.core.scheduling.port_resources import groups_of, with_allocation
 from kilonova.workflows import interfaces
 from kilonova.workflows.steps import ports

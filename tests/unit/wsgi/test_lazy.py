@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from kilonova.core.errors import Unavailable
-from kilonova.db.prepare import prepare_api
+from kilonova.db.schema_sync import prepare_api
 from kilonova.http.transport import WsgiTransport
 from kilonova.placement.store.prepare import prepare
 from kilonova.sql.engine import Database

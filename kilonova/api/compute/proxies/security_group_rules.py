@@ -8,7 +8,7 @@ from kilonova.api.compute.requests import ComputeRequest
 from kilonova.api.compute.server_security_groups import rule_view
 from kilonova.clients.rest import RemoteConflict
 from kilonova.compute import security_groups
-from kilonova.compute.security_group_traffic import to_neutron_rule
+from kilonova.compute.security_group_rules import to_neutron_rule
 from kilonova.http.fields import UUID, Field, Int, Obj, Str, nullable, wrap
 from kilonova.http.op import Op
 

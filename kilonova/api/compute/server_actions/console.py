@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from kilonova.api.compute.requests import ServerOp, ServerRequest
 from kilonova.api.compute.servers import server_of
-from kilonova.compute.servers import console, remote_consoles
+from kilonova.compute.servers import console_log, remote_consoles
 from kilonova.http.fields import Enum, Field, Int, Obj, wrap
 from kilonova.http.op import Op
 from kilonova.http.response_types import TEXT, whole
@@ -17,7 +17,7 @@ _BODY = Obj(Field("length", Int(-1, null=True)))
 
 def get_output(req: ServerRequest) -> dict[str, Any]:
     """Show the last lines of a server's console log."""
-    return {"output": console.get_output(req.api, req.ctx, req.target, req.body.get("length"))}
+    return {"output": console_log.get_output(req.api, req.ctx, req.target, req.body.get("length"))}
 
 
 def open_vnc(req: ServerRequest) -> dict[str, Any]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kilonova.api.compute.requests import ServerOp, ServerRequest
 from kilonova.api.compute.servers import server_of
 from kilonova.compute.servers import change_password
-from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers.action_start import start_action
 from kilonova.http.fields import Field, Null, Obj, Str
 from kilonova.http.op import Op
 

@@ -7,8 +7,8 @@ from typing import Final
 
 from kilonova.api.compute.requests import ServerOp, ServerRequest
 from kilonova.api.compute.servers import server_of
-from kilonova.compute.servers import power
-from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers import lock_and_reset
+from kilonova.compute.servers.action_start import start_action
 from kilonova.http.fields import Any_, AnyOf, Enum, Field, Null, Obj, Str
 from kilonova.http.op import Op
 from kilonova.http.versions import Since
@@ -31,18 +31,18 @@ def reboot(req: ServerRequest) -> None:
 def lock(req: ServerRequest) -> None:
     """Lock a server against changes by its project's members."""
     body = req.body if req.flag("reason") else None
-    power.lock(req.api, req.ctx, req.target, (body or {}).get("locked_reason"))
+    lock_and_reset.lock(req.api, req.ctx, req.target, (body or {}).get("locked_reason"))
 
 
 def unlock(req: ServerRequest) -> None:
     """Unlock a server."""
     may = req.allowed("os_compute_api:os-lock-server:unlock:unlock_override", req.target)
-    power.unlock(req.api, req.ctx, req.target, may_override=may)
+    lock_and_reset.unlock(req.api, req.ctx, req.target, may_override=may)
 
 
 def reset(req: ServerRequest) -> None:
     """Set a server's state to active or error, without touching its guest."""
-    power.reset(req.api, req.ctx, req.target, req.body["state"])
+    lock_and_reset.reset(req.api, req.ctx, req.target, req.body["state"])
 
 
 def _power(action: str, policy: str, errors: tuple[int, ...] = (404, 409)) -> ServerOp:

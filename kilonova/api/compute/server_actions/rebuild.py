@@ -8,7 +8,7 @@ from kilonova.api.compute.requests import ServerOp, ServerRequest
 from kilonova.api.compute.server_fields import REBUILD
 from kilonova.api.compute.server_view import SERVER
 from kilonova.api.compute.servers import SHOWN, server_of, shown
-from kilonova.compute.servers.features import SharesAttached
+from kilonova.compute.servers.guest_features import SharesAttached
 from kilonova.compute.servers.rebuild import rebuild as start_rebuild
 from kilonova.compute.servers.volume_status import VolumeBusy
 from kilonova.http.fields import Field, wrap

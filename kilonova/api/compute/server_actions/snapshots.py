@@ -7,7 +7,7 @@ from typing import Final
 from kilonova.api.compute.requests import ServerOp, ServerRequest
 from kilonova.api.compute.server_view import links_to
 from kilonova.api.compute.servers import server_of
-from kilonova.compute.servers import labels, snapshot, volume_image
+from kilonova.compute.servers import labels, snapshot, volume_backed_snapshot
 from kilonova.http.fields import METADATA, NAME, UUID, Field, Int, Obj, Str
 from kilonova.http.links import replaced_prefix
 from kilonova.http.op import Answer, Op
@@ -21,7 +21,7 @@ def create_image(req: ServerRequest) -> Answer:
     take = snapshot.take
     if snapshot.is_volume_backed(req.api, req.target):
         req.authorize(_VOLUME_BACKED, req.target)
-        take = volume_image.take
+        take = volume_backed_snapshot.take
     image = take(req.api, req.ctx, req.target, req.body["name"].strip(), _metadata(req))
     address = replaced_prefix(req.api.images.address, req.api.settings.glance_link_prefix)
     return _answer(req, image, f"{address}/images/{image}")

@@ -3,6 +3,6 @@
 from __future__ import annotations
 
 from kilonova.embedded.identity.tables import metadata
-from kilonova.sql import revisions
+from kilonova.sql import alembic_env
 
-revisions.run(metadata)
+alembic_env.run(metadata)

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from kilonova.embedded.network.dataplane import group_rules, names, nft
+from kilonova.embedded.network.dataplane import names, nft, security_group_rules
 from kilonova.embedded.network.dataplane.model import Network, Port, Prefix, RouterInterface
 from kilonova.embedded.network.dataplane.network_namespace import list_service_addresses
 
@@ -52,7 +52,11 @@ def build_table(network: Network, taps: Mapping[str, Sequence[str]]) -> nft.Tabl
     }
     links = {nft.quote(link): chain for link, chain in members.items()}
     ours = f"iifname {nft.format_set(links)}"
-    chains = [*group_rules.build_chains(ports, tracked=False), _build_classify_chain(network), *_build_service_chains()]
+    chains = [
+        *security_group_rules.build_chains(ports, tracked=False),
+        _build_classify_chain(network),
+        *_build_service_chains(),
+    ]
     for port in ports:
         chains += [*_build_from_port_chains(network, port), _build_to_port_chain(network, port)]
     for interface in network.legs:
@@ -141,7 +145,7 @@ def _build_from_port_chains(network: Network, port: Port) -> list[nft.Chain]:
         f"jump genuine_{port.id}" if port.secured else f"ether saddr {_format_other_macs(network, port)} drop",
         *_build_service_rules(network, f"goto asks_{port.id}"),
         "jump classify",
-        *(group_rules.build_jump_rules([port], ingress=False) if port.secured else ()),
+        *(security_group_rules.build_jump_rules([port], ingress=False) if port.secured else ()),
     )
     metadata_chain = nft.chain(f"asks_{port.id}", _SERVICE_LIMIT, *own, "drop")
     return [*([_build_anti_spoofing_chain(port)] if port.secured else []), metadata_chain, entering]
@@ -184,7 +188,12 @@ def _build_to_port_chain(network: Network, port: Port) -> nft.Chain:
         rules = [f"meta mark {_ROUTED} drop", f"ether daddr {_format_other_macs(network, port)} drop"]
     else:
         checked = f"meta mark {_CHECKED} accept"
-        rules = [*_build_mac_filter(port.macs), _ONLY_IP, checked, *group_rules.build_jump_rules([port], ingress=True)]
+        rules = [
+            *_build_mac_filter(port.macs),
+            _ONLY_IP,
+            checked,
+            *security_group_rules.build_jump_rules([port], ingress=True),
+        ]
     echo = f"ether saddr {port.mac} drop"  # from the port's other tap
     return nft.chain(f"to_{port.id}", echo, *rules)
 

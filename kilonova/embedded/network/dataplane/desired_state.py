@@ -27,7 +27,6 @@ from kilonova.embedded.network.dataplane.model import (
     Subnet,
     Topology,
 )
-from kilonova.embedded.network.groups import get_protocol_number
 from kilonova.embedded.network.ports import (
     ROUTER_GATEWAY,
     ROUTER_INTERFACE,
@@ -35,6 +34,7 @@ from kilonova.embedded.network.ports import (
     get_bridge_name,
     is_plugged,
 )
+from kilonova.embedded.network.security_groups import get_protocol_number
 from kilonova.embedded.store import Row
 from kilonova.sql.engine import Database
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from ipaddress import ip_interface
 from typing import Final
 
-from kilonova.embedded.network.dataplane import group_rules, links, mark_routes, names, nft
+from kilonova.embedded.network.dataplane import fwmark_routing, links, names, nft, security_group_rules
 from kilonova.embedded.network.dataplane.links import Link, Namespace
 from kilonova.embedded.network.dataplane.model import IPV6_MIN_MTU, Interface, Network
 from kilonova.embedded.network.dataplane.names import SERVICE_DEVICE, SERVICE_MAC
@@ -42,7 +42,7 @@ def describe(network: Network) -> Namespace:
     mtu, addresses, marks = (
         max(network.mtu, IPV6_MIN_MTU),
         list_service_addresses(network),
-        mark_routes.assign_marks(network.macs),
+        fwmark_routing.assign_marks(network.macs),
     )
     return Namespace(
         name,
@@ -109,18 +109,22 @@ def _build_services_table(network: Network, marks: dict[str, int]) -> nft.Table:
 
 def _build_groups_table(network: Network, marks: dict[str, int]) -> nft.Table:
     """Return the table that applies the sender's security groups to a packet, and then the receiver's."""
-    chains = group_rules.build_chains(network.ports, tracked=True)
+    chains = security_group_rules.build_chains(network.ports, tracked=True)
     for mac, mark in marks.items():
         ports = [port for port in network.ports if port.secured and mac in port.macs]
         limit = "" if any(interface.mac == mac for interface in network.legs) else _NEW_CONNECTIONS
         chains.append(
-            nft.chain(f"from_{mark}", limit, *(group_rules.build_jump_rules(ports, ingress=False) if ports else ()))
+            nft.chain(
+                f"from_{mark}", limit, *(security_group_rules.build_jump_rules(ports, ingress=False) if ports else ())
+            )
         )
-        chains.append(nft.chain(f"to_{mark}", *(group_rules.build_jump_rules(ports, ingress=True) if ports else ())))
+        chains.append(
+            nft.chain(f"to_{mark}", *(security_group_rules.build_jump_rules(ports, ingress=True) if ports else ()))
+        )
     senders = nft.format_map("ether saddr vmap", {mac: f"goto from_{mark}" for mac, mark in marks.items()})
     receivers = nft.format_map("meta mark vmap", {mark: f"goto to_{mark}" for mark in marks.values()})
     drop_misrouted = (
-        f"rt {nft.IP[version]} nexthop != {hops} drop" for version, hops in mark_routes.NEIGHBOURS.items()
+        f"rt {nft.IP[version]} nexthop != {hops} drop" for version, hops in fwmark_routing.NEIGHBOURS.items()
     )
     return (
         *chains,

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable
 
 from kilonova.core import clock
 from kilonova.embedded.network import tables
-from kilonova.embedded.network.conventions import NetworkContext
+from kilonova.embedded.network.api_conventions import NetworkContext
 from kilonova.embedded.network.ports import belongs_to_server, build_event
 from kilonova.embedded.store import Row
 

@@ -13,8 +13,8 @@ from kilonova.embedded.network.dataplane import (
     bridge_rules,
     dhcp,
     external_gateway,
+    fwmark_routing,
     links,
-    mark_routes,
     names,
     network_namespace,
     router_namespace,
@@ -166,7 +166,7 @@ class Reconciler:
             self._run_ip(space.name, [*deletions, *links.build_link_commands(space.links, seen), *additions])
             for version, marks in space.marks.items():
                 existing_rules = json.loads(self._yard.run(["ip", f"-{version}", "-json", "rule"], netns=space.name))
-                self._run_ip(space.name, mark_routes.build_commands(version, marks, existing_rules), f"-{version}")
+                self._run_ip(space.name, fwmark_routing.build_commands(version, marks, existing_rules), f"-{version}")
         self._built[space.name] = space
 
     def _inspect(self, netns: str | None, listing: str) -> tuple[dict[str, IpRecord], list[IpRecord]]:

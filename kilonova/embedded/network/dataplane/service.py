@@ -15,8 +15,8 @@ from typing import Final
 
 from kilonova.core import clock
 from kilonova.core.concurrency import threads
-from kilonova.embedded.network.conventions import NetworkContext
-from kilonova.embedded.network.dataplane import desired_state, external_gateway, loopback, port_status
+from kilonova.embedded.network.api_conventions import NetworkContext
+from kilonova.embedded.network.dataplane import desired_state, external_gateway, loopback_forwarding, port_status
 from kilonova.embedded.network.dataplane.metadata_proxy import MetadataProxy
 from kilonova.embedded.network.dataplane.reconciler import Reconciler, ReconcileResult
 from kilonova.rootless.client import Yard
@@ -39,7 +39,7 @@ class DataPlane:
         self, yard: Yard, api: NetworkContext, metadata: MetadataProxy, tap_prefixes: Mapping[str, str]
     ) -> None:
         self._yard, self._api, self._metadata, self._tap_prefixes = yard, api, metadata, tap_prefixes
-        self._loopback, self._reconciler = loopback.LoopbackForwarder(yard), Reconciler(yard)
+        self._loopback, self._reconciler = loopback_forwarding.LoopbackForwarder(yard), Reconciler(yard)
         self._identity: object = None
         self._failures: dict[str, str] = {}
         self._next_thorough, self._stopping = 0.0, False
@@ -90,7 +90,7 @@ class DataPlane:
             self._next_thorough = clock.monotonic() + _FULL_PASS_INTERVAL
         self._metadata.update(topology.networks, result)
         with result.attempt("the host's loopback"):
-            self._loopback.update(loopback.list_desired_forwards(topology))
+            self._loopback.update(loopback_forwarding.list_desired_forwards(topology))
         known = [port for port in rows.ports if port["network_id"] not in result.failures]
         wired = {
             port["id"]

@@ -3,6 +3,6 @@
 from __future__ import annotations
 
 from kilonova.embedded.network.tables import METADATA
-from kilonova.sql import revisions
+from kilonova.sql import alembic_env
 
-revisions.run(METADATA)
+alembic_env.run(METADATA)

@@ -8,7 +8,7 @@ import pytest
 
 from kilonova.compute.servers import actions
 from kilonova.compute.servers.actions import ACTIONS, ROWS, HostDown, ServerLocked, WrongState
-from kilonova.compute.servers.features import FeatureUnsupported
+from kilonova.compute.servers.guest_features import FeatureUnsupported
 from kilonova.core import clock, states
 from kilonova.core.context import Context
 from kilonova.core.server import Server

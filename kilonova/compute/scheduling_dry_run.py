@@ -14,7 +14,7 @@ from kilonova.compute import accelerators, flavors, images
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.flavors import FlavorFilter, FlavorUnusable
 from kilonova.compute.images import ImageUnusable
-from kilonova.compute.servers import destination, guest_rules
+from kilonova.compute.servers import destination, flavor_image_validation
 from kilonova.compute.servers.group_membership import resolve_group_hint
 from kilonova.core import ids
 from kilonova.core.context import Context
@@ -108,7 +108,7 @@ def add_device_requests(api: ApiContext, ctx: Context, spec: RequestSpec) -> Req
         *accelerators.exclude_profile_groups(spec.requested_resources),
         *accelerators.fetch_resource_groups(api, ctx, spec.flavor),
     )
-    devices = guest_rules.check(spec.flavor, spec.image, api.settings.pci_aliases)
+    devices = flavor_image_validation.check(spec.flavor, spec.image, api.settings.pci_aliases)
     return msgspec.structs.replace(spec, requested_resources=groups, pci_requests=devices)
 
 

@@ -13,7 +13,7 @@ import re
 from typing import Any, Final
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.ports import Port
+from kilonova.compute.servers.port_ownership import Port
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import Server

@@ -13,8 +13,8 @@ from kilonova.core import clock
 from kilonova.embedded.events import Event
 from kilonova.embedded.list_queries import Conditions, match_columns
 from kilonova.embedded.network import errors, quotas
+from kilonova.embedded.network.field_types import PROJECT, TEXT
 from kilonova.embedded.network.tag_filters import TAG_FILTERS, filter_by_tags
-from kilonova.embedded.network.types import PROJECT, TEXT
 from kilonova.embedded.resource import lists
 from kilonova.embedded.resource.definition import (
     REQUIRED,

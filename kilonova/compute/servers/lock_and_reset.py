@@ -6,9 +6,9 @@ import msgspec
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions, notifications
-from kilonova.compute.servers.begin import cancel_workflows
+from kilonova.compute.servers.action_start import cancel_workflows
 from kilonova.compute.servers.lookup import FoundServer, ServerNotFound
-from kilonova.compute.waking import wake
+from kilonova.compute.workflow_wakeup import wake
 from kilonova.core import states
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.begin import start_action
+from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core import states
 from kilonova.core.context import Context

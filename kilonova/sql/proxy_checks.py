@@ -7,8 +7,8 @@ from typing import Final
 import sqlalchemy as sa
 from sqlalchemy.engine import URL
 
-from kilonova.sql.address import create_engine
 from kilonova.sql.engine import Database
+from kilonova.sql.urls import create_engine
 
 _CONNECTIONS: Final = 6
 _GALERA: Final = sa.text("SHOW VARIABLES WHERE variable_name IN ('wsrep_on', 'wsrep_node_name')")

@@ -15,11 +15,11 @@ from itertools import zip_longest
 from typing import Final
 
 from kilonova.core.concurrency import threads
-from kilonova.embedded.network.dataplane import forward_list
+from kilonova.embedded.network.dataplane import port_forwards_file
 from kilonova.embedded.network.dataplane.external_gateway import HOST
-from kilonova.embedded.network.dataplane.forward_list import Forward
 from kilonova.embedded.network.dataplane.listeners import Listeners, shut_down
 from kilonova.embedded.network.dataplane.model import LOOPBACK, Port, Topology
+from kilonova.embedded.network.dataplane.port_forwards_file import Forward
 from kilonova.rootless.client import Yard
 
 _FALLBACK_OFFSET: Final = 20_000  # offset added to a host port that is privileged or in use
@@ -72,7 +72,7 @@ class LoopbackForwarder:
             if forward not in sockets and (listener := _listen(forward)):
                 self.listeners.add(forward, listener)
         ports = {forward: listener.getsockname()[1] for forward, listener in sockets.items()}
-        forward_list.write(
+        port_forwards_file.write(
             self._yard.directory, [entry._replace(host_port=ports.get(entry)) for entry in sorted(forwards)]
         )
 

@@ -8,12 +8,12 @@ import sqlalchemy as sa
 
 from kilonova.embedded.network import dns, errors, qos
 from kilonova.embedded.network import ports as port_rules
-from kilonova.embedded.network.conventions import ADMINS, CONVENTIONS, MANAGERS, STANDARD, TAGS
+from kilonova.embedded.network.api_conventions import ADMINS, CONVENTIONS, MANAGERS, STANDARD, TAGS
+from kilonova.embedded.network.field_types import IPV4_OR_NONE, UUID, UUID_OR_NONE
 from kilonova.embedded.network.networks import NETWORK
 from kilonova.embedded.network.ports import DISASSOCIATED, FLOATING, PORT, ROUTER_INTERFACE
 from kilonova.embedded.network.tables import ALLOCATIONS, PORTS, ROUTERS, SUBNETS, floating_ips, ports
-from kilonova.embedded.network.types import IPV4_OR_NONE, UUID, UUID_OR_NONE
-from kilonova.embedded.resource.changes import fetch
+from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
 from kilonova.embedded.store import Row
 from kilonova.sql.connection import Connection

@@ -8,7 +8,7 @@ import msgspec
 
 from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.availability import get_host_zone
+from kilonova.compute.availability_zones import get_host_zone
 from kilonova.compute.journaled_call import begin_call
 from kilonova.compute.servers import actions, device_names, lookup, moves, volume_zones
 from kilonova.compute.servers.lookup import FoundServer, require_cell

@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Any
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.markers import MarkerNotFound
+from kilonova.compute.pagination import MarkerNotFound
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core.errors import NotFound
 from kilonova.db.queries import actions

@@ -18,8 +18,8 @@ from kilonova.bus.calls import Quiesce, guest_quiesce
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.journaled_call import begin_call
 from kilonova.compute.servers import device_names, host_agent, lookup
-from kilonova.compute.servers.image_record import build_image_record, parse_minimums
 from kilonova.compute.servers.lookup import FoundServer
+from kilonova.compute.servers.snapshot_properties import build_image_record, parse_minimums
 from kilonova.core import clock, ids, json, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, KilonovaError, NotFound, Unavailable, Unsupported

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from kilonova.cells import registry
-from kilonova.cells.cells import Cell, Cells
+from kilonova.cells.cell_databases import Cell, Cells
 from kilonova.core import clock
 from kilonova.core.concurrency import threads
 from kilonova.db.queries import services

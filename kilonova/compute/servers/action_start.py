@@ -17,7 +17,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions
 from kilonova.compute.servers.actions import ROWS, Action
 from kilonova.compute.servers.lookup import FoundServer, require_cell
-from kilonova.compute.waking import wake
+from kilonova.compute.workflow_wakeup import wake
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.server import Server

@@ -12,7 +12,7 @@ from kilonova.bus import calls
 from kilonova.bus.bus import Bus, Handler, NobodyServes
 from kilonova.bus.call import Call, Rep, Req
 from kilonova.bus.calls import Events
-from kilonova.cells.cells import API
+from kilonova.cells.cell_databases import API
 from kilonova.core.context import Context
 
 

@@ -10,7 +10,8 @@ import sqlalchemy as sa
 
 from kilonova.embedded.list_queries import CALLER_PROJECT, Conditions, condition
 from kilonova.embedded.network import errors
-from kilonova.embedded.network.conventions import CONVENTIONS, NAMED, STANDARD, Request, require_owner
+from kilonova.embedded.network.api_conventions import CONVENTIONS, NAMED, STANDARD, Request, require_owner
+from kilonova.embedded.network.field_types import FLAG, PREFIX_OR_NONE, UUID, UUID_OR_NONE
 from kilonova.embedded.network.tables import (
     DEFAULT_GROUPS,
     GROUPS,
@@ -22,8 +23,7 @@ from kilonova.embedded.network.tables import (
     rbac_policies,
     rules,
 )
-from kilonova.embedded.network.types import FLAG, PREFIX_OR_NONE, UUID, UUID_OR_NONE
-from kilonova.embedded.resource.changes import build_row, fetch
+from kilonova.embedded.resource.crud import build_row, fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
 from kilonova.embedded.store import Row, transact
 from kilonova.http import formats
