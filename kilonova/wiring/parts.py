@@ -141,7 +141,7 @@ class ComputeForEmbedded:
         """Have compute copy the data of a volume that a server uses to a new one. Raises an error if it refuses."""
         self._compute.swap_volume(server, old, new)
 
-    def attachment_of(self, server: str, volume: str) -> str | None:
+    def get_attachment_id(self, server: str, volume: str) -> str | None:
         """Return the id of the attachment by which a server has a volume; None if it does not have it."""
         return self._compute.get_attachment_id(server, volume)
 

@@ -336,7 +336,7 @@ class SimulatedCloud(Cloud):
         """As the volume service's compute. Nobody in these stories migrates volumes."""
         raise AssertionError(f"volume {old} of server {server} migrates to {new}")
 
-    def attachment_of(self, server: str, volume: str) -> str | None:
+    def get_attachment_id(self, server: str, volume: str) -> str | None:
         """The volume service asks only when a call has no service token."""
         raise AssertionError(f"no service token for volume {volume} of server {server}")
 

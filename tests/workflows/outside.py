@@ -202,7 +202,7 @@ class ComputeForVolumes:
     def send(self, events: list[dict[str, str]]) -> None:
         raise AssertionError(events)
 
-    def attachment_of(self, server: str, volume: str) -> str | None:
+    def get_attachment_id(self, server: str, volume: str) -> str | None:
         devices = block_devices.list_for_server(self._cloud.files["cell1"], server)
         return next((device.attachment_id for device in devices if device.volume_id == volume), None)
 

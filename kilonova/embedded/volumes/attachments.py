@@ -162,7 +162,7 @@ def check_unused(req: Request, row: Row) -> None:
     """
     if "service" in (req.ctx.service_roles or ()) or row["instance_uuid"] is None or row["connector"] is None:
         return
-    if req.api.attachment_of(row["instance_uuid"], row["volume_id"]) == row["id"]:
+    if req.api.get_attachment_id(row["instance_uuid"], row["volume_id"]) == row["id"]:
         raise InUseByCompute(id=row["id"])
 
 
