@@ -27,7 +27,7 @@ def get_default(path: str, *, application: str = "compute") -> Any:
     return _freeze(declared.default)
 
 
-def read_settings(cls: type[Settings], conf: Any, **computed: Any) -> Settings:
+def read_settings(cls: type[Settings], conf: Any, /, **computed: Any) -> Settings:
     """Create a settings object from a loaded configuration. An option without a value leaves the field's default.
 
     computed: the values of fields that are not copies of one option.

@@ -42,7 +42,7 @@ class Compute(Notifier, Protocol):
         """Ask compute to copy a server's attached volume to a new volume. Raises an error if compute refuses."""
         ...
 
-    def attachment_of(self, server: str, volume: str) -> str | None:
+    def get_attachment_id(self, server: str, volume: str) -> str | None:
         """Return the id of the attachment that a server uses for a volume, or None if it is not attached."""
         ...
 
@@ -56,7 +56,7 @@ class VolumeContext:
     """The volume service's shared dependencies, available to every handler.
 
     emit: queues events for compute without blocking. swap(server, old, new): asks compute to copy an attached volume to
-    a new one. attachment_of(server, volume): returns the id of the attachment in use. image_service: receives uploads;
+    a new one. get_attachment_id(server, volume): returns the id of the attachment in use. image_service: receives uploads;
     None if volumes have no data.
     """
 
@@ -64,7 +64,7 @@ class VolumeContext:
     images: Images
     emit: Callable[[Sequence[Event]], None]
     swap: Callable[[str, str, str], None]
-    attachment_of: Callable[[str, str], str | None]
+    get_attachment_id: Callable[[str, str], str | None]
     backend: Backend
     image_service: ImageService | None
 
