@@ -1,4 +1,4 @@
-"""`kilonova backup`: a consistent copy of a cloud, running or not, for `kilonova restore`.
+"""`kilonova backup`: makes a consistent copy of a running or stopped cloud for `kilonova restore`.
 
 A backup is a directory with the files of the state directory and `backup.json`, which contains the program's version,
 the time, and the size and SHA-256 digest of each file. The directory appears only when it is complete.
@@ -72,7 +72,9 @@ class Copied:
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
-    parser.add_argument("directory", type=Path, metavar="DIRECTORY", help="a new directory for the backup")
+    parser.add_argument(
+        "directory", type=Path, metavar="DIRECTORY", help="new or empty directory to write the backup to"
+    )
     text = "copy only the files; for a cloud whose database server is backed up separately"
     parser.add_argument("--files-only", action="store_true", help=text)
     state_dir.configure(parser)
@@ -82,15 +84,16 @@ def run(arguments: argparse.Namespace) -> int:
     """Make the backup and print its size."""
     os.umask(0o077)  # the backup contains passwords
     source, target = state_dir.chosen(arguments), arguments.directory.absolute()
-    copied = back_up(source, target, files_only=arguments.files_only)
-    print(f"Copied the cloud in {source} to {target}: {len(copied.files)} files, {copied.size / 2**20:.1f} MiB")
+    contents = back_up(source, target, files_only=arguments.files_only)
+    print(f"Copied the cloud in {source} to {target}: {len(contents.files)} files, {contents.size / 2**20:.1f} MiB")
     return 0
 
 
 def back_up(source: Path, target: Path, *, files_only: bool = False) -> Copied:
-    """Copy the cloud of a state directory. Raises the errors of this module and of `sql.sqlite_backup`.
+    """Copy the cloud in the state directory `source` to the new directory `target`.
 
-    files_only: leave out databases on a server, which has its own backup tools.
+    files_only: skip databases on a database server, which has its own backup tools. Raises the errors of this module
+    and of `sql.sqlite_backup`.
     """
     if not (source / "state.json").exists():
         raise NoCloud(path=str(source))
@@ -105,14 +108,14 @@ def back_up(source: Path, target: Path, *, files_only: bool = False) -> Copied:
     with _draft(target) as draft:
         _copy_databases(source, draft, databases)
         made_at = clock.iso_z(clock.utcnow())
-        copied = Copied({str(path.relative_to(draft)): _size_and_digest(path) for path in _files(draft)})
-        document = {"format": FORMAT, "program": __version__, "made_at": made_at, "files": copied.files}
+        contents = Copied({str(path.relative_to(draft)): _size_and_digest(path) for path in _files(draft)})
+        document = {"format": FORMAT, "program": __version__, "made_at": made_at, "files": contents.files}
         state_dir.write_private(draft / MANIFEST, json.dumps(document, indent=1) + "\n")
-    return copied
+    return contents
 
 
 def _databases_on_server(source: Path) -> list[str]:
-    """Return the databases of the cloud that are not files in this directory."""
+    """Return the names of the cloud's databases that are not SQLite files in the state directory."""
     from kilonova.conf.databases import CELL0_FILE, FILES
     from kilonova.conf.embedded import SERVICES
 
@@ -121,7 +124,10 @@ def _databases_on_server(source: Path) -> list[str]:
 
 
 def _copy_databases(source: Path, draft: Path, databases: list[Path]) -> None:
-    """Copy all databases at one moment. Images are linked at the same moment and copied afterwards."""
+    """Copy all databases as of one instant, and the other files.
+
+    Images are hard-linked at the same instant and copied afterwards.
+    """
     from kilonova.sql.sqlite_backup import copy_together
 
     with _linked_images(source / "images") as linked:
@@ -134,7 +140,7 @@ def _copy_databases(source: Path, draft: Path, databases: list[Path]) -> None:
 
 
 class _LinkedImages:
-    """Hard links to all images of one moment, so that none can be deleted before it is copied."""
+    """A directory of hard links to all images, which protects them from deletion until they are copied."""
 
     def __init__(self, images: Path) -> None:
         self._images, self.directory = images, images / f".backup-{ids.new_hex()}"
@@ -152,8 +158,8 @@ class _LinkedImages:
 
 @contextmanager
 def _linked_images(images: Path) -> Iterator[_LinkedImages]:
-    for left in images.glob(".backup-*"):  # left by a backup that was killed
-        shutil.rmtree(left, ignore_errors=True)
+    for stale in images.glob(".backup-*"):  # left by a backup that was killed
+        shutil.rmtree(stale, ignore_errors=True)
     linked = _LinkedImages(images)
     try:
         yield linked
@@ -163,7 +169,7 @@ def _linked_images(images: Path) -> Iterator[_LinkedImages]:
 
 @contextmanager
 def _draft(target: Path) -> Iterator[Path]:
-    """A temporary directory, which is renamed to the target at the end, or deleted after an error."""
+    """Yield a temporary directory, which is renamed to `target` on success and deleted on error."""
     draft = target.with_name(f".{target.name}.partial")
     try:
         shutil.rmtree(draft, ignore_errors=True)
@@ -187,13 +193,16 @@ def _size_and_digest(path: Path) -> dict[str, Any]:
 
 
 def digest(path: Path, also: Callable[[bytes], object] = len) -> str:
-    """Return the SHA-256 digest of a file in hexadecimal digits. also: called with each chunk."""
-    found = hashlib.sha256()
+    """Return the SHA-256 hex digest of a file.
+
+    also: a callback that receives each chunk as it is read.
+    """
+    hasher = hashlib.sha256()
     with path.open("rb") as file:
-        while piece := file.read(_CHUNK):
-            found.update(piece)
-            also(piece)
-    return found.hexdigest()
+        while chunk := file.read(_CHUNK):
+            hasher.update(chunk)
+            also(chunk)
+    return hasher.hexdigest()
 
 
 def _sync(path: Path) -> None:

@@ -1,4 +1,4 @@
-"""`kilonova down`: stop the cloud of a state directory and wait until it has stopped."""
+"""`kilonova down`: stops the cloud of a state directory and waits until it has stopped."""
 
 from __future__ import annotations
 
@@ -26,11 +26,17 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--guests", action="store_true", help="also shut real guests down, which otherwise keep running"
     )
-    parser.add_argument("--timeout", type=float, default=30, metavar="S", help="seconds to wait (default %(default)s)")
+    parser.add_argument(
+        "--timeout",
+        type=float,
+        default=30,
+        metavar="S",
+        help="seconds to wait for the cloud to stop (default %(default)s)",
+    )
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Stop the cloud. Succeeds also if none runs."""
+    """Stop the cloud. Succeeds even if no cloud is running."""
     path = state_dir.chosen(arguments)
     _stop_control_plane(arguments, path)
     if qemu_guests.are_in(path):

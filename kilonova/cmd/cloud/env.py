@@ -24,24 +24,26 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.epilog = 'Use it as: eval "$(kilonova env)". It removes all other OS_* variables from the shell.'
     add = parser.add_argument
     add("--admin", action="store_true", help="act as the administrator instead of the user demo")
-    add("--shell", choices=SHELLS, default="sh", help="syntax of the output (default: sh, which suits bash and zsh)")
-    add("--unset", action="store_true", help="remove the credentials from the shell again")
+    add("--shell", choices=SHELLS, default="sh", help="shell syntax to print (default: sh, which suits bash and zsh)")
+    add("--unset", action="store_true", help="print commands that remove the credentials from the shell")
     state_dir.configure(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Print the commands. Raises NotRunning."""
+    """Print the shell commands. Raises NotRunning if the cloud is not running."""
     shell = SHELLS[arguments.shell]
     try:
-        wanted = {} if arguments.unset else _variables(state_dir.chosen(arguments), os.environ, admin=arguments.admin)
+        variables = (
+            {} if arguments.unset else _variables(state_dir.chosen(arguments), os.environ, admin=arguments.admin)
+        )
     except KilonovaError:
         if not sys.stdout.isatty():
             print("false")  # so that `eval "$(kilonova env)" && openstack …` does not go on with another cloud
         raise
-    for name in sorted(os.environ.keys() - wanted.keys()):
+    for name in sorted(os.environ.keys() - variables.keys()):
         if re.fullmatch(r"OS_[A-Z0-9_]+", name) or name == state_dir.VARIABLE:
             print(shell.unset.format(name))
-    for name, value in wanted.items():
+    for name, value in variables.items():
         print(shell.export.format(name, shell.quote(value)))
     if sys.stdout.isatty():
         print(f"# To apply this to your shell, run: {applied('kilonova ' + _words(arguments))}")
@@ -55,11 +57,11 @@ def _words(arguments: argparse.Namespace) -> str:
 
 def _variables(path: Path, environ: Mapping[str, str], *, admin: bool) -> dict[str, str]:
     _wait_for_start(path)
-    found = client_files.variables(credentials.read_entry(path, credentials.ADMIN if admin else credentials.DEMO))
-    url = urlsplit(found["OS_AUTH_URL"])
-    if url.scheme == "https" and environ.get("OS_CACERT"):  # only the user knows the authority of --tls-cert
-        found.setdefault("OS_CACERT", environ["OS_CACERT"])
-    return found | {state_dir.VARIABLE: str(path)} | around_proxy(str(url.hostname), environ)
+    variables = client_files.variables(credentials.read_entry(path, credentials.ADMIN if admin else credentials.DEMO))
+    url = urlsplit(variables["OS_AUTH_URL"])
+    if url.scheme == "https" and environ.get("OS_CACERT"):  # only the user knows the CA of --tls-cert
+        variables.setdefault("OS_CACERT", environ["OS_CACERT"])
+    return variables | {state_dir.VARIABLE: str(path)} | around_proxy(str(url.hostname), environ)
 
 
 def _wait_for_start(path: Path) -> None:
@@ -70,9 +72,12 @@ def _wait_for_start(path: Path) -> None:
 
 
 def around_proxy(host: str, environ: Mapping[str, str]) -> dict[str, str]:
-    """If a proxy is set: its exceptions with the cloud's host, in both spellings, because clients differ."""
+    """Return `no_proxy` and `NO_PROXY` with the cloud's host added, or nothing if no proxy is set.
+
+    Both spellings are set because clients differ in which they read.
+    """
     if not any(value for name, value in environ.items() if name.lower() in ("http_proxy", "https_proxy", "all_proxy")):
         return {}
     names = ("no_proxy", "NO_PROXY")
-    known = [part.strip() for name in names for part in environ.get(name, "").split(",") if part.strip()]
-    return dict.fromkeys(names, "*" if "*" in known else ",".join(dict.fromkeys([host, *known])))
+    excluded = [part.strip() for name in names for part in environ.get(name, "").split(",") if part.strip()]
+    return dict.fromkeys(names, "*" if "*" in excluded else ",".join(dict.fromkeys([host, *excluded])))

@@ -1,4 +1,4 @@
-"""`kilonova page`: prints the address of the cloud's web page with a new one-time key, and opens it."""
+"""`kilonova page`: prints the URL of the cloud's web UI with a new one-time key, and opens it in a browser."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from kilonova.webui import keys
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     state_dir.configure(parser)
-    parser.add_argument("--no-browser", action="store_true", help="only print the address")
+    parser.add_argument("--no-browser", action="store_true", help="print the URL without opening a browser")
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Print the address. In a terminal on a desktop, open the page too."""
+    """Print the web UI's URL, and open it in a browser when run from a terminal on a desktop."""
     path = state_dir.chosen(arguments)
     process = state_dir.require_running(path)
     if not keys.is_loopback(process.get("host")):
@@ -35,7 +35,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _open(directory: Path, url: str) -> None:
-    """Open a private file that leads to the address, because other users can read the browser's command line."""
+    """Open the URL through a private redirect file, because other users can read the browser's command line."""
     file = directory / keys.FOLDER / "open.html"
     state_dir.write_private(file, f'<!doctype html><meta http-equiv="refresh" content="0; url={escape(url)}">\n')
     webbrowser.open(file.absolute().as_uri())

@@ -1,4 +1,4 @@
-"""`kilonova restore`: the state directory of a cloud from a backup that `kilonova backup` made."""
+"""`kilonova restore`: recreates a cloud's state directory from a backup made by `kilonova backup`."""
 
 from __future__ import annotations
 
@@ -34,12 +34,14 @@ class RestoreFailed(errors.Unavailable):
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
-    parser.add_argument("directory", type=Path, metavar="DIRECTORY", help="the backup")
+    parser.add_argument(
+        "directory", type=Path, metavar="DIRECTORY", help="backup directory written by `kilonova backup`"
+    )
     state_dir.configure(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Restore the backup and print the command that starts it."""
+    """Restore the backup and print the command that starts the restored cloud."""
     backup, target = arguments.directory.absolute(), state_dir.chosen(arguments)
     document = _manifest(backup)
     with state_dir.hold_empty(target) as directory:
@@ -53,21 +55,21 @@ def _manifest(backup: Path) -> dict[str, Any]:
     try:
         document = json.loads((backup / MANIFEST).read_text(encoding="utf-8"))
         files = {Path(name): file["sha256"] for name, file in document["files"].items()}
-        known = {"format": int(document["format"]), "program": document["program"], "made_at": document["made_at"]}
+        header = {"format": int(document["format"]), "program": document["program"], "made_at": document["made_at"]}
     except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
         raise NoBackup(path=str(backup), name=MANIFEST) from error
-    if known["format"] > FORMAT:
-        raise BackupNewer(path=str(backup), program=known["program"])
+    if header["format"] > FORMAT:
+        raise BackupNewer(path=str(backup), program=header["program"])
     for name in files:
         if name.is_absolute() or ".." in name.parts:
             raise BackupDamaged(path=str(backup), file=str(name), what="points outside the directory")
     if Path(_LAST) not in files:
         raise BackupDamaged(path=str(backup), file=_LAST, what="is missing")
-    return known | {"files": files}
+    return header | {"files": files}
 
 
 def _copy(backup: Path, directory: StateDir, document: dict[str, Any]) -> None:
-    """Copy and verify all files. The one that marks the directory as a cloud comes last."""
+    """Copy and verify all files. `state.json`, which marks the directory as a cloud, is copied last."""
     files: dict[Path, str] = document["files"]
     try:
         for name in sorted(files, key=lambda name: name == Path(_LAST)):
@@ -85,6 +87,6 @@ def _copy_one(backup: Path, target: Path, name: Path, expected: str) -> None:
         raise BackupDamaged(path=str(backup), file=str(name), what="is missing")
     (target / name).parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     with state_dir.private_file(target / name) as copy:
-        found = digest(backup / name, copy.write)
-    if found != expected:
+        actual = digest(backup / name, copy.write)
+    if actual != expected:
         raise BackupDamaged(path=str(backup), file=str(name), what="does not match its checksum")

@@ -1,6 +1,6 @@
-"""`kilonova status`: the state and the URL of the cloud in a state directory.
+"""`kilonova status`: prints the state and the URL of the cloud in a state directory.
 
-Exit code 0 if it is ready, 3 if it is stopped, 1 otherwise.
+Exit code 0 if the cloud is ready, 3 if it is stopped, 1 otherwise.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Print the state."""
+    """Print the cloud's state and return the matching exit code."""
     path = state_dir.chosen(arguments)
     cloud = read_state(path)
     facts = {
@@ -42,7 +42,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _forwards(path: Path) -> list[dict[str, Any]]:
-    """Return the ports of floating IPs that the control plane offers on this machine."""
+    """Return the floating IP ports that the control plane forwards on this machine, with their server names."""
 
     from kilonova.embedded.network.dataplane import port_forwards_file
 
@@ -58,7 +58,7 @@ def _server_names(path: Path) -> dict[str, str]:
     try:
         compute = scheduler_api.compute(argparse.Namespace(state_dir=path, os_cloud=None, region=None))
         return {server["id"]: server["name"] for server in compute.call("GET", "/servers?all_tenants=1")["servers"]}
-    except KilonovaError:  # the ids will do
+    except KilonovaError:  # fall back to server ids
         return {}
 
 

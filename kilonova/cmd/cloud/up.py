@@ -1,6 +1,6 @@
 """`kilonova up`: runs a whole cloud in this process.
 
-Options, the port, what real guests need, and the state directory are checked before anything is created.
+The options, the port, the prerequisites of real guests and the state directory are checked before anything is created.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ if TYPE_CHECKING:
 
 _started = clock.monotonic()
 _NEEDED_FILES = 256
-"""A cloud without clients has 80 open files, most of them databases. Its clients may have half of the limit."""
+"""An idle cloud has 80 open files, mostly databases. Client connections may use half of the limit."""
 
 
 class AddressTaken(errors.Conflict):
@@ -97,20 +97,30 @@ def configure(parser: argparse.ArgumentParser) -> None:
     add("--port", type=_port, default=DEFAULT_PORT, help="port to listen on; 0 takes a free one (default %(default)s)")
     certificate.configure(parser)
     state_dir.configure(parser)
-    text = "qemu runs real virtual machines, without root; first start only (default simulated)"
+    text = "kind of guests: qemu runs real virtual machines, without root; first start only (default simulated)"
     add("--guests", choices=(SIMULATED, QEMU), help=text)
-    text = f"hypervisors (default: as last time, or {DEFAULT_HOSTS}; with real guests 1)"
+    text = f"number of hypervisors (default: as last time, or {DEFAULT_HOSTS}; with real guests 1)"
     add("--hosts", type=_hosts, metavar="N", help=text)
     public = f"{DEFAULT_PUBLIC_CIDR}; with real guests {LOOPBACK_PUBLIC_CIDR}"
     for name, default in (("private", DEFAULT_PRIVATE_CIDR), ("public", public)):
         text = f"address range of the {name} network; first start only (default {default})"
         add(f"--{name}-cidr", type=_network, metavar="CIDR", help=text)
     add("--admin-password", type=_password, metavar="TEXT", help="set the password of admin (default: generated)")
-    add("--seed", type=_seed, metavar="N", help="let the same requests give the same ids, server passwords and hosts")
+    add(
+        "--seed",
+        type=_seed,
+        metavar="N",
+        help="random seed: the same requests then give the same ids, server passwords and hosts",
+    )
     add("--fresh", action="store_true", help="erase the cloud in the state directory and start a new one")
     add("--detach", action="store_true", help="run in the background; return when the cloud is ready")
     add(
-        "--config-file", type=Path, action="append", default=[], metavar="FILE", help="a configuration file; repeatable"
+        "--config-file",
+        type=Path,
+        action="append",
+        default=[],
+        metavar="FILE",
+        help="configuration file in nova.conf format; repeatable",
     )
 
 
@@ -129,8 +139,10 @@ def run(arguments: argparse.Namespace) -> int:
         os.umask(0o077)  # databases and logs are for their owner only
         with state_dir.hold(path, fresh=arguments.fresh) as directory:
             settings = _settings(arguments, directory, port, config_files)
-            shown = certificate.generated(path / "tls", arguments.host) if arguments.tls else own_certificate
-            settings = replace(settings, certificate=shown)
+            served_certificate = (
+                certificate.generated(path / "tls", arguments.host) if arguments.tls else own_certificate
+            )
+            settings = replace(settings, certificate=served_certificate)
             try:
                 return _serve(settings, directory, become_ready, arguments.detach)
             finally:
@@ -141,9 +153,12 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _check_guests(arguments: argparse.Namespace, path: Path) -> None:
-    """Raises FixedAtFirstStart, UnfitForRealGuests and MachineNotReady."""
-    known = {} if arguments.fresh else state_dir.remembered(path)
-    guests = known.get("guests", SIMULATED) if "hosts" in known else arguments.guests
+    """Check --guests against the stored state and, for real guests, the other options and this machine.
+
+    Raises ImmutableOptionChanged, RealGuestOptionInvalid or MachineNotReady.
+    """
+    stored = {} if arguments.fresh else state_dir.remembered(path)
+    guests = stored.get("guests", SIMULATED) if "hosts" in stored else arguments.guests
     if arguments.guests not in (None, guests):
         raise FixedAtFirstStart(path=str(path), option="--guests", known=guests)
     if guests != QEMU:
@@ -154,17 +169,21 @@ def _check_guests(arguments: argparse.Namespace, path: Path) -> None:
     if (arguments.hosts or 1) > MAX_REAL_HOSTS:
         raise UnfitForRealGuests(reason=f"--hosts can be at most {MAX_REAL_HOSTS}")
     for name, loopback in (("private", "127.0.0.0/8"), ("public", "127.0.0.0/24")):
-        for taken in (loopback, "169.254.0.0/16", uplink.NETWORK):
-            if (asked := getattr(arguments, f"{name}_cidr")) and ip_network(asked).overlaps(ip_network(taken)):
-                raise UnfitForRealGuests(reason=f"--{name}-cidr must lie outside {taken}")
-    if known.get("path") not in (None, str(path.resolve())):  # disks and domains name each other by absolute paths
-        raise UnfitForRealGuests(reason=f"the state directory cannot be moved or copied: it belongs in {known['path']}")
+        for reserved in (loopback, "169.254.0.0/16", uplink.NETWORK):
+            if (requested := getattr(arguments, f"{name}_cidr")) and ip_network(requested).overlaps(
+                ip_network(reserved)
+            ):
+                raise UnfitForRealGuests(reason=f"--{name}-cidr must lie outside {reserved}")
+    if stored.get("path") not in (None, str(path.resolve())):  # disks and domains contain absolute paths
+        raise UnfitForRealGuests(
+            reason=f"the state directory cannot be moved or copied: it belongs in {stored['path']}"
+        )
     guest_checks.require(path)
 
 
 def _serve(settings: AllInOne, directory: StateDir, become_ready: Callable[[], None], detached: bool) -> int:
     stopped = _stop_on_signals()
-    gc.disable()  # takes a tenth of the start, and finds hardly any garbage
+    gc.disable()  # collection takes a tenth of the start-up time and finds hardly any garbage
     with _readable_errors(settings):
         cloud = threads.guard_start_up(lambda: _build(settings))
     if cloud.only_files:
@@ -191,7 +210,10 @@ def _serve(settings: AllInOne, directory: StateDir, become_ready: Callable[[], N
 
 
 def _option_warnings(settings: AllInOne) -> list[str]:
-    """Return a line for each configured option that has no effect. The log has them too, but users may not read it."""
+    """Return a warning for each configured option that has no effect.
+
+    The warnings are also logged, but users may not read the log.
+    """
     if not settings.config_files:
         return []
     from kilonova.conf.load import COMPUTE, without_effect
@@ -201,9 +223,9 @@ def _option_warnings(settings: AllInOne) -> list[str]:
 
 @contextmanager
 def _readable_errors(settings: AllInOne) -> Iterator[None]:
-    """Convert errors of the system and of databases during the start into one sentence.
+    """Convert operating system and database errors during start-up into one-sentence errors.
 
-    Raises AddressTaken and CannotStart.
+    Raises AddressInUse or StartFailed.
     """
     from kilonova.sql.connectivity import format_error, is_database_error
     from kilonova.sql.transient_errors import to_try_again
@@ -216,13 +238,13 @@ def _readable_errors(settings: AllInOne) -> Iterator[None]:
         if not isinstance(error, OSError) and not is_database_error(error) and to_try_again(error) is None:
             raise
         name = f" ({error.filename})" if isinstance(error, OSError) and error.filename else ""
-        lacks = isinstance(error, MemoryError | RuntimeError | ImportError)
-        why = "the system is out of memory or threads" if lacks else f"{format_error(error).lower()}{name}"
-        raise CannotStart(path=str(settings.state_dir), reason=why) from error
+        exhausted = isinstance(error, MemoryError | RuntimeError | ImportError)
+        reason = "the system is out of memory or threads" if exhausted else f"{format_error(error).lower()}{name}"
+        raise CannotStart(path=str(settings.state_dir), reason=reason) from error
 
 
 def _tune_garbage_collection() -> None:
-    """Exclude all objects of the start from garbage collection, and run it less often.
+    """Exclude objects created during start-up from garbage collection, and collect less often.
 
     Reference counts free nearly all objects of a request. With Python's defaults, the search for cycles takes a
     twentieth of the time of a busy cloud, and pauses it.
@@ -233,7 +255,7 @@ def _tune_garbage_collection() -> None:
 
 
 def _build(settings: AllInOne) -> Cloud:
-    """Assemble the cloud without starting it. Raises BadConfiguration."""
+    """Assemble the cloud without starting it. Raises ConfigurationInvalid if the configuration is unusable."""
     from kilonova import wiring
     from kilonova.conf.load import ConfigError
 
@@ -246,28 +268,31 @@ def _build(settings: AllInOne) -> Cloud:
 def _settings(
     arguments: argparse.Namespace, directory: StateDir, port: int, config_files: tuple[Path, ...]
 ) -> AllInOne:
-    """Settings from the options and from state.json. They are stored when all checks have succeeded."""
-    known = directory.read("state.json") or {}
+    """Build the cloud's settings from the command line and state.json.
+
+    The settings are stored only after all checks have succeeded.
+    """
+    stored = directory.read("state.json") or {}
     for option, name in (("--private-cidr", "private_cidr"), ("--public-cidr", "public_cidr")):
-        asked = getattr(arguments, name)
-        if asked is not None and known.get(name, asked) != asked:
-            raise FixedAtFirstStart(path=str(directory.path), option=option, known=known[name])
-    real = known.get("guests", arguments.guests) == QEMU
-    private = arguments.private_cidr or known.get("private_cidr", DEFAULT_PRIVATE_CIDR)
-    public = arguments.public_cidr or known.get("public_cidr", LOOPBACK_PUBLIC_CIDR if real else DEFAULT_PUBLIC_CIDR)
+        requested = getattr(arguments, name)
+        if requested is not None and stored.get(name, requested) != requested:
+            raise FixedAtFirstStart(path=str(directory.path), option=option, known=stored[name])
+    real = stored.get("guests", arguments.guests) == QEMU
+    private = arguments.private_cidr or stored.get("private_cidr", DEFAULT_PRIVATE_CIDR)
+    public = arguments.public_cidr or stored.get("public_cidr", LOOPBACK_PUBLIC_CIDR if real else DEFAULT_PUBLIC_CIDR)
     try:
         overlap = ip_network(private).overlaps(ip_network(public))
     except ValueError as error:
         raise state_dir.StateDirDamaged(path=str(directory.path / "state.json"), reason=error) from error
     if overlap:
         raise OverlappingNetworks(private=private, public=public)
-    hosts = int(arguments.hosts or known.get("hosts", 1 if real else DEFAULT_HOSTS))
-    state = known | {"private_cidr": private, "public_cidr": public, "hosts": hosts}
+    hosts = int(arguments.hosts or stored.get("hosts", 1 if real else DEFAULT_HOSTS))
+    state = stored | {"private_cidr": private, "public_cidr": public, "hosts": hosts}
     if real:
         state |= {"guests": QEMU, "path": str(directory.path.resolve())}
-    secrets = state_dir.secrets(directory, admin_password=arguments.admin_password, cloud_exists="hosts" in known)
+    secrets = state_dir.secrets(directory, admin_password=arguments.admin_password, cloud_exists="hosts" in stored)
 
-    def remember() -> None:
+    def save_state() -> None:
         for name, document in (("secrets.json", asdict(secrets)), ("state.json", state)):
             if directory.read(name) != document:
                 directory.write(name, document)
@@ -282,16 +307,16 @@ def _settings(
         secrets=secrets,
         config_files=config_files,
         reset_admin=arguments.admin_password is not None,
-        checked=remember,
+        checked=save_state,
         seed=arguments.seed,
         real_guests=real,
     )
 
 
 def _stop_on_signals() -> SignalEvent:
-    """Return an event that the first SIGINT, SIGTERM or SIGHUP sets.
+    """Install signal handlers and return an event that the first SIGINT, SIGTERM or SIGHUP sets.
 
-    The second one ends the process at once, which does no harm.
+    A second signal exits the process immediately, which is safe.
     """
     stopped = SignalEvent()
 
@@ -308,9 +333,9 @@ def _stop_on_signals() -> SignalEvent:
 
 
 def _free_port(host: str, port: int) -> int:
-    """Check that a port is free on the host, or choose a free one if it is 0.
+    """Return `port` after checking that it is free on the host, or any free port if `port` is 0.
 
-    Raises AddressTaken and AddressUnusable.
+    Raises AddressInUse or AddressUnusable.
     """
     try:
         family, kind, protocol, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]

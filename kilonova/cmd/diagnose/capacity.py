@@ -1,6 +1,6 @@
-"""`kilonova capacity`: how many more servers of a flavor fit, by zone and aggregate, and which resource runs out first.
+"""`kilonova capacity`: shows how many more servers of a flavor fit, by zone and aggregate.
 
-Exit code 3 if none fits.
+Also shows which resource runs out first. Exit code 3 if no server fits.
 """
 
 from __future__ import annotations
@@ -20,11 +20,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace) -> int:
     """Print the capacity."""
     request = scheduler_api.body(arguments)
-    found = scheduler_api.call(scheduler_api.client(arguments), "POST", "/capacity", {"capacity": request})["capacity"]
+    capacity = scheduler_api.call(scheduler_api.client(arguments), "POST", "/capacity", {"capacity": request})[
+        "capacity"
+    ]
     if arguments.format == "json":
-        print(json.dumps(found, indent=2))
+        print(json.dumps(capacity, indent=2))
     else:
         from kilonova.cmd.support import render
 
-        render.capacity(found)
-    return 0 if found["fits"] else 3
+        render.capacity(capacity)
+    return 0 if capacity["fits"] else 3

@@ -1,6 +1,6 @@
 """`kilonova explain SERVER|REQUEST-ID`: shows a scheduling decision and its reasons.
 
-Users who may not see whole decisions get the summary for the server's owner.
+Users without permission to see full decisions get the summary that is meant for the server's owner.
 """
 
 from __future__ import annotations
@@ -40,31 +40,31 @@ def run(arguments: argparse.Namespace) -> int:
 
     reference = _reference(arguments)
     try:
-        found = _read(arguments, f"/decisions/{quote(reference, safe='')}")
+        decision = _read(arguments, f"/decisions/{quote(reference, safe='')}")
     except RemoteNotFound as error:
         raise NoDecision(reference=arguments.reference) from error
     if arguments.format == "json":
-        print(json.dumps(found, indent=2))
-    elif "stages" in found:
-        render.decision(found, stages=arguments.all, note=_since(arguments, reference, found))
+        print(json.dumps(decision, indent=2))
+    elif "stages" in decision:
+        render.decision(decision, stages=arguments.all, note=_since(arguments, reference, decision))
     else:
-        render.paragraph(found["answer"])
+        render.paragraph(decision["answer"])
     return 0
 
 
 def _reference(arguments: argparse.Namespace) -> str:
-    """Return the reference for the API: the id of the server with this name, or the argument itself."""
-    given = str(arguments.reference)
-    if given.isdigit() or ids.is_uuid_like(given) or ids.is_request_id(given):
-        return given
-    server = server_names.id_of(arguments, given)
+    """Return the argument as an id for the API, looking up the server if the argument is a name."""
+    reference = str(arguments.reference)
+    if reference.isdigit() or ids.is_uuid_like(reference) or ids.is_request_id(reference):
+        return reference
+    server = server_names.id_of(arguments, reference)
     if server is None:
-        raise NoDecision(reference=given)
+        raise NoDecision(reference=reference)
     return server
 
 
 def _read(arguments: argparse.Namespace, path: str) -> Any:
-    """Return the whole decision if the caller may see it, or else its summary."""
+    """Return the full decision if the caller is allowed to see it, otherwise its summary."""
     api = scheduler_api.client(arguments)
     if not arguments.owner:
         query = "?" + urlencode({"host": arguments.host}) if arguments.host else ""
@@ -77,15 +77,15 @@ def _read(arguments: argparse.Namespace, path: str) -> Any:
 
 
 def _since(arguments: argparse.Namespace, server: str, decision: dict[str, Any]) -> str:
-    """Return a note if the server has failed, or is on another host than the chosen one."""
+    """Return a note if the server has failed or moved to another host since the decision, otherwise ""."""
     chosen = decision["stages"][-1]["winners"].get(server)
     if chosen is None:
         return ""
     try:
-        now = scheduler_api.call(scheduler_api.compute(arguments), "GET", f"/servers/{server}")["server"]
+        current = scheduler_api.call(scheduler_api.compute(arguments), "GET", f"/servers/{server}")["server"]
     except KilonovaError:  # it was deleted, or its cell is down
         return ""
-    host, more = now.get("OS-EXT-SRV-ATTR:host"), f"`kilonova story {shlex.quote(arguments.reference)}` shows why."
-    if now["status"] == "ERROR":
-        return f"The server failed after this decision. {more}"
-    return f"The server is on {host} now. {more}" if host and host != chosen else ""
+    host, hint = current.get("OS-EXT-SRV-ATTR:host"), f"`kilonova story {shlex.quote(arguments.reference)}` shows why."
+    if current["status"] == "ERROR":
+        return f"The server failed after this decision. {hint}"
+    return f"The server is on {host} now. {hint}" if host and host != chosen else ""

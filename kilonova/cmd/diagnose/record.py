@@ -13,20 +13,24 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     parser.add_argument("file", metavar="FILE", type=Path, help="the file to write; an existing one is replaced")
     parser.add_argument(
-        "--last", type=int, default=1000, metavar="N", help="number of recent requests (default %(default)s)"
+        "--last",
+        type=int,
+        default=1000,
+        metavar="N",
+        help="number of recent scheduling requests to record (default %(default)s)",
     )
     scheduler_api.cloud_options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Write the file and print its contents in numbers."""
+    """Write the recording and print how many requests and hosts it contains."""
     from kilonova.core import json
 
     api = scheduler_api.client(arguments)
-    found = scheduler_api.call(api, "GET", f"/recording?decisions={arguments.last}")["recording"]
+    recording = scheduler_api.call(api, "GET", f"/recording?decisions={arguments.last}")["recording"]
     try:
-        arguments.file.write_bytes(json.dumps(found))
+        arguments.file.write_bytes(json.dumps(recording))
     except OSError as error:
         raise FileUnusable(path=str(arguments.file), reason=(error.strerror or str(error)).lower()) from error
-    print(f"{len(found['requests'])} requests and {len(found['hosts'])} hosts are in {arguments.file}.")
+    print(f"{len(recording['requests'])} requests and {len(recording['hosts'])} hosts are in {arguments.file}.")
     return 0

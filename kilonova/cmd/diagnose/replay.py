@@ -46,13 +46,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     add = parser.add_argument
     add("file", metavar="FILE", type=Path, help="a file written by `kilonova record`")
-    text = "the configuration of both runs (default: built-in settings)"
+    text = "configuration file for both replay runs; repeatable (default: built-in settings)"
     add("--config-file", metavar="FILE", type=Path, action="append", default=[], help=text)
-    text = "an option of the scheduler, for the second run: enabled_filters=A,B or ram_weight_multiplier=-1; repeatable"
+    text = "scheduler option for the second run, such as enabled_filters=A,B or ram_weight_multiplier=-1; repeatable"
     add("--set", metavar="OPTION=VALUE", action="append", default=[], dest="changes", help=text)
     text = "allocation ratio of all hosts, for the second run; repeatable"
     add("--ratio", metavar="cpu|ram|disk=NUMBER", action="append", default=[], help=text)
-    add("--empty", action="store_true", help="start with empty hosts")
+    add("--empty", action="store_true", help="replay on empty hosts, ignoring their recorded usage")
     add("--seed", type=int, default=0, metavar="N", help="seed for random choices (default %(default)s)")
     add("-f", "--format", choices=("table", "json"), default="table", help="output format (default: table)")
 
@@ -66,9 +66,9 @@ def run(arguments: argparse.Namespace) -> int:
 
     recorded = scheduling_recording.read(scheduler_api.read_json(arguments.file))
     base = settings.from_conf(load(arguments.config_file, warn=False))
-    terms = replay.ReplayOptions(base, empty=arguments.empty, seed=arguments.seed)
-    other = replace(terms, settings=_changed(base, arguments.changes), ratios=_ratios(arguments.ratio))
-    before, after = replay.replay(recorded, terms), replay.replay(recorded, other)
+    baseline = replay.ReplayOptions(base, empty=arguments.empty, seed=arguments.seed)
+    variant = replace(baseline, settings=_changed(base, arguments.changes), ratios=_ratios(arguments.ratio))
+    before, after = replay.replay(recorded, baseline), replay.replay(recorded, variant)
     _show(before, after, replay.moved(before, after), arguments.format)
     if arguments.format != "json" and not (arguments.changes or arguments.ratio):
         print("Both runs had the same settings. Change the second with --set or --ratio.")
@@ -76,44 +76,47 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _changed(base: SchedulerSettings, changes: list[str]) -> SchedulerSettings:
-    """Return the settings with the changed options, converted to the types of the old values. Raises OptionUnusable."""
-    known = {field.name for field in fields(base)}
-    given: dict[str, Any] = {}
+    """Return the settings with the --set overrides applied, each converted to its option's type.
+
+    Raises OptionUnusable for an unknown option or a value of the wrong type.
+    """
+    option_names = {field.name for field in fields(base)}
+    overrides: dict[str, Any] = {}
     for change in changes:
         name, separator, text = change.partition("=")
-        if not separator or name not in known:
+        if not separator or name not in option_names:
             raise OptionUnusable(option=change, reason="expected OPTION=VALUE with a scheduler option")
         try:
-            given[name] = _read(text, getattr(base, name))
+            overrides[name] = _read(text, getattr(base, name))
         except ValueError:
             kind = type(getattr(base, name)).__name__
             raise OptionUnusable(option=change, reason=f"the value must be of type {kind}") from None
-    return replace(base, **given)
+    return replace(base, **overrides)
 
 
-def _read(text: str, like: object) -> Any:
-    if isinstance(like, bool):
+def _read(text: str, example: object) -> Any:
+    if isinstance(example, bool):
         if text.lower() not in ("true", "false"):
             raise ValueError
         return text.lower() == "true"
-    if isinstance(like, (int, float)):
-        return type(like)(text)
-    if isinstance(like, tuple):
+    if isinstance(example, (int, float)):
+        return type(example)(text)
+    if isinstance(example, tuple):
         return tuple(part.strip() for part in text.split(",") if part.strip())
     return text
 
 
-def _ratios(given: list[str]) -> dict[str, float]:
-    found: dict[str, float] = {}
-    for text in given:
+def _ratios(specs: list[str]) -> dict[str, float]:
+    ratios: dict[str, float] = {}
+    for text in specs:
         name, _, number = text.partition("=")
         try:
-            found[name] = float(number)
+            ratios[name] = float(number)
         except ValueError:
             raise RatioUnusable(ratio=text) from None
-        if name not in _RATIOS or not 0 < found[name] < float("inf"):
+        if name not in _RATIOS or not 0 < ratios[name] < float("inf"):
             raise RatioUnusable(ratio=text)
-    return found
+    return ratios
 
 
 def _show(before: Result, after: Result, moved: int, form: str) -> None:

@@ -1,6 +1,6 @@
 """`kilonova simulate`: shows the decision that the scheduler would make, without claiming anything.
 
-Exit code 3 if it would find no host.
+Exit code 3 if the scheduler would find no host.
 """
 
 from __future__ import annotations
@@ -14,7 +14,9 @@ from kilonova.cmd.support import scheduler_api
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     scheduler_api.server_options(parser)
-    parser.add_argument("--count", type=int, default=1, metavar="N", help="number of servers (default %(default)s)")
+    parser.add_argument(
+        "--count", type=int, default=1, metavar="N", help="number of servers to schedule (default %(default)s)"
+    )
     scheduler_api.decision_options(parser)
     scheduler_api.options(parser)
 
@@ -24,11 +26,13 @@ def run(arguments: argparse.Namespace) -> int:
     request = scheduler_api.body(arguments) | {"count": arguments.count}
     if arguments.host:
         request["host"] = arguments.host
-    found = scheduler_api.call(scheduler_api.client(arguments), "POST", "/simulate", {"simulate": request})["decision"]
+    decision = scheduler_api.call(scheduler_api.client(arguments), "POST", "/simulate", {"simulate": request})[
+        "decision"
+    ]
     if arguments.format == "json":
-        print(json.dumps(found, indent=2))
+        print(json.dumps(decision, indent=2))
     else:
         from kilonova.cmd.support import render
 
-        render.decision(found, stages=arguments.all)
-    return 0 if found["outcome"] == "placed" else 3
+        render.decision(decision, stages=arguments.all)
+    return 0 if decision["outcome"] == "placed" else 3

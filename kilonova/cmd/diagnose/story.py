@@ -1,4 +1,4 @@
-"""`kilonova story SERVER`: prints the actions on a server on a time axis, within 80 columns."""
+"""`kilonova story SERVER`: prints a timeline of the actions on a server, within 80 columns."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _AXIS: Final = 22  # columns
 _PARTS: Final = ("decision", "wait", "phase")
 """Kinds of entries that are indented below their step."""
 _MARKS: Final = {"failed": "x", "retried": "x", "wait": ".", "pause": ".", "undo": "<"}
-"""The character of a bar, by the result of its entry or else by its kind."""
+"""The character that draws an entry's bar, looked up by the entry's result and then by its kind."""
 
 
 class NoSuchServer(NotFound):
@@ -32,23 +32,23 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Print the story. Raises NoSuchServer, SeveralServers."""
+    """Print the server's timeline. Raises ServerNotFound or ServerNameAmbiguous."""
     from kilonova.clients.rest import RemoteNotFound
 
     server = arguments.server if ids.is_uuid_like(arguments.server) else server_names.id_of(arguments, arguments.server)
     if server is None:
         raise NoSuchServer(server=arguments.server)
     try:
-        story = scheduler_api.call(scheduler_api.client(arguments), "GET", f"/servers/{server}/story")["story"]
+        timeline = scheduler_api.call(scheduler_api.client(arguments), "GET", f"/servers/{server}/story")["story"]
     except RemoteNotFound as error:
         raise NoSuchServer(server=arguments.server) from error
-    print(json.dumps(story, indent=2) if arguments.format == "json" else "\n".join(_lines(story)))
+    print(json.dumps(timeline, indent=2) if arguments.format == "json" else "\n".join(_lines(timeline)))
     return 0
 
 
-def _lines(story: dict[str, Any]) -> Iterator[str]:
-    yield from _wrapped(f"Server {story['name']} ({story['server']}) is {story['status']}.", 0)
-    for action in story["actions"]:
+def _lines(timeline: dict[str, Any]) -> Iterator[str]:
+    yield from _wrapped(f"Server {timeline['name']} ({timeline['server']}) is {timeline['status']}.", 0)
+    for action in timeline["actions"]:
         started = action["started_at"][:19].replace("T", " ")
         yield ""
         yield f"{action['action']}: {action['result']}, {action['seconds']:.2f} s (started {started} UTC)"

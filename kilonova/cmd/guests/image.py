@@ -1,4 +1,4 @@
-"""`kilonova image`: adds an image that boots to a running cloud, for all projects."""
+"""`kilonova image`: adds a bootable, public image to a running cloud."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from kilonova.clients.images import HttpImages
 
 _COMPRESSED = (b"\x1f\x8b\x08", b"\xfd7zXZ", b"BZh", b"\x28\xb5\x2f\xfd", b"PK\x03\x04")
-"""How files of gzip, xz, bzip2, zstd and zip begin. They would pass for raw disks."""
+"""Magic numbers of gzip, xz, bzip2, zstd and zip files, which would otherwise be detected as raw disks."""
 
 
 class ImageNameTaken(Conflict):
@@ -32,11 +32,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     subcommands = Subcommands(parser)
     tiny = subcommands.add("tiny", _tiny, "build a small Linux from the packages of Debian or Ubuntu, and add it")
     tiny.add_argument("--name", default=build.NAME, help="the name of the image (default %(default)s)")
-    tiny.add_argument("--rebuild", action="store_true", help="build from today's packages, and ignore the cache")
+    tiny.add_argument("--rebuild", action="store_true", help="ignore the cached image and build from current packages")
     tiny.add_argument("--output", type=Path, metavar="FILE", help="write the image to a file; needs no cloud")
     add = subcommands.add("add", _add, "check a cloud image in a file, and add it")
-    add.add_argument("file", type=Path, metavar="FILE", help="its format is recognised by its content")
-    add.add_argument("--name", help="the name of the image (default: that of the file, without the ending)")
+    add.add_argument("file", type=Path, metavar="FILE", help="disk image file; its format is detected from its content")
+    add.add_argument("--name", help="the name of the image (default: the file name without its extension)")
     add.add_argument("--user", metavar="NAME", help="the account that `kilonova ssh` logs in to, such as debian")
     for child in (tiny, add):
         text = "a property of the image, such as hw_firmware_type=uefi; repeatable"
@@ -58,7 +58,7 @@ def _property(text: str) -> tuple[str, str]:
 
 
 def _tiny(arguments: argparse.Namespace) -> None:
-    images = None if arguments.output else _images(arguments)  # first, so that a missing cloud is told at once
+    images = None if arguments.output else _images(arguments)  # first, to fail early if no cloud is running
     path = build.cached()
     if arguments.rebuild or not path.exists():
         print("Building a small Linux from the distribution's packages, which can take a minute ...", flush=True)
@@ -103,13 +103,16 @@ def _images(arguments: argparse.Namespace) -> HttpImages:
 
 
 def _register(images: HttpImages, path: Path, name: str, fields: Mapping[str, object]) -> None:
-    """Upload a file, unless the cloud has it under this name. The image gets the name last, when it is complete."""
-    if namesakes := images.list_images(name=name, visibility="public"):
+    """Upload a file as a public image, unless an identical image with this name exists.
+
+    The name is set last, when the upload is complete. Raises ImageNameTaken if a different image has the name.
+    """
+    if existing := images.list_images(name=name, visibility="public"):
         with path.open("rb") as file:
-            wanted = {**fields, "os_hash_value": hashlib.file_digest(file, "sha512").hexdigest()}
-        if not wanted.items() <= namesakes[0].items():
+            expected = {**fields, "os_hash_value": hashlib.file_digest(file, "sha512").hexdigest()}
+        if not expected.items() <= existing[0].items():
             raise ImageNameTaken(name=name)
-        print(f"The cloud has the image {name} already ({namesakes[0]['id']}).")
+        print(f"The cloud has the image {name} already ({existing[0]['id']}).")
         return
     image = images.create({"container_format": "bare", "visibility": "public", **fields})["id"]
     try:

@@ -1,4 +1,4 @@
-"""`kilonova inside`: runs a program on the cloud's public network, where floating IPs have their true ports.
+"""`kilonova inside`: runs a program on the cloud's public network, where floating IPs are directly reachable.
 
 The program keeps its user, files, terminal and environment. Only its network and its name server differ.
 """
@@ -15,8 +15,8 @@ from kilonova.cmd.support import qemu_guests, state_dir
 from kilonova.core.errors import NotFound
 from kilonova.rootless import uplink
 
-# The machine's name server is often on its loopback. And root's files seem to be nobody's in a user namespace, for
-# which ssh refuses the included parts of its configuration: it gets copies.
+# Replace resolv.conf, because the machine's name server is often on loopback. Mount copies of ssh_config.d, because
+# root's files appear to belong to nobody in a user namespace, and ssh then rejects them.
 _MOUNTS: Final = f"""
 mount -n -t tmpfs inside "$0"
 echo nameserver {uplink.NAME_SERVER} >"$0/resolv.conf"
@@ -33,30 +33,33 @@ class NoSuchProgram(NotFound):
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     state_dir.configure(parser)
-    text = "a program and its arguments (default: your shell)"
+    text = "program to run, with its arguments (default: your shell)"
     parser.add_argument("program", nargs=argparse.REMAINDER, metavar="COMMAND", help=text)
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Become the program. Raises NoSuchProgram, NotRunning and the errors of `real_guests`."""
+    """Replace this process with the program, inside the cloud's rootless namespace.
+
+    Raises ProgramNotFound, NotRunning or an error of `qemu_guests`.
+    """
     path, words = state_dir.chosen(arguments), arguments.program
     program = (words[1:] if words[:1] == ["--"] else words) or [os.environ.get("SHELL", "sh")]
     if not shutil.which(program[0]):
         raise NoSuchProgram(name=program[0])
     if not (qemu_guests.are_in(path) and qemu_guests.running(path)):  # guests need no control plane
         state_dir.require_running(path)
-    with qemu_guests.yard_of(path) as yard:
-        yard.repair()
-        scratch = yard.runtime_dir / "inside"
+    with qemu_guests.yard_of(path) as namespace:
+        namespace.repair()
+        scratch = namespace.runtime_dir / "inside"
         scratch.mkdir(exist_ok=True)
-        enter = ["nsenter", f"--target={yard.pids()['keeper']}", "--user", "--net", "--preserve-credentials"]
+        enter = ["nsenter", f"--target={namespace.pids()['keeper']}", "--user", "--net", "--preserve-credentials"]
         mount = ["unshare", "--mount", "--propagation=slave", "sh", "-ec", _MOUNTS, str(scratch)]
         as_user = ["unshare", "--user", f"--map-user={os.getuid()}", f"--map-group={os.getgid()}", "--"]
         become([*enter, *mount, *as_user, *program])
 
 
 def become(argv: list[str]) -> NoReturn:
-    """Replace this process, so that signals and the exit code are the program's own."""
+    """Replace this process with a program, so that the program receives signals and sets the exit code."""
     for ignored_by_python in (signal.SIGPIPE, signal.SIGXFSZ):
         signal.signal(ignored_by_python, signal.SIG_DFL)
     os.execvp(argv[0], argv)

@@ -30,9 +30,9 @@ from kilonova.rootless.client import Yard, YardError
 _USERS: Final = ("ubuntu", "debian", "cirros", "fedora", "rocky", "almalinux", "alpine", "freebsd", "arch")
 """Distributions whose cloud images have a user of the same name."""
 _USER_NAME: Final = re.compile(r"\w[\w.@-]*")
-"""What an image may name. It may be a stranger's, and OpenSSH 10 expands `${OS_PASSWORD}` in the name of a user."""
+"""User names accepted from an image. Images are untrusted, and OpenSSH 10 expands `${OS_PASSWORD}` in user names."""
 _NOT_RUNNING: Final = ("SHUTOFF", "PAUSED", "SUSPENDED", "SHELVED", "SHELVED_OFFLOADED", "SOFT_DELETED", "ERROR")
-_OWN_KEYS: Final = ("id_ed25519", "id_ecdsa", "id_rsa")  # ssh omits them as soon as it is given another
+_OWN_KEYS: Final = ("id_ed25519", "id_ecdsa", "id_rsa")  # ssh skips these once any identity is given
 _OPTIONS: Final = ("ProxyUseFdpass=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null", "LogLevel=ERROR")
 
 
@@ -47,33 +47,57 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
     parser.set_defaults(os_cloud=None, region=None)
     add = parser.add_argument
-    add("server", metavar="[USER@]SERVER", help="name or id (default user: the image's os_admin_user)")
-    add("remote", nargs=argparse.REMAINDER, metavar="COMMAND", help="what to run in the guest (default: a shell)")
-    add("-i", dest="keys", action="append", default=[], metavar="FILE", help="a private key; repeatable")
-    add("-l", dest="user", help="the user, as an alternative to USER@")
-    add("-o", dest="options", action="append", default=[], metavar="OPTION", help="an option of ssh; repeatable")
+    add("server", metavar="[USER@]SERVER", help="server name or id (default user: the image's os_admin_user)")
+    add("remote", nargs=argparse.REMAINDER, metavar="COMMAND", help="command to run in the guest (default: a shell)")
+    add(
+        "-i",
+        dest="keys",
+        action="append",
+        default=[],
+        metavar="FILE",
+        help="private key file to log in with; repeatable",
+    )
+    add("-l", dest="user", help="user to log in as; an alternative to USER@SERVER")
+    add("-o", dest="options", action="append", default=[], metavar="OPTION", help="option to pass to ssh; repeatable")
     add("-p", dest="port", type=int, default=22, help="the port of the guest's SSH server (default %(default)s)")
-    add("-t", dest="options", action="append_const", const="RequestTTY=yes", help="give COMMAND a terminal")
-    add("--timeout", type=float, default=180, metavar="S", help="seconds to wait for the boot (default %(default)s)")
+    add(
+        "-t",
+        dest="options",
+        action="append_const",
+        const="RequestTTY=yes",
+        help="allocate a terminal for the remote command",
+    )
+    add(
+        "--timeout",
+        type=float,
+        default=180,
+        metavar="S",
+        help="seconds to wait for the guest to boot (default %(default)s)",
+    )
     state_dir.configure(parser)
 
 
 def run(arguments: argparse.Namespace) -> NoReturn:
-    """Become ssh. Raises CannotLogIn, NotRunning, SeveralServers and the errors of `real_guests`."""
+    """Wait for the guest's SSH port, then replace this process with ssh.
+
+    Raises LoginFailed, NotRunning, ServerNameAmbiguous or an error of `qemu_guests`.
+    """
     path = arguments.state_dir = state_dir.chosen(arguments)
     state_dir.require_running(path)
     user, _, name = arguments.server.rpartition("@")
-    with qemu_guests.yard_of(path) as yard:
-        found = server_names.id_of(arguments, name)
-        if not found and not ids.is_uuid_like(name):
+    with qemu_guests.yard_of(path) as namespace:
+        server_id = server_names.id_of(arguments, name)
+        if not server_id and not ids.is_uuid_like(name):
             raise CannotLogIn(name=name, reason="it does not exist")
         try:
-            server, netns, address = _wait_for_guest(arguments, yard, found or name)
+            server, netns, address = _wait_for_guest(arguments, namespace, server_id or name)
         except KeyboardInterrupt:
             sys.exit(128 + signal.SIGINT)
         if not server["key_name"] and not arguments.keys:
             _note(f"{name} has no key pair. If the login fails, create it with --key-name {KEY_PAIR}.")
-        proxy = shlex.join([sys.executable, "-Pm", "kilonova.rootless.ssh_proxy", str(yard.directory), netns, address])
+        proxy = shlex.join(
+            [sys.executable, "-Pm", "kilonova.rootless.ssh_proxy", str(namespace.directory), netns, address]
+        )
         options = [*arguments.options, *_OPTIONS, f"ProxyCommand={proxy.replace('%', '%%')} %p", *_identities(path)]
         options += [f"Port={arguments.port}", f"User={user or arguments.user or user_of(_image(arguments, server))}"]
         flags = [*(f"-i{key}" for key in arguments.keys), *(f"-o{option}" for option in options)]
@@ -81,43 +105,48 @@ def run(arguments: argparse.Namespace) -> NoReturn:
 
 
 def user_of(image: Mapping[str, Any]) -> str:
-    """Return the user who gets the keys in a guest of an image with these properties."""
+    """Return the user name to log in with, given the properties of the guest's image."""
     if _USER_NAME.fullmatch(named := str(image.get("os_admin_user") or "")):
         return named
     words = re.findall("[a-z]+", " ".join(str(image.get(key)) for key in ("os_distro", "name", "image_name")).lower())
     return next((word for word in words if word in _USERS), "root")
 
 
-def _wait_for_guest(arguments: argparse.Namespace, yard: Yard, uuid: str) -> tuple[dict[str, Any], str, str]:
-    """Return the server, and a namespace and an address at which its guest accepts connections."""
+def _wait_for_guest(arguments: argparse.Namespace, namespace: Yard, uuid: str) -> tuple[dict[str, Any], str, str]:
+    """Wait until the guest accepts SSH connections; return the server, network namespace and address."""
     compute, deadline = scheduler_api.compute(arguments), clock.monotonic() + arguments.timeout
-    told = False
+    announced = False
     while True:
         server = compute.call("GET", f"/servers/{uuid}")["server"]
         for netns, address in _addresses(compute, server):
-            with suppress(YardError), yard.connect((address, arguments.port), netns=netns, timeout=2):
+            with suppress(YardError), namespace.connect((address, arguments.port), netns=netns, timeout=2):
                 return server, netns, address
         if clock.monotonic() >= deadline:
             reason = f"nothing answers at port {arguments.port}; see `openstack console log show {uuid}`"
             raise CannotLogIn(name=server["name"], reason=reason)
-        if not told:
+        if not announced:
             _note(f"Waiting for {server['name']} to boot …")
-            told = True
+            announced = True
         clock.sleep(0.5)
 
 
 def _addresses(compute: RestClient, server: dict[str, Any]) -> list[tuple[str, str]]:
-    """Return the fixed IPs, each with the namespace of its network. Raises CannotLogIn if waiting will not help."""
+    """Return (network namespace, fixed IP) for each of the server's addresses.
+
+    Raises LoginFailed if the server is not running or has no address, and waiting will not change that.
+    """
     busy = server["status"] == "BUILD" or server.get("OS-EXT-STS:task_state")
     if server["status"] in _NOT_RUNNING and not busy:
         raise CannotLogIn(name=server["name"], reason=f"it is {server['status']}")
     if server["status"] in ("BUILD", "REBUILD", "REBOOT", "HARD_REBOOT"):
         return []
     ports = compute.call("GET", f"/servers/{server['id']}/os-interface")["interfaceAttachments"]
-    found = [(format_network_namespace(port["net_id"]), ip["ip_address"]) for port in ports for ip in port["fixed_ips"]]
-    if not found and not busy:
+    addresses = [
+        (format_network_namespace(port["net_id"]), ip["ip_address"]) for port in ports for ip in port["fixed_ips"]
+    ]
+    if not addresses and not busy:
         raise CannotLogIn(name=server["name"], reason="it has no address; use `openstack console url show`")
-    return found
+    return addresses
 
 
 def _image(arguments: argparse.Namespace, server: dict[str, Any]) -> dict[str, Any]:
@@ -128,8 +157,10 @@ def _image(arguments: argparse.Namespace, server: dict[str, Any]) -> dict[str, A
             return scheduler_api.call(images, "GET", f"/v2/images/{server['image']['id']}")
         volumes = scheduler_api.beside_compute(arguments, "volume")
         for attached in server["os-extended-volumes:volumes_attached"]:
-            if found := volumes.call("GET", f"/v3/volumes/{attached['id']}")["volume"].get("volume_image_metadata"):
-                return dict(found)
+            if properties := volumes.call("GET", f"/v3/volumes/{attached['id']}")["volume"].get(
+                "volume_image_metadata"
+            ):
+                return dict(properties)
     return {}
 
 

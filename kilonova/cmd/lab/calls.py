@@ -1,6 +1,6 @@
 """`kilonova calls start|save|stop|diff|replay`: records the API calls of a cloud, and uses recordings as tests.
 
-`diff` and `replay` end with exit code 1 if they find a difference.
+`diff` and `replay` exit with code 1 if they find a difference.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """Add the subcommands."""
     add = Subcommands(parser).add
     start = add("start", _start, "start a new recording of all API calls")
-    save = add("save", _save, "write the calls so far to a file")
-    save.add_argument("file", metavar="FILE", type=Path, help="it is replaced if it exists")
+    save = add("save", _save, "write the calls recorded so far to a file")
+    save.add_argument("file", metavar="FILE", type=Path, help="file to write the recording to; replaced if it exists")
     stop = add("stop", _stop, "stop recording; the calls can still be saved")
     compare = add("diff", _diff, "compare two recordings")
-    compare.add_argument("old", metavar="OLD", type=Path, help="a saved recording")
-    compare.add_argument("new", metavar="NEW", type=Path, help="another one")
-    replay = add("replay", _replay, "send the calls again and compare the responses")
-    replay.add_argument("file", metavar="FILE", type=Path, help="a saved recording")
-    waiting = "how long a call waits for the recorded state (default: %(default)s)"
+    compare.add_argument("old", metavar="OLD", type=Path, help="the saved recording to use as the baseline")
+    compare.add_argument("new", metavar="NEW", type=Path, help="the saved recording to compare with the baseline")
+    replay = add("replay", _replay, "send recorded calls again and compare the responses")
+    replay.add_argument("file", metavar="FILE", type=Path, help="the saved recording to replay")
+    waiting = "seconds that each call waits for resources to reach their recorded state (default: %(default)s)"
     replay.add_argument("--timeout", type=int, default=30, metavar="SECONDS", help=waiting)
     for child in (start, save, stop, replay):
         scheduler_api.cloud_options(child)
@@ -67,7 +67,7 @@ def _save(arguments: argparse.Namespace) -> int:
 
 
 def _write(path: Path, text: str) -> None:
-    """Write a file, so that an earlier recording survives a full disk or a crash."""
+    """Write a file atomically, so that an earlier recording survives a full disk or a crash."""
     if path.is_symlink() or (path.exists() and not path.is_file()):  # such as /dev/stdout, which must not be replaced
         path.write_text(text)
     else:
@@ -105,7 +105,7 @@ def _read(path: Path) -> Recording:
 
 
 def _passwords(directory: Path, base_url: str) -> dict[str, str]:
-    """Return the passwords of the first users, if the state directory is that of the cloud at this address."""
+    """Return the passwords of the built-in users, if the state directory belongs to the cloud at `base_url`."""
     if (state_dir.running(directory) or {}).get("url") != base_url:
         return {}
     secrets = scheduler_api.read_json(directory / "secrets.json")

@@ -1,4 +1,4 @@
-"""`kilonova fault add|list|remove|clear`: makes a running cloud fail on demand. Options derive from the kinds' rows."""
+"""`kilonova fault add|list|remove|clear`: injects faults into a running cloud."""
 
 from __future__ import annotations
 
@@ -16,17 +16,18 @@ _TYPES: Final = {"string": str, "integer": int, "number": float}
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the subcommands."""
     add = Subcommands(parser).add
-    kinds = add("add", _add, "set a fault").add_subparsers(dest="kind", metavar="KIND", required=True)
+    kinds = add("add", _add, "inject a fault").add_subparsers(dest="kind", metavar="KIND", required=True)
     for kind in KINDS.values():
         _configure_kind(kinds.add_parser(kind.name, help=kind.summary, description=kind.summary), kind)
-    scheduler_api.options(add("list", _list, "list the faults that are set"))
-    remove = add("remove", _remove, "remove a fault; what it delays goes on at once")
-    remove.add_argument("id", type=int, metavar="ID", help="its number in the list")
+    scheduler_api.options(add("list", _list, "list the active faults"))
+    remove = add("remove", _remove, "remove a fault; operations that it delays continue immediately")
+    remove.add_argument("id", type=int, metavar="ID", help="id of the fault, as shown by `kilonova fault list`")
     scheduler_api.cloud_options(remove)
     scheduler_api.cloud_options(add("clear", _clear, "remove all faults"))
 
 
 def _configure_kind(parser: argparse.ArgumentParser, kind: Kind) -> None:
+    """Add one option for each parameter of a kind of fault."""
     for row in kind.parameters:
         notes = ["one of %(choices)s"] if row.choices else []
         notes += [] if row.default is None else [f"default: {row.default}"]
@@ -49,13 +50,13 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _add(arguments: argparse.Namespace) -> None:
     names = ("kind", *(row.name for row in KINDS[arguments.kind].parameters))
-    given = {name: value for name in names if (value := getattr(arguments, name)) is not None}
-    fault = lab_api.call(arguments, "POST", "/faults", {"fault": given})["fault"]
+    parameters = {name: value for name in names if (value := getattr(arguments, name)) is not None}
+    fault = lab_api.call(arguments, "POST", "/faults", {"fault": parameters})["fault"]
     if arguments.format == "json":
         print(json.dumps(fault, indent=2))
         return
     print(f"Fault {fault['id']}: {fault['description']}")
-    if times := given.get("times"):
+    if times := parameters.get("times"):
         print("It happens once." if times == 1 else f"It happens the next {times} times.")
     else:
         command = f"kilonova fault remove {fault['id']}{scheduler_api.same_cloud(arguments)}"

@@ -1,6 +1,6 @@
-"""`kilonova guest`: a simulated guest shuts down, crashes or is paused by itself, as a real one may.
+"""`kilonova guest`: makes a simulated guest shut down, crash or pause outside the API, as a real guest can.
 
-The cloud or agent that has the guest notices within a second; one that does not run, at its next start.
+The cloud or agent that runs the guest notices within a second, or at its next start if it is stopped.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ INCIDENTS: Final = {
     "crash": (states.CRASHED, "the guest has crashed"),
     "pause": (states.POWER_PAUSED, "paused by the hypervisor"),
 }
-"""What can happen, with the power state that it leads to and the reason that is told."""
+"""The possible incidents, each with the resulting power state and the reported reason."""
 
 
 class NoSuchGuest(NotFound):
@@ -29,12 +29,15 @@ class NoSuchGuest(NotFound):
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     parser.add_argument("server", help="id of the server")
-    parser.add_argument("incident", choices=INCIDENTS, help="what happens to its guest")
+    parser.add_argument("incident", choices=INCIDENTS, help="event to simulate in the server's guest")
     state_dir.configure(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Have it happen. NoSuchGuest; for an agent of its own, the directory is its `state_path`."""
+    """Queue the incident for the server's simulated guest. Raises GuestNotFound if there is no such guest.
+
+    For an agent in a separate process, the state directory is the agent's `state_path`.
+    """
     path: Path = state_dir.chosen(arguments) / "guests.db"
     if not path.exists():
         raise NoSuchGuest(server=arguments.server, path=path)
