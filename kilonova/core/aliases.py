@@ -19,7 +19,7 @@ MOVED_MODULES: Final[Mapping[str, str]] = {
     "kilonova.core.request_spec": "kilonova.core.scheduling.request_spec",
     "kilonova.virt.simulated_settings": "kilonova.virt.simulated.settings",
 }
-"""The present name of each released module that has moved."""
+"""Maps the former name of each moved public module to its current name."""
 
 ALIASES: Final[Mapping[str, Mapping[str, str]]] = {
     "kilonova.core.host_fit": {
@@ -56,7 +56,7 @@ ALIASES: Final[Mapping[str, Mapping[str, str]]] = {
     "kilonova.scheduler.topology": {"wanted_by": "requested_hardware"},
     "kilonova.virt.simulated": {"SimulatedDriver": "kilonova.virt.simulated.driver:SimulatedDriver"},
 }
-"""By released module, each former name with its present one: a name in the same module, or `module:name`."""
+"""Per released module, maps former names to current names: a name in the same module, or `module:name`."""
 
 
 def install(namespace: dict[str, Any]) -> None:
@@ -79,7 +79,7 @@ def install(namespace: dict[str, Any]) -> None:
 
 
 class MovedModuleFinder:
-    """An entry of `sys.meta_path` that imports a moved module under its former name too."""
+    """An import hook for `sys.meta_path` that makes moved modules importable under their former names."""
 
     def find_spec(self, name: str, _path: object = None, _target: object = None) -> ModuleSpec | None:
         return ModuleSpec(name, self) if name in MOVED_MODULES else None  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""Periods for which the usage of servers is reported: hours, days, months or years, that may begin later than usual."""
+"""Usage audit periods, as in Nova's `instance_usage_audit_period`: hour, day, month or year, with an offset."""
 
 from __future__ import annotations
 
@@ -10,44 +10,48 @@ from typing import Final, Self
 
 _MOMENT: Final = timedelta(microseconds=1)
 _OFFSETS: Final = {"hour": (0, 59), "day": (0, 23), "month": (1, 31), "year": (1, 12)}
-"""What an offset may be: the minute, hour, day of the month or month in which a period begins."""
+"""Valid offsets per unit. The offset is the minute, hour, day of the month or month at which a period starts."""
 
 
 @dataclass(frozen=True, slots=True)
 class AuditPeriod:
-    """A kind of period. unit: hour, day, month or year. offset: see `_OFFSETS`; a month's last day if it has fewer."""
+    """The length and start of the usage audit period.
+
+    unit: hour, day, month or year. offset: the minute, hour, day of the month or month at which each period starts. A
+    month with fewer days than the offset starts its period on its last day.
+    """
 
     unit: str = "month"
     offset: int = 1
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """Read `unit` or `unit@offset`. Raises ValueError, which says what is allowed."""
-        found = re.fullmatch(r"(\w+)(?:@(\d{1,3}))?", text)
-        unit = found[1] if found else ""
-        if found is None or unit not in _OFFSETS:
+        """Parse `unit` or `unit@offset`. Raises ValueError with a message that lists the valid values."""
+        match = re.fullmatch(r"(\w+)(?:@(\d{1,3}))?", text)
+        unit = match[1] if match else ""
+        if match is None or unit not in _OFFSETS:
             raise ValueError(
                 f"{text!r} is none of {', '.join(_OFFSETS)}, which may be followed by an offset as in month@15"
             )
         first, last = _OFFSETS[unit]
-        offset = first if found[2] is None else int(found[2])
+        offset = first if match[2] is None else int(match[2])
         if not first <= offset <= last:
             raise ValueError(f"the offset of {text!r} is not between {first} and {last}")
         return cls(unit, offset)
 
     def start_before(self, moment: datetime) -> datetime:
-        """Return the start of the period that this moment is in."""
+        """Return the start of the audit period that contains `moment`."""
         unit = self._truncated(moment)
         start = self._start_in(unit)
         return start if start <= moment else self._start_in(self._truncated(unit - _MOMENT))
 
     def last_before(self, moment: datetime) -> tuple[datetime, datetime]:
-        """Start and end of the last period that has ended at this moment."""
+        """Return the start and end of the last audit period completed before `moment`."""
         end = self.start_before(moment)
         return self.start_before(end - _MOMENT), end
 
     def _truncated(self, moment: datetime) -> datetime:
-        """Return the start of the hour, day, month or year on the calendar."""
+        """Round a time down to the start of its calendar hour, day, month or year."""
         start = moment.replace(minute=0, second=0, microsecond=0)
         if self.unit != "hour":
             start = start.replace(hour=0)

@@ -22,11 +22,11 @@ class Clock(Protocol):
     """A source of time."""
 
     def utcnow(self) -> datetime:
-        """Now, naive, in UTC."""
+        """Return the current time as a naive datetime in UTC."""
         ...
 
     def monotonic(self) -> float:
-        """Seconds from an arbitrary start, never going back."""
+        """Return the seconds since an arbitrary start; the value never decreases."""
         ...
 
     def sleep(self, seconds: float) -> None:
@@ -48,7 +48,7 @@ class SystemClock:
 
 
 class _Time:
-    """A clock, and the record of its jumps and of the latest outage."""
+    """A clock, with its recorded wall-clock jumps and the latest period in which heartbeats could not be stored."""
 
     __slots__ = ("clock", "outage", "timeline")
 
@@ -67,7 +67,7 @@ _of_cloud: ContextVar[_Time | None] = ContextVar("clock", default=None)
 
 
 def install(clock: Clock) -> Clock:
-    """Make `clock` the source of time for the whole process. Returns the one it replaces."""
+    """Set the clock of the whole process, and return the previous clock."""
     global _of_process
     previous, _of_process = _of_process, _Time(clock)
     return previous.clock
@@ -75,9 +75,9 @@ def install(clock: Clock) -> Clock:
 
 @contextmanager
 def use(clock: Clock) -> Iterator[None]:
-    """Take time from `clock` inside the block, and in all threads that are started in it.
+    """Use `clock` inside the block, and in all threads that are started in the block.
 
-    So clouds with different clocks can run in one process.
+    This lets several clouds with different clocks run in one process.
     """
     token = _of_cloud.set(_Time(clock))
     try:
@@ -91,12 +91,12 @@ def _time() -> _Time:
 
 
 def utcnow() -> datetime:
-    """Now, naive, in UTC."""
+    """Return the current time as a naive datetime in UTC."""
     return _time().clock.utcnow()
 
 
 def monotonic() -> float:
-    """Seconds from an arbitrary start, never going back."""
+    """Return the seconds since an arbitrary start; the value never decreases."""
     return _time().clock.monotonic()
 
 
@@ -106,7 +106,7 @@ def sleep(seconds: float) -> None:
 
 
 def sleep_unless(interrupted: threading.Event, seconds: float) -> None:
-    """`sleep`, which the event ends early. With a simulated clock it takes its whole time."""
+    """Sleep for `seconds`, or until the event is set. With a simulated clock the event is ignored."""
     if type(_time().clock) is SystemClock:
         interrupted.wait(seconds)
     else:
@@ -114,17 +114,17 @@ def sleep_unless(interrupted: threading.Event, seconds: float) -> None:
 
 
 def age(moment: datetime) -> float:
-    """Seconds since a moment, corrected for jumps of the wall clock since then (`core.clock_jumps`)."""
+    """Return the seconds since `moment`, not counting jumps of the wall clock (`core.clock_jumps`)."""
     return _time().timeline.age(_seconds(moment), _seconds(utcnow()), monotonic())
 
 
 def set_outage(period: tuple[datetime, datetime] | None) -> None:
-    """Record the start and the end of the latest time in which no heartbeat could be stored, or forget it."""
+    """Record the latest period (start, end) in which heartbeats could not be stored; None clears it."""
     _time().outage = period
 
 
 def silence(heartbeat: datetime) -> float:
-    """Return the `age` of a heartbeat in seconds, without the outage."""
+    """Return the age of a heartbeat in seconds, not counting the period recorded by `set_outage`."""
     seconds, outage = age(heartbeat), _time().outage
     if outage is None:
         return seconds
@@ -132,9 +132,9 @@ def silence(heartbeat: datetime) -> float:
 
 
 def alive() -> None:
-    """Call this every few seconds, so that `age` does not count times in which the process was suspended.
+    """Record that the process is running, so that `age` can exclude periods in which it was suspended.
 
-    Only processes whose hosts are suspended together with them need to do so.
+    Call it every few seconds. This is only needed in processes whose compute hosts are suspended together with them.
     """
     _time().timeline.alive(_seconds(utcnow()), monotonic())
 
@@ -145,22 +145,22 @@ def after(seconds: float) -> datetime:
 
 
 def from_iso(text: str) -> datetime:
-    """Read a time in ISO 8601, as a naive datetime in UTC.
+    """Parse an ISO 8601 time into a naive datetime in UTC.
 
-    Raises ValueError, also for a time that is in UTC before the year 1 or after 9999.
+    Raises ValueError if the text is malformed, or if the time in UTC is outside the years 1 to 9999.
     """
-    found = datetime.fromisoformat(text)
+    parsed = datetime.fromisoformat(text)
     try:
-        return found if found.tzinfo is None else found.astimezone(UTC).replace(tzinfo=None)
+        return parsed if parsed.tzinfo is None else parsed.astimezone(UTC).replace(tzinfo=None)
     except OverflowError as error:
         raise ValueError(str(error)) from None
 
 
 def iso_z(moment: datetime | None) -> str | None:
-    """`YYYY-MM-DDTHH:MM:SSZ`, as the API shows times of servers, faults and images."""
+    """Format a time as `YYYY-MM-DDTHH:MM:SSZ`, which the API uses for servers, faults and images."""
     return None if moment is None else moment.replace(microsecond=0).isoformat() + "Z"
 
 
 def raw(moment: datetime | None) -> str | None:
-    """`YYYY-MM-DDTHH:MM:SS.ffffff` without a time zone, as the API shows all other times."""
+    """Format a time as `YYYY-MM-DDTHH:MM:SS.ffffff`, which the API uses except for servers, faults and images."""
     return None if moment is None else moment.isoformat(timespec="microseconds")

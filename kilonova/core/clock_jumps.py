@@ -1,4 +1,4 @@
-"""Computes the age of wall-clock times, without the jumps that the wall clock made since then.
+"""Computes the time elapsed since a timestamp, excluding jumps of the wall clock.
 
 The wall clock jumps when a laptop sleeps, NTP corrects it, or the process is suspended (SIGSTOP). Nothing happens
 during a jump, so it must not count as time without heartbeats or as the duration of an operation.
@@ -12,7 +12,7 @@ from typing import Final
 MIN_JUMP: Final = 2.0
 """Seconds; smaller jumps are ignored."""
 SUSPENDED_AFTER: Final = 15.0
-"""Seconds between calls of `alive` from which on the process counts as suspended in between."""
+"""A gap of more seconds than this between calls of `mark_alive` means that the process was suspended."""
 _MAX_JUMPS: Final = 20
 
 
@@ -31,12 +31,12 @@ class Timeline:
         self._suspended = 0.0  # seconds in total
 
     def alive(self, wall: float, monotonic: float) -> None:
-        """Record that the process is running. Called every few seconds, a longer gap means that it was suspended."""
+        """Record that the process is running. Call it every few seconds: a longer gap counts as a suspension."""
         self._running_time(wall, monotonic)
         self._last_alive = monotonic
 
     def age(self, moment: float, wall: float, monotonic: float) -> float:
-        """Running time since the wall-clock time `moment`, in seconds; negative for a moment in the future."""
+        """Return the seconds that the process has run since the wall-clock time `moment`; negative for the future."""
         end = now = self._running_time(wall, monotonic)
         age = wall - moment
         for start, offset in reversed(self._periods):
@@ -49,7 +49,7 @@ class Timeline:
         return age
 
     def _running_time(self, wall: float, monotonic: float) -> float:
-        """Return the present running time; begins a new period if the wall clock has jumped."""
+        """Return the seconds that the process has run, and start a new period if the wall clock has jumped."""
         with self._lock:
             if self._last_alive is not None and monotonic - self._last_alive > SUSPENDED_AFTER:
                 self._suspended += monotonic - self._last_alive

@@ -13,9 +13,9 @@ TOLERATED: Final = timedelta(seconds=2)
 
 
 class ClockSkew:
-    """Logs when the difference exceeds `TOLERATED`, when it changes by more than that, and when it is gone.
+    """Logs a warning when a host's clock skew exceeds `MAX_SKEW`, changes by more than that, or disappears.
 
-    host, reference: names of the two clocks for the log lines.
+    host, reference: names of the two clocks in the log lines.
     """
 
     def __init__(self, host: str, reference: str) -> None:
@@ -23,7 +23,10 @@ class ClockSkew:
         self._logged = timedelta(0)
 
     def seen(self, ahead: timedelta) -> None:
-        """Process one measurement. ahead: host's time minus reference time."""
+        """Record one measurement of the skew, and log a warning if needed.
+
+        ahead: the host's time minus the reference time.
+        """
         if abs(ahead - self._logged) <= TOLERATED:
             return
         if abs(ahead) <= TOLERATED:
@@ -32,8 +35,8 @@ class ClockSkew:
             return
         direction = "ahead of" if ahead > timedelta(0) else "behind"
         LOG.warning(
-            "The clock of %s is %.1f seconds %s %s: set it right, or what other programs on it write down"
-            " has the wrong time",
+            "The clock of %s is %.1f seconds %s %s: correct it, or other programs on that host"
+            " will record wrong timestamps",
             self._host,
             abs(ahead.total_seconds()),
             direction,

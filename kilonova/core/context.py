@@ -17,7 +17,7 @@ class Context(oslo.RequestContext):  # type: ignore[misc]
     """
 
     def __init__(self, *, request_id: str | None = None, **values: Any) -> None:
-        """request_id: a new one unless it is given."""
+        """Create a context. A request id is generated unless `request_id` is given."""
         super().__init__(request_id=request_id or ids.new_request_id(), **values)
 
     def to_message(self) -> dict[str, Any]:
@@ -37,9 +37,9 @@ class Context(oslo.RequestContext):  # type: ignore[misc]
 
     def with_token(self, token: str | None) -> Context:
         """Return a copy of the context with a user's token."""
-        made = from_message(self.to_message(), overwrite=False)
-        made.auth_token = token
-        return made
+        copy = from_message(self.to_message(), overwrite=False)
+        copy.auth_token = token
+        return copy
 
     def elevated(self) -> Context:
         """Return the same context with administrator rights, for operations that the user could not do directly."""
@@ -50,8 +50,8 @@ class Context(oslo.RequestContext):  # type: ignore[misc]
 
 
 def from_message(message: dict[str, Any], *, overwrite: bool = True) -> Context:
-    """Return the context from a dictionary of `to_message`. With `overwrite` it becomes the thread's context."""
-    known = {
+    """Build a context from the result of `to_message`. With `overwrite` it becomes the thread's current context."""
+    values = {
         key: message.get(key)
         for key in (
             "user_id",
@@ -66,7 +66,7 @@ def from_message(message: dict[str, Any], *, overwrite: bool = True) -> Context:
             "global_request_id",
         )
     }
-    return Context(overwrite=overwrite, **known)
+    return Context(overwrite=overwrite, **values)
 
 
 def service_context(*, overwrite: bool = True) -> Context:
@@ -76,12 +76,12 @@ def service_context(*, overwrite: bool = True) -> Context:
 
 def current() -> Context | None:
     """Return the thread's context, or None."""
-    found = oslo.get_current()
-    return found if isinstance(found, Context) else None
+    ctx = oslo.get_current()
+    return ctx if isinstance(ctx, Context) else None
 
 
 class preserved:
-    """`with preserved():` restores the thread's context at the end of the block."""
+    """A context manager that restores the thread's request context at the end of the block."""
 
     def __enter__(self) -> None:
         self._before = oslo.get_current()

@@ -1,7 +1,7 @@
 """The base classes of all errors: nine kinds, each with its HTTP status.
 
-An error of a resource is a subclass of a kind with a code and a message, and is defined in the resource's module.
-`http` turns errors into responses; an Op row may override the status.
+A specific error subclasses one kind, sets a code and a message, and is defined in its resource's module. `http` turns
+errors into responses; an API operation (`Op`) may override the status.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class KilonovaError(Exception):
 
     @property
     def retry_after(self) -> int | None:
-        """Seconds after which a repetition may succeed, for the Retry-After header; None if unknown."""
+        """Seconds after which a retry may succeed, for the Retry-After header; None if unknown."""
         return None
 
 
@@ -80,7 +80,7 @@ class Unsupported(KilonovaError):
 
 
 class Unavailable(KilonovaError):
-    """A required service does not answer: 503."""
+    """A required service is unreachable: 503."""
 
     status, code, message = 503, "unavailable", "A service that is needed does not answer."
 
@@ -97,5 +97,5 @@ KINDS: tuple[type[KilonovaError], ...] = (
 
 
 def kind_of(error: KilonovaError) -> type[KilonovaError]:
-    """Return the error's class in KINDS; KilonovaError if it has none."""
+    """Return the error's base class from KINDS (Invalid, NotFound ...), or KilonovaError if it has none."""
     return next((kind for kind in KINDS if isinstance(error, kind)), KilonovaError)

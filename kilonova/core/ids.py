@@ -1,6 +1,7 @@
-"""Identifiers and random numbers.
+"""Generation of identifiers, passwords and random numbers.
 
-A simulation can seed them for itself and the threads that it starts. A running cloud has its seed in `core.seeds`.
+A simulation can seed the generator for itself and the threads that it starts. A running cloud is seeded through
+`core.seeds`.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ _ALPHABET = string.ascii_lowercase + string.digits
 
 
 def seed(value: int | None) -> None:
-    """Seed the generator of this thread and of those that it starts later; None restores the system's generator."""
+    """Seed the random generator of this thread and its future child threads; None restores the system's generator."""
     _seeded.set(None if value is None else random.Random(value))
 
 
@@ -52,7 +53,7 @@ def new_hex() -> str:
 
 
 def new_request_id() -> str:
-    """`req-<uuid>`."""
+    """Return a new request id of the form `req-<uuid>`."""
     return f"req-{_uuid('request id')}"
 
 
@@ -62,7 +63,7 @@ def derived_uuid(namespace: str, name: str) -> str:
 
 
 def new_reservation_id() -> str:
-    """`r-` and eight lower-case letters or digits, as in Nova."""
+    """Return a new reservation id: `r-` and eight lower-case letters or digits, as in Nova."""
     return "r-" + "".join(_random("id").choices(_ALPHABET, k=8))
 
 
@@ -72,13 +73,13 @@ def new_password(length: int = 12) -> str:
 
 
 def new_server_password(length: int) -> str:
-    """The administrator password of a server: from the seed of the cloud if it has one, or else as `new_password`."""
+    """Generate a server's admin password: reproducible if the cloud is seeded, otherwise securely random."""
     seeded = seeds.generator("password")
     return "".join(seeded.choices(string.ascii_letters + string.digits, k=length)) if seeded else new_password(length)
 
 
 def secret_bytes(count: int) -> bytes:
-    """Bytes for keys and salts, from the system's secure generator even after `seed`."""
+    """Return random bytes for keys and salts, from the system's secure generator even after `seed`."""
     return secrets.token_bytes(count)
 
 
@@ -88,7 +89,7 @@ def new_secret_uuid() -> str:
 
 
 def new_key() -> str:
-    """Return a key of 32 bytes in URL-safe base64."""
+    """Return a secret random key of 32 bytes in URL-safe base64."""
     return base64.urlsafe_b64encode(secret_bytes(32)).decode()
 
 
@@ -98,16 +99,19 @@ def is_request_id(text: str) -> bool:
 
 
 def row_number(text: str) -> int | None:
-    """Return a row's number from a URL; None if the text is no whole number, -1 if it is one that no row has."""
+    """Parse an integer database id from a URL.
+
+    Returns None if the text is not an integer, and -1 if the integer is negative or too large to be an id.
+    """
     if not _WHOLE_NUMBER.match(text):
         return None
     return int(text) if text.isdecimal() and len(text) < 10 else -1
 
 
 def is_uuid_like(text: object) -> bool:
-    """Whether `text` is a UUID in any notation: upper or lower case, with or without hyphens, braces or urn prefix.
+    """Return whether `text` is a UUID in any notation.
 
-    Only ASCII digits count.
+    Accepts upper or lower case, with or without hyphens, braces or urn prefix. Only ASCII digits count.
     """
     try:
         uuid.UUID(text if str(text).isascii() else None)  # type: ignore[arg-type]
@@ -117,7 +121,7 @@ def is_uuid_like(text: object) -> bool:
 
 
 def canonical_uuid(text: str) -> str:
-    """Return a UUID in lower case with hyphens. ValueError when the text is not a UUID."""
+    """Return a UUID in lower case with hyphens. Raises ValueError if the text is not a UUID."""
     return str(uuid.UUID(text))
 
 
@@ -139,8 +143,8 @@ def uniform(low: float, high: float) -> float:
 
 
 def spread(count: int) -> int:
-    """Return a random whole number below `count` that only spreads load.
+    """Return a random integer below `count`, for spreading load.
 
-    Unlike `choice`, it changes no later choice.
+    Unlike `choice`, it does not affect later results of `choice` in a seeded cloud.
     """
     return _random("jitter").randrange(count)

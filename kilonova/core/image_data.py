@@ -1,4 +1,4 @@
-"""The data of an image on their way to or from the image service."""
+"""Image data streamed to or from the image service."""
 
 from __future__ import annotations
 
@@ -9,7 +9,10 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class ImageData:
-    """An image's bytes in pieces, and what its record says of them. size in bytes; checksum as (algorithm, hex)."""
+    """An image's bytes as a stream of chunks, with its formats, size and checksum.
+
+    size: in bytes. checksum: (algorithm, hex digest). pieces: the chunks.
+    """
 
     disk_format: str
     container_format: str
@@ -19,7 +22,7 @@ class ImageData:
 
     @classmethod
     def of(cls, record: Mapping[str, Any], pieces: Iterator[bytes]) -> ImageData:
-        """Return the data that belong to a record of the image service, with its strongest checksum."""
+        """Build the image data from a Glance image record and its chunks, using the strongest checksum available."""
         checksum = None
         if record.get("os_hash_value"):
             checksum = (str(record["os_hash_algo"]), str(record["os_hash_value"]))

@@ -1,4 +1,4 @@
-"""Names of the image properties that compute knows. The API shows only these of a server's image."""
+"""Names of the image properties that Nova recognizes. The API shows only these for a server's image."""
 
 from collections.abc import Mapping
 from typing import Any, Final, Literal
@@ -33,11 +33,11 @@ _LEGACY = (
 
 PRESENT_NAMES: Final = frozenset(_PRESENT)
 KNOWN_PROPERTIES: Final = frozenset((*_PRESENT, *_LEGACY))
-"""With the names that older images use."""
+"""All recognized property names, including the legacy names that older images use."""
 
 
 def boot_images(properties: Mapping[str, Any]) -> dict[Literal["kernel", "ramdisk"], str]:
-    """Return the ids of the kernel and the ramdisk that an image names, for a start without a boot loader."""
+    """Return the ids of the kernel and ramdisk images named in an image's properties, for direct kernel boot."""
     kernel, ramdisk = properties.get("kernel_id"), properties.get("ramdisk_id")
     if not kernel or kernel == "nokernel":
         return {}

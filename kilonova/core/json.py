@@ -36,7 +36,7 @@ def dumps(value: Any) -> bytes:
 
 
 def dump_str(value: Any) -> str:
-    """Return the value as JSON text, for text columns and logs. Raises TypeError as `dumps` does."""
+    """Return the value as a JSON string, for text columns and logs. Raises TypeError if it is not serializable."""
     return dumps(value).decode()
 
 

@@ -1,4 +1,4 @@
-"""Whether a service counts as up, and the `host_status` that the API shows, both by Nova's rules."""
+"""Nova's rules for whether a service is up, and for the `host_status` field of servers."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ _MISSED_REPORTS: Final = 2.5
 
 
 def down_after(report_interval: float, service_down_time: float) -> float:
-    """Seconds without a heartbeat after which a service is down.
+    """Return the seconds without a heartbeat after which a service counts as down.
 
-    That is `service_down_time`, unless the heartbeats come no more often than that: then 2.5 report intervals.
+    This is `service_down_time`, or 2.5 report intervals if `report_interval` is not shorter than `service_down_time`.
     """
     return service_down_time if report_interval < service_down_time else report_interval * _MISSED_REPORTS
 
@@ -25,8 +25,8 @@ def down_after(report_interval: float, service_down_time: float) -> float:
 def is_up(last_seen: datetime | None, now: datetime, down_time: float, *, forced_down: bool = False) -> bool:
     """Return whether the last heartbeat is at most `down_time` seconds old and the service is not forced down.
 
-    Times in which this process was suspended or its clock jumped do not count: they would make all services seem down.
-    Neither does the time in which the database took no heartbeats.
+    Periods in which this process was suspended, its clock jumped, or the database could not store heartbeats do not
+    count: they would make all services seem down.
     """
     if forced_down or last_seen is None:
         return False
@@ -34,7 +34,7 @@ def is_up(last_seen: datetime | None, now: datetime, down_time: float, *, forced
 
 
 def host_status(*, up: bool, disabled: bool, forced_down: bool) -> str:
-    """UP, DOWN, MAINTENANCE or UNKNOWN, for the field `host_status` of servers."""
+    """Return the `host_status` field of a server: UP, DOWN, MAINTENANCE or UNKNOWN."""
     if forced_down:
         return "DOWN"
     if disabled:

@@ -1,4 +1,4 @@
-"""Where a server is, with all that depends on its host and flavor. A move replaces one location by another."""
+"""A server's host, flavor and allocated resources, which a migration or resize replaces as a whole."""
 
 from __future__ import annotations
 
@@ -11,10 +11,11 @@ from kilonova.core.scheduling.request_spec import FlavorSpec
 
 
 class Location(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The source or the destination of a move. host is None for a server that is shelved and offloaded.
+    """The source or destination of a server's move: its host, flavor and resources there.
 
-    allocations: what the server holds there in Placement. ports: by port id, the `allocation` and `resources` of ports
-    that need resources (`port_resources`). numa_topology, pci_requests: as in `ServerExtra`.
+    host: None for a shelved and offloaded server. allocations: the server's Placement allocations there. ports: by port
+    id, the `allocation` and `resources` of ports with resource requests (`port_resources`). numa_topology,
+    pci_requests: as in `ServerExtra`.
     """
 
     flavor: FlavorSpec
@@ -29,7 +30,7 @@ class Location(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def columns(self) -> dict[str, Any]:
-        """The columns of a server that is at this location."""
+        """The values of the database columns of a server at this location."""
         sizes = ("vcpus", "memory_mb", "root_gb", "ephemeral_gb")
         return (
             {name: getattr(self, name) for name in ("host", "node", "compute_id", "availability_zone")}

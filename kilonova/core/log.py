@@ -1,4 +1,4 @@
-"""Logging set-up: lines in oslo.log's default format with the request's ids, formatted in a quarter of its time.
+"""Logging set-up, with a formatter that writes oslo.log's default format four times faster than oslo.log.
 
 `setup` reads oslo.log's options. For features that only oslo.log has (custom formats, JSON, syslog, journal, rotation
 by time, a logging configuration file) it uses oslo.log itself. Where several services share a process, each line names
@@ -30,24 +30,27 @@ class LogFileUnusable(Invalid):
 
 
 def shortened(text: str) -> str:
-    """Text from a client, cut for a log line: its first 300 characters and its length."""
+    """Truncate a client's text for a log line to 300 characters, and append its full length."""
     return text if len(text) <= _MAX_LENGTH else f"{text[:_MAX_LENGTH]}… ({len(text)} characters)"
 
 
 def enter(service: str) -> str | None:
-    """Set the service that this thread's log lines name; returns the previous one for `leave`."""
+    """Set the service name in this thread's log lines. Return the previous name, to pass to `leave`."""
     previous = getattr(_thread, "service", None)
     _thread.service = service
     return previous
 
 
 def leave(previous: str | None) -> None:
-    """Restore the service that `enter` returned."""
+    """Restore the service name in this thread's log lines to the value that `enter` returned."""
     _thread.service = previous
 
 
 class LineFormatter(logging.Formatter):
-    """`<time>.<ms> <pid> <LEVEL> <service> <logger> [<global id> <request id> <user> <project>] <message>`."""
+    """A fast formatter for oslo.log's default line format, with the service name added.
+
+    The format is `<time>.<ms> <pid> <LEVEL> <service> <logger> [<global id> <request id> <user> <project>] <message>`.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -87,7 +90,10 @@ def register(conf: Any) -> None:
 
 
 def setup(conf: Any, service: str) -> None:
-    """Configure logging by oslo.log's options in `conf`; replaces an earlier set-up. LogFileUnusable."""
+    """Configure logging from oslo.log's options in `conf`, replacing any earlier configuration.
+
+    Raises LogFileUnusable if the log file cannot be opened.
+    """
     global _process_service
     _process_service = service
     root = logging.getLogger()
@@ -152,7 +158,7 @@ def _log_file(path: str, conf: Any) -> LogFile:
 
 
 def _shield(handler: logging.Handler) -> None:
-    """Keep exceptions of a library's handler from the caller: it may raise when it cannot open its file again."""
+    """Wrap a library's log handler so that its errors, such as failing to reopen its file, never reach callers."""
     emit = handler.emit
 
     def emit_safely(record: logging.LogRecord) -> None:

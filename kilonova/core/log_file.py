@@ -58,15 +58,15 @@ class LogFile:
     def _current(self, size: int) -> int:
         """Return the descriptor of the file now at `path`, after rotating it if `size` more bytes would be too many."""
         try:
-            named = os.stat(self.path)
+            path_stat = os.stat(self.path)
         except FileNotFoundError:
             return self._open()
-        if self._max_bytes and named.st_size and named.st_size + size > self._max_bytes:
+        if self._max_bytes and path_stat.st_size and path_stat.st_size + size > self._max_bytes:
             self._rotate()
             return self._open()
         if self._file is not None:
-            ours = os.fstat(self._file)
-            if (ours.st_dev, ours.st_ino) == (named.st_dev, named.st_ino):
+            open_stat = os.fstat(self._file)
+            if (open_stat.st_dev, open_stat.st_ino) == (path_stat.st_dev, path_stat.st_ino):
                 return self._file
         return self._open()
 
@@ -77,7 +77,7 @@ class LogFile:
         return file
 
     def _rotate(self) -> None:
-        """Rename the files. If that fails, logging goes on in the present file."""
+        """Rotate the log files. If that fails, logging continues in the current file."""
         with suppress(OSError):
             for number in range(self._backups - 1, 0, -1):
                 with suppress(FileNotFoundError):
@@ -119,7 +119,7 @@ class DeferredHandler(logging.Handler):
         return bool(accepted)
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Queue the line; an error is written at once. Never raises."""
+        """Queue a log line; lines of level ERROR and above are written at once. Never raises."""
         try:
             self._lines.append(self.format(record))
             if record.levelno >= logging.ERROR:
@@ -147,19 +147,19 @@ class DeferredHandler(logging.Handler):
             self.flush()
 
     def flush(self) -> None:
-        """Write the queued lines; those that cannot be written are dropped."""
+        """Write the queued lines, dropping any that cannot be written."""
         with self._writing:
-            waiting: list[str] = []
+            lines: list[str] = []
             while self._lines:
-                waiting.append(self._lines.popleft())
-            if not waiting:
+                lines.append(self._lines.popleft())
+            if not lines:
                 return
             notice = [self._drop_notice()] if self._unreported else []
-            written, failure = self._target.append(notice + waiting)
+            written, failure = self._target.append(notice + lines)
             if written and notice:
                 self._unreported, written = 0, written - 1
             if failure is not None:
-                lost = len(waiting) - written
+                lost = len(lines) - written
                 self.dropped += lost
                 self._unreported, self._reason = self._unreported + lost, (failure.strerror or str(failure)).lower()
 

@@ -1,4 +1,4 @@
-"""Prometheus metrics of a process: `Metric` rows declare them, `Meters` keeps their values.
+"""Prometheus metrics of a process: `Metric` declares a metric, `Meters` stores and serves the values.
 
 prometheus_client is imported late, at the first scrape or after many values, so that it does not slow down the start.
 If `PROMETHEUS_MULTIPROC_DIR` names a directory, values are kept in files there, and each of several processes that
@@ -33,7 +33,10 @@ class MetricsDirectoryMissing(Invalid):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Metric:
-    """Declares one metric. help: text with the unit. labels: label names. buckets: a histogram's upper bounds."""
+    """The declaration of one Prometheus metric.
+
+    help: description, with the unit. labels: label names. buckets: a histogram's upper bounds.
+    """
 
     name: str
     kind: Literal["counter", "gauge", "histogram"]
@@ -46,10 +49,13 @@ Reader = Callable[[], Iterable[tuple[Metric, float]]]
 
 
 class Meters:
-    """The metric values of one process, and a WSGI application that serves them. Safe from any thread."""
+    """The metric values of one process, and a WSGI application that serves them. Thread-safe."""
 
     def __init__(self, rows: Iterable[Metric] = (), *, on: bool = True) -> None:
-        """on: False ignores all values. MetricsDirectoryMissing."""
+        """Register the metrics in `rows`. With `on=False` all values are ignored.
+
+        Raises MetricsDirectoryMissing if PROMETHEUS_MULTIPROC_DIR is set but is not a directory.
+        """
         self.on = on
         self._rows = tuple(rows)
         self._lock = threading.Lock()
@@ -65,7 +71,10 @@ class Meters:
                 self._open()
 
     def record(self, metric: Metric, value: float = 1.0, *labels: str) -> None:
-        """Add a value to a counter or histogram. labels: values in the order of the row's label names."""
+        """Add a value to a counter or histogram.
+
+        labels: the label values, in the order of `metric.labels`.
+        """
         if not self.on:
             return
         setter = self._setters.get((metric, labels))
@@ -82,7 +91,7 @@ class Meters:
             self._readers.append(reader)
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
-        """Return the WSGI application: all metrics in Prometheus' text format."""
+        """Serve a scrape request: respond with all metrics in Prometheus' text format."""
         with self._lock:
             self._open()
         self._sample()
@@ -101,9 +110,11 @@ class Meters:
             self._setter(metric, labels)(value)
 
     def _setter(self, metric: Metric, labels: tuple[str, ...]) -> Callable[[float], object]:
-        """Return the library's function that sets, adds or observes a value of the metric."""
-        made = self._metrics[metric]
-        setter: Callable[[float], object] = getattr(made.labels(*labels) if labels else made, _METHODS[metric.kind])
+        """Create and cache the prometheus_client function that sets, adds or observes a value of the metric."""
+        collector = self._metrics[metric]
+        setter: Callable[[float], object] = getattr(
+            collector.labels(*labels) if labels else collector, _METHODS[metric.kind]
+        )
         self._setters[metric, labels] = setter
         return setter
 
@@ -115,7 +126,7 @@ class Meters:
                     self._setter(metric, ())(value)
 
     def _open(self) -> None:
-        """Import the library, create its metrics and record the pending values."""
+        """Import prometheus_client, create its metric objects and record the pending values."""
         if self._application is not None:
             return
         if self._directory and not os.path.isdir(self._directory):
@@ -147,4 +158,4 @@ def _make(library: Any, row: Metric, registry: Any) -> Any:
 
 
 OFF: Final = Meters(on=False)
-"""Ignores all values."""
+"""A disabled `Meters` that ignores all values."""

@@ -1,4 +1,4 @@
-"""Measures named phases of an agent's command, such as an image download, for the story of the server."""
+"""Measures named phases of an agent's command, such as an image download, for the server's timeline."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _current: ContextVar[Phases | None] = ContextVar("phases", default=None)
 
 @contextmanager
 def collected(phases: Phases) -> Iterator[None]:
-    """Add all phases that this thread times within the block to `phases`."""
+    """Collect the durations of all phases that this thread times within the block into `phases`."""
     token = _current.set(phases)
     try:
         yield
@@ -30,7 +30,7 @@ def collected(phases: Phases) -> Iterator[None]:
 
 @contextmanager
 def timed(name: str) -> Iterator[None]:
-    """Count the time of the block for a phase of the command that this thread runs, if it runs one."""
+    """Add the duration of the block to the named phase. Does nothing outside a `collected` block."""
     start = clock.monotonic()
     try:
         yield
@@ -39,7 +39,7 @@ def timed(name: str) -> Iterator[None]:
 
 
 def add(name: str, seconds: float) -> None:
-    """Count time that has passed already, as `timed` does."""
+    """Add an already measured duration to the named phase. Does nothing outside a `collected` block."""
     phases = _current.get()
     if phases is not None:
         phases[name] = phases.get(name, 0) + round(seconds * 1000)

@@ -25,6 +25,6 @@ METRICS: Final = (THREAD_RESTARTS, LOG_LINES_DROPPED)
 
 
 def read() -> Iterable[tuple[Metric, float]]:
-    """Return the present values, for `Meters.watch`."""
+    """Return the current values of the process's gauges. Pass this function to `Meters.watch`."""
     dropped = (handler.dropped for handler in logging.getLogger().handlers if isinstance(handler, DeferredHandler))
     return (THREAD_RESTARTS, threads.restarts.total()), (LOG_LINES_DROPPED, sum(dropped))

@@ -1,4 +1,4 @@
-"""The public Python API: what other packages may import, and the entry-point groups by which they are found.
+"""The declaration of the public Python API: names that other packages may import, and entry-point groups.
 
 Everything else in `kilonova` is internal. docs/reference/python-api.md is generated from this declaration, and
 tests/upgrade/test_interfaces.py compares it with each release. A public name that is renamed or moved keeps its former

@@ -16,7 +16,10 @@ _MAX_COMPILED = 1 << 20  # bytes; nested repetitions can make a compiled express
 
 @lru_cache(256)
 def matcher(pattern: str) -> Callable[[str], bool]:
-    """Return a function that tells whether a text contains a match. ValueError for an invalid pattern."""
+    """Compile a pattern into a function that returns whether a string contains a match.
+
+    Raises ValueError if the pattern is invalid.
+    """
     import jsonschema_rs
 
     options = jsonschema_rs.RegexOptions(size_limit=_MAX_COMPILED)
@@ -27,7 +30,7 @@ def matcher(pattern: str) -> Callable[[str], bool]:
 
 
 def is_regex(text: str) -> bool:
-    """Return whether the text is a valid expression and not empty."""
+    """Return whether the text is a valid, non-empty regular expression."""
     try:
         matcher(text)
     except ValueError:
@@ -36,7 +39,10 @@ def is_regex(text: str) -> bool:
 
 
 def holds(pattern: str, text: str | None) -> bool:
-    """Return the SQL function REGEXP for databases without one. False for NULL and for an invalid pattern."""
+    """Return whether `text` contains a match of `pattern`; False for None or an invalid pattern.
+
+    This implements the SQL function REGEXP for databases that lack it.
+    """
     try:
         return text is not None and matcher(pattern)(text)
     except ValueError:
@@ -44,7 +50,7 @@ def holds(pattern: str, text: str | None) -> bool:
 
 
 class Plain(NamedTuple):
-    """An expression that only stands for a text. at_start, at_end: a match begins or ends where the value does."""
+    """A regular expression that matches only a literal string. at_start, at_end: anchored by `^` or `$`."""
 
     text: str
     at_start: bool
@@ -52,16 +58,16 @@ class Plain(NamedTuple):
 
 
 def plain(pattern: str, literal: str = "") -> Plain | None:
-    """Return the text that an expression stands for; None if it has other means than `^`, `$` and escaped characters.
+    """Reduce a regular expression to a literal string; None if it uses more than `^`, `$` and escapes.
 
-    literal: special characters that stand for themselves here.
+    literal: special characters to treat as ordinary characters.
     """
     at_start = pattern.startswith("^")
     rest = pattern[1:] if at_start else pattern
-    found = _PLAIN.fullmatch(rest)
-    if found is None or any(special in _SPECIAL and special not in literal for special in _ESCAPED.sub("", found[1])):
+    match = _PLAIN.fullmatch(rest)
+    if match is None or any(special in _SPECIAL and special not in literal for special in _ESCAPED.sub("", match[1])):
         return None
-    return Plain(_ESCAPED.sub(lambda escaped: escaped[1], found[1]), at_start, bool(found[2]))
+    return Plain(_ESCAPED.sub(lambda escaped: escaped[1], match[1]), at_start, bool(match[2]))
 
 
 _SPECIAL = frozenset(".[]{}()*+?|^$\\")

@@ -1,6 +1,6 @@
-"""A bounded queue whose items a background thread processes in batches. Items that do not fit are dropped and counted.
+"""A bounded queue that a background thread processes in batches. Items are dropped and counted when it is full.
 
-For reports about the work, such as notifications and decision records: they must not slow it down, and may be lost.
+It is for notifications, scheduling decisions and similar records, which may be lost but must not slow down requests.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _STOP_TIMEOUT: Final = 5.0  # seconds
 
 
 class BackgroundQueue(Generic[T]):
-    """Accepts items from any thread; a thread of its own processes them between `start` and `stop`.
+    """A bounded queue that accepts items from any thread and processes them in batches in its own thread.
 
     work: processes a batch of at most `batch_size` items and returns how many succeeded. max_queued: further items are
     dropped. pause: seconds between batches, which limits the load. drop_warning: logged at most once a minute, with %d
@@ -66,7 +66,7 @@ class BackgroundQueue(Generic[T]):
         self._thread = threads.start(self._name, self._run)
 
     def stop(self) -> None:
-        """Let the thread process the queued items and end; waits a few seconds at most."""
+        """Process the remaining items and stop the thread. Waits a few seconds at most."""
         with self._changed:
             self._stopping = True
             self._changed.notify()
@@ -91,7 +91,7 @@ class BackgroundQueue(Generic[T]):
         self._on_stop()
 
     def _next_batch(self) -> list[T]:
-        """Wait for items; empty when the queue is stopping and has none left."""
+        """Wait for items and return the next batch; an empty list once the queue is stopped and drained."""
         with self._changed:
             while not self._queue and not self._stopping:
                 self._changed.wait()

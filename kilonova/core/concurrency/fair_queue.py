@@ -1,4 +1,4 @@
-"""A queue in which owners take turns, so that nobody waits for all that somebody else has queued before."""
+"""A round-robin queue, so that one owner's backlog does not delay the items of other owners."""
 
 from __future__ import annotations
 
@@ -9,17 +9,17 @@ T = TypeVar("T")
 
 
 class FairQueue(Generic[T]):
-    """Items of one owner come in their order. The caller guards it with a lock."""
+    """A queue that serves owners round-robin, and each owner's items in FIFO order. Not thread-safe."""
 
     def __init__(self) -> None:
         self._by_owner: OrderedDict[str, deque[T]] = OrderedDict()
 
     def put(self, owner: str, item: T) -> None:
-        """Add an item after the others of its owner."""
+        """Append an item to its owner's queue."""
         self._by_owner.setdefault(owner, deque()).append(item)
 
     def get(self) -> T:
-        """Remove the next item. Its owner's other items come after one of each other owner. KeyError if it is empty."""
+        """Remove and return the oldest item of the next owner. Raises KeyError if the queue is empty."""
         owner, items = self._by_owner.popitem(last=False)
         item = items.popleft()
         if items:

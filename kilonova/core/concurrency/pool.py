@@ -23,7 +23,7 @@ failures: Final[Counter[str]] = Counter()
 
 
 class PoolClosed(Unavailable, RuntimeError):
-    """Work has arrived during a shutdown. It is no defect: the journal has the work, and the next start repeats it."""
+    """A task was submitted during shutdown. This is harmless: journaled work is resumed at the next start."""
 
     code, message = "pool_closed", "The service is stopping: pool {name} is closed."
 
@@ -51,7 +51,7 @@ class Pool:
         self._closed = False
 
     def submit(self, function: Callable[..., object], *arguments: Any) -> None:
-        """Run `function(*arguments)` in one of the threads. Raises PoolClosed."""
+        """Run `function(*arguments)` in a thread of the pool. Raises PoolClosed if the pool is closed."""
         with self._lock:
             if self._closed:
                 raise PoolClosed(name=self._name)
@@ -60,7 +60,10 @@ class Pool:
             self._queue.put((function, arguments))
 
     def _grow(self) -> bool:
-        """Start one more thread. If the system allows none: False when the pool has others, RuntimeError when not."""
+        """Start one more thread; return False if the system refuses.
+
+        Raises RuntimeError instead if the pool has no thread at all.
+        """
         try:
             self._threads.append(threads.start(f"{self._name}-{len(self._threads)}", self._work))
         except RuntimeError:
@@ -70,7 +73,7 @@ class Pool:
         return True
 
     def close(self, seconds: float = 5.0) -> None:
-        """Accept no more functions; wait up to `seconds` per thread for those that are queued or running."""
+        """Reject new tasks, and wait up to `seconds` per thread for the queued and running tasks."""
         with self._lock:
             self._closed = True
             running = list(self._threads)
@@ -99,13 +102,13 @@ class Pool:
 
 
 class Borrowed:
-    """An `Executor` that uses a pool with one thread, which its owner closes later."""
+    """An `Executor` that runs tasks in a shared single-thread pool, and leaves closing the pool to its owner."""
 
     def __init__(self, pool: Pool) -> None:
         self._pool = pool
 
     def submit(self, function: Callable[..., object], *arguments: Any) -> None:
-        """As `Pool.submit`."""
+        """Run `function(*arguments)` in the shared pool. Raises PoolClosed if the pool is closed."""
         self._pool.submit(function, *arguments)
 
     def close(self, seconds: float = 5.0) -> None:

@@ -1,11 +1,11 @@
-"""Lets the threads of a process compute one after the other, where Python threads would slow each other down.
+"""A process-wide run token that lets one thread run at a time, to reduce contention for the GIL.
 
-A thread gives up the interpreter's lock for each SQL statement. If others wait for the lock, each statement wakes one
-of them, mostly in vain: with eight clients this cost a cloud in one process almost as much CPU as its work. So a thread
-takes a turn for a piece of work, in the order in which threads ask. Nobody waits long: a thread that keeps its turn for
-longer than PATIENCE, for example because it waits for another service, no longer counts.
+A thread releases the GIL for each SQL statement. If other threads wait for the GIL, each statement wakes one of them,
+mostly in vain: with eight clients this cost an all-in-one process almost as much CPU as its real work. So a thread
+holds the run token for each unit of work; the token is granted in FIFO order. Waits are short: a thread that holds the
+token for longer than MAX_HOLD_SECONDS, for example while it waits for another service, loses it.
 
-Processes whose statements and requests go to other processes do not use turns, because their threads mostly wait.
+Processes whose statements and requests go to other processes do not use the token, because their threads mostly wait.
 """
 
 from __future__ import annotations
@@ -19,39 +19,39 @@ from typing import Final
 from kilonova.core import clock
 
 PATIENCE: Final = 0.05
-"""Seconds after which the others no longer wait for the thread whose turn it is."""
+"""Seconds after which a waiting thread takes the token from its holder."""
 
 _Turn = threading.Lock
-"""A turn is the lock for which its thread has waited. It is released when the turn begins."""
+"""Each request for the token is a lock on which its thread waits. The lock is released to grant the token."""
 
 _guard = threading.Lock()
 _enabled = False
 _current: threading.Lock | None = None
-_began = 0.0  # when the current turn began
+_began = 0.0  # when the token was last granted
 _waiting: deque[threading.Lock] = deque()
-_own = threading.local()  # turn: that of this thread
+_own = threading.local()  # attribute `turn`: the lock by which this thread holds the token
 
 
 def enable() -> None:
-    """Let the threads of this process take turns from now on."""
+    """Enable the run token in this process."""
     global _enabled
     _enabled = True
 
 
 def disable() -> None:
-    """Let all threads work at the same time again."""
+    """Disable the run token, so that all threads run concurrently."""
     global _enabled
     _enabled = False
 
 
 def enabled() -> bool:
-    """Return whether the threads of this process take turns. Then two of them do no more work than one."""
+    """Return whether the run token is enabled. If so, adding threads does not add throughput."""
     return _enabled
 
 
 @contextmanager
 def turn() -> Iterator[None]:
-    """Run the block when no other thread has a turn. Inside another turn of the same thread it has no effect."""
+    """Hold the run token during the block. Reentrant; does nothing if the token is disabled."""
     if not _enabled or getattr(_own, "turn", None) is not None:
         yield
         return
@@ -64,7 +64,7 @@ def turn() -> Iterator[None]:
 
 @contextmanager
 def interrupted() -> Iterator[None]:
-    """Let other threads have their turns during the block, in which this thread only waits."""
+    """Release the run token during the block. Use it around blocking waits."""
     if getattr(_own, "turn", None) is None:
         yield
         return
@@ -76,39 +76,39 @@ def interrupted() -> Iterator[None]:
 
 
 def let_others() -> None:
-    """Let the threads that wait for their turns go first. For long work, between its parts."""
+    """Yield the run token to the waiting threads, then reacquire it. Call it between the parts of a long task."""
     if _waiting and getattr(_own, "turn", None) is not None:
         _give_up()
         _own.turn = _take()
 
 
 def _take() -> threading.Lock:
-    """Wait for a turn and return it."""
+    """Wait for the run token, and return the lock that identifies this thread as its holder."""
     global _current, _began
-    mine = _Turn()
+    waiter = _Turn()
     with _guard:
         if _current is None:
-            _current, _began = mine, clock.monotonic()
-            return mine
-        mine.acquire()
-        _waiting.append(mine)
-        patience = _began + PATIENCE - clock.monotonic()
-    while not mine.acquire(timeout=max(0.0, patience)):
+            _current, _began = waiter, clock.monotonic()
+            return waiter
+        waiter.acquire()
+        _waiting.append(waiter)
+        timeout = _began + PATIENCE - clock.monotonic()
+    while not waiter.acquire(timeout=max(0.0, timeout)):
         with _guard:
-            patience = _began + PATIENCE - clock.monotonic()
-            if patience <= 0 and mine in _waiting:  # otherwise its turn has begun meanwhile, and perhaps ended
-                _waiting.remove(mine)
-                _current, _began = mine, clock.monotonic()
+            timeout = _began + PATIENCE - clock.monotonic()
+            if timeout <= 0 and waiter in _waiting:  # otherwise the token was granted meanwhile
+                _waiting.remove(waiter)
+                _current, _began = waiter, clock.monotonic()
                 break
-    return mine
+    return waiter
 
 
 def _give_up() -> None:
-    """End this thread's turn, and begin the next one unless another thread has done so."""
+    """Release the run token and grant it to the next waiter, unless another thread has already taken it."""
     global _current, _began
-    mine, _own.turn = _own.turn, None
+    waiter, _own.turn = _own.turn, None
     with _guard:
-        if _current is mine:
+        if _current is waiter:
             _current = _waiting.popleft() if _waiting else None
             if _current is not None:
                 _began = clock.monotonic()

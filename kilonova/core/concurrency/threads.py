@@ -35,13 +35,13 @@ restarts: Final[Counter[str]] = Counter()
 
 
 class ProcessMustEnd(Unavailable):
-    """Raised in a supervised thread, it shuts the process down in order, with this message and exit code 1."""
+    """Raised in a supervised thread to shut the process down gracefully, with this message and exit code 1."""
 
     code, message = "process_must_end", "Kilonova ends, because it cannot go on: {reason}."
 
 
 class _StartUpInterrupt(BaseException):
-    """Raised in the main thread when another one fails. Like KeyboardInterrupt, it passes `except Exception`."""
+    """Raised in the main thread when another thread fails during start-up. Not caught by `except Exception`."""
 
 
 _fatal: list[Exception] = []
@@ -49,9 +49,9 @@ _start_up_failures: list[Exception] | None = None  # None outside `guard_start_u
 
 
 def start(name: str, run: Callable[[], object]) -> threading.Thread:
-    """Start a daemon thread that calls `run` until it returns. It has the clock and the seed of its caller.
+    """Start a supervised daemon thread that calls `run`, and calls it again if it raises.
 
-    RuntimeError when the system has no thread to give.
+    The thread inherits the caller's clock and seed. Raises RuntimeError if the system cannot create a thread.
     """
     with seeds.use(seeds.source_for("thread", name)):
         context = copy_context()
@@ -61,16 +61,19 @@ def start(name: str, run: Callable[[], object]) -> threading.Thread:
 
 
 def check() -> None:
-    """Raise the ProcessMustEnd of a thread, or its error during start-up. Commands call this after a shutdown."""
+    """Re-raise the fatal error that stopped the process, if any. Commands call this after shutdown.
+
+    The error is a thread's ProcessMustEnd, or any exception of a thread during start-up.
+    """
     if _fatal:
         raise _fatal[0]
 
 
 def guard_start_up(start_up: Callable[[], T]) -> T:
-    """Call a function that starts the process, and return its result. Must be called in the main thread.
+    """Call the process's start-up function and return its result. Must be called in the main thread.
 
-    Raises the exception of any supervised thread that fails meanwhile. A signal interrupts the function for that,
-    because it may be waiting for this very thread.
+    If a supervised thread fails meanwhile, its exception is raised here. A signal interrupts the start-up function,
+    because it may be waiting for the failed thread.
     """
     global _start_up_failures
     failures: list[Exception] = []
@@ -101,7 +104,7 @@ def guard_start_up(start_up: Callable[[], T]) -> T:
 
 
 def _interrupt_start_up(name: str, error: BaseException) -> bool:
-    """Pass the error of a thread to `guard_start_up`. Returns False if that is not running."""
+    """Pass a thread's error to `guard_start_up`. Return False if the process is not starting up."""
     failures, main = _start_up_failures, threading.main_thread().ident
     if failures is None or main is None:
         return False

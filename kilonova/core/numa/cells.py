@@ -10,7 +10,7 @@ from kilonova.core.numa.topology import GuestCell
 
 
 class CellsInvalid(Invalid):
-    """CPUs or memory do not add up over the cells."""
+    """The CPUs or memory of the requested NUMA cells do not match the flavor's totals."""
 
     code, message = "cells_invalid", "{why}"
 
@@ -27,10 +27,13 @@ class CellLayout:
 def guest_cells(
     cpus: int, memory_mb: int, pinned: int, page_size: int | None, layout: CellLayout
 ) -> tuple[GuestCell, ...]:
-    """Return the cells of a guest. pinned: mask of the guest CPUs that each need a dedicated host CPU. CellsInvalid."""
-    every = first(cpus)
+    """Split a guest's CPUs and memory into NUMA cells. Raises CellsInvalid if the layout does not match them.
+
+    pinned: mask of the guest CPUs that each need a dedicated host CPU.
+    """
+    all_cpus = first(cpus)
     masks, sizes = (layout.cpus, layout.memory_mb) if layout.cpus else _evenly(cpus, memory_mb, layout.count)
-    _check(every, memory_mb, masks, sizes)
+    _check(all_cpus, memory_mb, masks, sizes)
     return tuple(
         GuestCell(number, mask & ~pinned, mask & pinned, size, page_size)
         for number, (mask, size) in enumerate(zip(masks, sizes, strict=True))
@@ -47,7 +50,7 @@ def _evenly(cpus: int, memory_mb: int, count: int) -> tuple[tuple[int, ...], tup
     return tuple(((1 << share) - 1) << (share * number) for number in range(count)), (memory_mb // count,) * count
 
 
-def _check(every: int, memory_mb: int, masks: tuple[int, ...], sizes: tuple[int, ...]) -> None:
+def _check(all_cpus: int, memory_mb: int, masks: tuple[int, ...], sizes: tuple[int, ...]) -> None:
     assigned = 0
     for number, mask in enumerate(masks):
         if assigned & mask:
@@ -55,11 +58,11 @@ def _check(every: int, memory_mb: int, masks: tuple[int, ...], sizes: tuple[int,
         if not mask:
             raise CellsInvalid(why=f"NUMA cell {number} has no CPU.")
         assigned |= mask
-    if assigned & ~every:
+    if assigned & ~all_cpus:
         raise CellsInvalid(
-            why=f"CPUs {text(assigned & ~every)} of the NUMA cells are not among the flavor's {every.bit_count()}."
+            why=f"CPUs {text(assigned & ~all_cpus)} of the NUMA cells are not among the flavor's {all_cpus.bit_count()}."
         )
-    if assigned != every:
-        raise CellsInvalid(why=f"CPUs {text(every & ~assigned)} are in no NUMA cell.")
+    if assigned != all_cpus:
+        raise CellsInvalid(why=f"CPUs {text(all_cpus & ~assigned)} are in no NUMA cell.")
     if sum(sizes) != memory_mb:
         raise CellsInvalid(why=f"The NUMA cells have {sum(sizes)} MiB of memory, the flavor {memory_mb}.")

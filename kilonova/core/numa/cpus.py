@@ -24,7 +24,7 @@ class CpuSetInvalid(Invalid):
 
 
 def of(numbers: Iterable[int]) -> int:
-    """Return the mask of these CPU numbers."""
+    """Return the bit mask of the given CPU numbers."""
     mask = 0
     for number in numbers:
         mask |= 1 << number
@@ -32,7 +32,7 @@ def of(numbers: Iterable[int]) -> int:
 
 
 def first(count: int) -> int:
-    """Return the mask of the first CPUs, 0 to count - 1. Raises CpuSetInvalid if there are more than MOST."""
+    """Return the mask of CPUs 0 to count - 1. Raises CpuSetInvalid if `count` exceeds MAX_CPUS."""
     if count > MOST:
         raise CpuSetInvalid(text=f"0-{count - 1}", why=f"{count - 1} is above {MOST - 1}")
     return (1 << count) - 1
@@ -40,20 +40,20 @@ def first(count: int) -> int:
 
 def members(mask: int) -> list[int]:
     """Return the CPU numbers of a mask, ascending."""
-    found = []
+    numbers = []
     while mask:
         lowest = mask & -mask
-        found.append(lowest.bit_length() - 1)
+        numbers.append(lowest.bit_length() - 1)
         mask ^= lowest
-    return found
+    return numbers
 
 
 def parse(text: str, *, every: int = 0) -> int:
-    """Return the mask of a CPU set like `0-3,^1,8`, where `^` excludes CPUs. CpuSetInvalid.
+    """Parse a CPU set like `0-3,^1,8`, where `^` excludes CPUs, into a mask. Raises CpuSetInvalid if malformed.
 
-    every: all CPUs; a list of exclusions only means all CPUs but these.
+    all_cpus: mask of all CPUs. A list of exclusions only means all CPUs but these.
     """
-    named = excluded = 0
+    included = excluded = 0
     only_exclusions = True
     for part in text.split(","):
         match = _PART.fullmatch(part)
@@ -68,12 +68,12 @@ def parse(text: str, *, every: int = 0) -> int:
         if match[1]:
             excluded |= mask
         else:
-            named, only_exclusions = named | mask, False
-    return (every if only_exclusions else named) & ~excluded
+            included, only_exclusions = included | mask, False
+    return (every if only_exclusions else included) & ~excluded
 
 
 def text(mask: int) -> str:
-    """Return the shortest text of a mask, like `0-3,8`; empty for an empty mask."""
+    """Format a CPU mask as ranges, like `0-3,8`; an empty mask gives an empty string."""
     parts: list[str] = []
     numbers = members(mask)
     start = 0

@@ -33,9 +33,10 @@ Accepts = Callable[[Sequence[HostCell]], bool]
 
 @dataclass(frozen=True, slots=True)
 class Misfit:
-    """The reason why a guest does not fit: a sentence with `{}` for each number.
+    """The reason why a guest does not fit a host's NUMA topology.
 
-    stage: number of the check that failed; the later it is, the nearer the guest was to fitting.
+    reason: a format string with `{}` for each of `numbers`. stage: number of the check that failed; the higher it is,
+    the closer the guest was to fitting.
     """
 
     reason: str
@@ -48,7 +49,7 @@ class Misfit:
 
 @dataclass(frozen=True, slots=True)
 class _Shortage:
-    """The resource that one host cell lacks for one guest cell. stage: number of the check that failed."""
+    """The resource that a host cell lacks for a guest cell. stage: number of the check that failed."""
 
     stage: int
     resource: str
@@ -65,7 +66,7 @@ def fit(
     avoid: frozenset[int] = frozenset(),
     pack: bool = False,
 ) -> GuestTopology | Misfit:
-    """Return the guest's topology with host cells, CPUs and page sizes filled in, or the reason why it does not fit.
+    """Fit a guest to a host: return its topology with host cells, CPUs and page sizes, or a Misfit with the reason.
 
     limits: allocation ratios for memory and unpinned CPUs; None ignores the amounts that other guests use. accepts: a
     further condition on the chosen cells. avoid: ids of cells to use last, because they have devices that the guest
@@ -80,11 +81,11 @@ def fit(
     ordered = _preferred(host.cells, guest, avoid, pack=pack)
     if len(guest.cells) == 1:
         return _fit_one(ordered, guest, limits, accepts)
-    found = [[_fit_cell(cell, wanted, guest, limits) for cell in ordered] for wanted in guest.cells]
-    for row in found:
+    results = [[_fit_cell(cell, guest_cell, guest, limits) for cell in ordered] for guest_cell in guest.cells]
+    for row in results:
         if not any(isinstance(cell, GuestCell) for cell in row):
             return _misfit([cell for cell in row if isinstance(cell, _Shortage)])
-    possible = [of(index for index, cell in enumerate(row) if isinstance(cell, GuestCell)) for row in found]
+    possible = [of(index for index, cell in enumerate(row) if isinstance(cell, GuestCell)) for row in results]
     matched = False
     for indices in combinations(range(len(ordered)), len(guest.cells)):
         chosen = _assign(possible, of(indices))
@@ -92,7 +93,7 @@ def fit(
             continue
         matched = True
         if accepts is None or accepts([ordered[index] for index in chosen]):
-            cells = tuple(found[number][index] for number, index in enumerate(chosen))
+            cells = tuple(results[number][index] for number, index in enumerate(chosen))
             return replace(guest, cells=cells)
     if matched:
         return _NOT_ACCEPTED
@@ -112,11 +113,11 @@ def _fit_one(
     """Fit a guest with a single cell, which is the usual case: the first suitable host cell is taken."""
     shortages: list[_Shortage] = []
     for cell in ordered:
-        found = _fit_cell(cell, guest.cells[0], guest, limits)
-        if isinstance(found, _Shortage):
-            shortages.append(found)
+        fitted = _fit_cell(cell, guest.cells[0], guest, limits)
+        if isinstance(fitted, _Shortage):
+            shortages.append(fitted)
         elif accepts is None or accepts([cell]):
-            return replace(guest, cells=(found,))
+            return replace(guest, cells=(fitted,))
     return _misfit(shortages) if len(shortages) == len(ordered) else _NOT_ACCEPTED
 
 
@@ -132,7 +133,7 @@ def _preferred(cells: Iterable[HostCell], guest: GuestTopology, avoid: frozenset
 
 
 def _assign(possible: Sequence[int], allowed: int) -> list[int] | None:
-    """A different host cell for each guest cell, or None. Earlier guest cells get the host cells that are preferred.
+    """Assign a different host cell to each guest cell, or return None. Earlier guest cells get the preferred cells.
 
     possible: per guest cell the mask of host cells that it fits into. allowed: mask of the host cells to use.
     """
@@ -167,7 +168,10 @@ def _can_assign(possible: Sequence[int], allowed: int) -> bool:
 
 
 def _misfit(shortages: Sequence[_Shortage]) -> Misfit:
-    """The reason for all host cells: the shortage of the cell that passed most checks and has most of the resource."""
+    """Summarize the host cells' shortages as one Misfit, using the cell that came closest to fitting.
+
+    That is the cell that passed the most checks and, among those, has the most of the missing resource.
+    """
     stage = max(row.stage for row in shortages)
     best = max((row for row in shortages if row.stage == stage), key=lambda row: row.has)
     reason = f"no cell of {{}} has {{}} {best.resource}, most is {{}}"
@@ -177,36 +181,38 @@ def _misfit(shortages: Sequence[_Shortage]) -> Misfit:
 # -- one cell
 
 
-def _fit_cell(cell: HostCell, wanted: GuestCell, guest: GuestTopology, limits: Limits | None) -> GuestCell | _Shortage:
-    emulator = int(guest.emulator_threads == "isolate" and wanted.id == guest.cells[0].id)
+def _fit_cell(
+    cell: HostCell, guest_cell: GuestCell, guest: GuestTopology, limits: Limits | None
+) -> GuestCell | _Shortage:
+    emulator = int(guest.emulator_threads == "isolate" and guest_cell.id == guest.cells[0].id)
     # the allocation ratios do not apply to a guest whose CPUs are all pinned, because it over-commits nothing
-    shortage = _check_size(cell, wanted, emulator, None if guest.cpu_policy == "dedicated" else limits)
+    shortage = _check_size(cell, guest_cell, emulator, None if guest.cpu_policy == "dedicated" else limits)
     if shortage is not None:
         return shortage
-    pages = _page_size(cell, wanted)
+    pages = _page_size(cell, guest_cell)
     if isinstance(pages, _Shortage):
         return pages
-    fitted = replace(wanted, host_cell=cell.id, page_size=pages)
-    if not wanted.pcpuset and not emulator:
+    fitted = replace(guest_cell, host_cell=cell.id, page_size=pages)
+    if not guest_cell.pcpuset and not emulator:
         return fitted
-    pinned = pin(cell, wanted.pcpuset.bit_count(), emulator, guest.thread_policy)
+    pinned = pin(cell, guest_cell.pcpuset.bit_count(), emulator, guest.thread_policy)
     if isinstance(pinned, TooFewCpus):
         resource = "free threads that share cores" if pinned.cores else "free dedicated CPUs"
         return _Shortage(7 if pinned.cores else 6, resource, pinned.wanted, pinned.available)
-    pairs = tuple(zip(members(wanted.pcpuset), pinned.cpus, strict=True))
+    pairs = tuple(zip(members(guest_cell.pcpuset), pinned.cpus, strict=True))
     guest_cpu = {host: number for number, host in pairs}
     siblings = tuple(of(guest_cpu[host] for host in core) for core in pinned.shared_cores)
     return replace(fitted, pinning=pairs, emulator=pinned.emulator, siblings=siblings)
 
 
-def _check_size(cell: HostCell, wanted: GuestCell, emulator: int, limits: Limits | None) -> _Shortage | None:
+def _check_size(cell: HostCell, guest_cell: GuestCell, emulator: int, limits: Limits | None) -> _Shortage | None:
     """Check the guest cell's memory and CPUs against the host cell's size, and against the free part within `limits`.
 
     The first check ignores the allocation ratios: a single guest may never be larger than the cell.
     """
-    floating, pinned = wanted.cpuset.bit_count(), wanted.pcpuset.bit_count() + emulator
-    if wanted.memory_mb > cell.memory_mb:
-        return _Shortage(1, "MiB of memory", wanted.memory_mb, cell.memory_mb)
+    floating, pinned = guest_cell.cpuset.bit_count(), guest_cell.pcpuset.bit_count() + emulator
+    if guest_cell.memory_mb > cell.memory_mb:
+        return _Shortage(1, "MiB of memory", guest_cell.memory_mb, cell.memory_mb)
     if floating > cell.cpuset.bit_count():
         return _Shortage(2, "shared CPUs", floating, cell.cpuset.bit_count())
     if pinned > cell.pcpuset.bit_count():
@@ -217,33 +223,33 @@ def _check_size(cell: HostCell, wanted: GuestCell, emulator: int, limits: Limits
     if floating and floating > free_cpus:
         return _Shortage(3, "shared CPUs left within the allocation ratio", floating, free_cpus)
     free_mb = int(cell.memory_mb * limits.ram_allocation_ratio) - cell.memory_usage
-    if wanted.memory_mb > free_mb:
-        return _Shortage(4, "MiB of memory left within the allocation ratio", wanted.memory_mb, free_mb)
+    if guest_cell.memory_mb > free_mb:
+        return _Shortage(4, "MiB of memory left within the allocation ratio", guest_cell.memory_mb, free_mb)
     return None
 
 
-def _page_size(cell: HostCell, wanted: GuestCell) -> int | _Shortage | None:
+def _page_size(cell: HostCell, guest_cell: GuestCell) -> int | _Shortage | None:
     """Return the page size (KiB) for the guest's memory; None when the guest requests none."""
     sizes = sorted(cell.pages, key=lambda pages: pages.size_kb)
-    memory = wanted.memory_mb * 1024
-    if wanted.page_size is None:
+    memory = guest_cell.memory_mb * 1024
+    if guest_cell.page_size is None:
         # ordinary memory may be over-committed, but one guest gets no more than the cell's small pages in total
         small = sizes[0].total * sizes[0].size_kb if sizes else memory
         if memory > small:
-            return _Shortage(5, "MiB of memory in small pages", wanted.memory_mb, small // 1024)
+            return _Shortage(5, "MiB of memory in small pages", guest_cell.memory_mb, small // 1024)
         return None
-    if wanted.page_size == SMALL:
+    if guest_cell.page_size == SMALL:
         allowed = sizes[:1]
-    elif wanted.page_size == LARGE:
+    elif guest_cell.page_size == LARGE:
         allowed = sizes[1:][::-1]
-    elif wanted.page_size == ANY:
+    elif guest_cell.page_size == ANY:
         allowed = sizes[::-1]
     else:
-        allowed = [pages for pages in sizes if pages.size_kb == wanted.page_size]
+        allowed = [pages for pages in sizes if pages.size_kb == guest_cell.page_size]
     for pages in allowed:
         if memory % pages.size_kb == 0 and memory <= pages.free * pages.size_kb:
             return pages.size_kb
-    return _Shortage(5, _page_text(wanted.page_size), wanted.memory_mb, max(map(_free_mb, allowed), default=0))
+    return _Shortage(5, _page_text(guest_cell.page_size), guest_cell.memory_mb, max(map(_free_mb, allowed), default=0))
 
 
 def _free_mb(pages: Pages) -> int:
@@ -271,18 +277,18 @@ def used_by(host: HostTopology, guests: Iterable[GuestTopology]) -> HostTopology
     return host
 
 
-def _taken(cell: HostCell, held: GuestCell) -> HostCell:
-    pinned = of(host for _, host in held.pinning) | held.emulator
+def _taken(cell: HostCell, guest_cell: GuestCell) -> HostCell:
+    pinned = of(host for _, host in guest_cell.pinning) | guest_cell.emulator
     pages = cell.pages
-    if held.page_size is not None:
-        count = held.memory_mb * 1024 // held.page_size
+    if guest_cell.page_size is not None:
+        count = guest_cell.memory_mb * 1024 // guest_cell.page_size
         pages = tuple(
-            replace(row, used=row.used + count) if row.size_kb == held.page_size else row for row in cell.pages
+            replace(row, used=row.used + count) if row.size_kb == guest_cell.page_size else row for row in cell.pages
         )
     return replace(
         cell,
-        cpu_usage=cell.cpu_usage + held.cpuset.bit_count(),
-        memory_usage=cell.memory_usage + held.memory_mb,
+        cpu_usage=cell.cpu_usage + guest_cell.cpuset.bit_count(),
+        memory_usage=cell.memory_usage + guest_cell.memory_mb,
         pinned=cell.pinned | pinned,
         pages=pages,
     )

@@ -51,7 +51,10 @@ class GuestSettings:
 def guest_topology(
     cpus: int, memory_mb: int, extra_specs: Mapping[str, str], properties: Mapping[str, Any]
 ) -> GuestTopology | None:
-    """Return the guest's NUMA topology; None when nothing in flavor and image needs one. TopologyInvalid."""
+    """Compute a guest's NUMA topology from its flavor and image; None if they require none.
+
+    Raises TopologyInvalid if the settings are invalid or contradict each other.
+    """
     settings = GuestSettings(cpus, memory_mb, extra_specs, properties)
     try:
         return _build_topology(settings)
@@ -92,12 +95,12 @@ def _cpu_policy(settings: GuestSettings) -> CpuPolicy | None:
             why=f"The image's hw_cpu_policy {by_image} goes beyond the flavor's hw:cpu_policy {by_flavor}; "
             "use another flavor or another image."
         )
-    found = by_flavor or by_image
-    return cast("CpuPolicy | None", _explicit_policy(settings, found))
+    policy = by_flavor or by_image
+    return cast("CpuPolicy | None", _explicit_policy(settings, policy))
 
 
 def _explicit_policy(settings: GuestSettings, policy: str | None) -> str | None:
-    """The CPU policy, derived from the extra specs resources:VCPU or resources:PCPU if the flavor has one of them."""
+    """Return the CPU policy implied by the extra spec resources:VCPU or resources:PCPU, or `policy` without them."""
     amounts = {"VCPU": 0, "PCPU": 0}
     for key, value in settings.extra_specs.items():
         match = _CPU_REQUEST.fullmatch(key)
@@ -126,29 +129,29 @@ def _thread_policy(settings: GuestSettings) -> ThreadPolicy | None:
             why=f"The image's hw_cpu_thread_policy {by_image} contradicts the flavor's hw:cpu_thread_policy"
             f" {by_flavor}."
         )
-    found = by_flavor or by_image
+    policy = by_flavor or by_image
     trait = settings.extra_specs.get(HYPERTHREADING) or settings.properties.get(HYPERTHREADING)
     if trait not in ("required", "forbidden"):
-        return cast("ThreadPolicy | None", found)
-    if found is not None:
+        return cast("ThreadPolicy | None", policy)
+    if policy is not None:
         raise TopologyInvalid(why="A CPU thread policy and the trait HW_CPU_HYPERTHREADING may not be set together.")
     return "require" if trait == "required" else "isolate"
 
 
 def _emulator_policy(settings: GuestSettings) -> EmulatorPolicy | None:
-    found = settings.flavor("emulator_threads_policy")
-    return cast("EmulatorPolicy | None", _choice(found, "hw:emulator_threads_policy", ("share", "isolate")))
+    policy = settings.flavor("emulator_threads_policy")
+    return cast("EmulatorPolicy | None", _choice(policy, "hw:emulator_threads_policy", ("share", "isolate")))
 
 
 def _realtime(settings: GuestSettings, emulator: EmulatorPolicy | None) -> int:
     if settings.flavor("cpu_realtime") not in TRUE:
         return 0
-    every = first(settings.cpus)
+    all_cpus = first(settings.cpus)
     text = settings.image("cpu_realtime_mask") or settings.flavor("cpu_realtime_mask")
-    chosen = parse(text, every=every) if text else every
-    if chosen & ~every or not chosen:
+    chosen = parse(text, every=all_cpus) if text else all_cpus
+    if chosen & ~all_cpus or not chosen:
         raise TopologyInvalid(why=f"The realtime mask {text} must name some of the {settings.cpus} CPUs and no other.")
-    if chosen == every and emulator is None:
+    if chosen == all_cpus and emulator is None:
         raise TopologyInvalid(
             why="Realtime needs a CPU that is not realtime (hw:cpu_realtime_mask), or hw:emulator_threads_policy."
         )
@@ -159,9 +162,9 @@ def _dedicated(settings: GuestSettings) -> int:
     text = settings.flavor("cpu_dedicated_mask")
     if text is None:
         return 0
-    every = first(settings.cpus)
-    chosen = parse(text, every=every)
-    if not chosen or chosen & ~every or chosen == every:
+    all_cpus = first(settings.cpus)
+    chosen = parse(text, every=all_cpus)
+    if not chosen or chosen & ~all_cpus or chosen == all_cpus:
         raise TopologyInvalid(
             why=f"hw:cpu_dedicated_mask {text} must name at least one of the {settings.cpus} CPUs, not all, and no"
             " other."
@@ -201,7 +204,10 @@ def _page_size(settings: GuestSettings) -> int | None:
 
 
 def page_size(text: str) -> int:
-    """Parse a page size to KiB, SMALL, LARGE or ANY. A number without a unit is in KiB. TopologyInvalid."""
+    """Parse a page size into KiB, SMALL, LARGE or ANY. Raises TopologyInvalid if it is malformed.
+
+    A number without a unit is in KiB.
+    """
     words = {"small": SMALL, "large": LARGE, "any": ANY}
     if text.lower() in words:
         return words[text.lower()]
@@ -229,9 +235,9 @@ def _check_locked_memory(settings: GuestSettings, size: int | None) -> None:
 
 
 def _cell_layout(settings: GuestSettings, *, implied: bool) -> CellLayout | None:
-    """Return the requested NUMA cells.
+    """Return the NUMA cell layout that the flavor or image requests.
 
-    By default one cell if another setting needs a topology (`implied`), else None.
+    If neither requests cells, return a single cell if another setting needs a topology (`implied`), and None otherwise.
     """
     by_flavor, by_image = settings.flavor("numa_nodes"), settings.image("numa_nodes")
     if by_flavor is not None and by_image is not None:
@@ -257,15 +263,15 @@ def _cell_layout(settings: GuestSettings, *, implied: bool) -> CellLayout | None
 
 def _per_cell(settings: GuestSettings, name: str) -> list[str]:
     """Return the values of `hw:name.0`, `hw:name.1` … up to the first missing number, from the flavor or the image."""
-    found = []
+    values_by_source = []
     for read in (settings.flavor, settings.image):
         row: list[str] = []
         while (value := read(f"{name}.{len(row)}")) is not None:
             row.append(value)
-        found.append(row)
-    if all(found):
+        values_by_source.append(row)
+    if all(values_by_source):
         raise TopologyInvalid(why=f"The image may not set hw_{name} where the flavor sets hw:{name}.")
-    return found[0] or found[1]
+    return values_by_source[0] or values_by_source[1]
 
 
 # -- values

@@ -18,7 +18,7 @@ from kilonova.core.numa.topology import HostCell, ThreadPolicy
 
 @dataclass(frozen=True, slots=True)
 class Pinned:
-    """The chosen host CPUs.
+    """The host CPUs chosen for a guest cell's pinned CPUs.
 
     cpus: in the order of the guest's CPUs. emulator: mask of the CPUs for emulator threads. shared_cores: groups of
     `cpus` that are threads of one core.
@@ -31,7 +31,10 @@ class Pinned:
 
 @dataclass(frozen=True, slots=True)
 class TooFewCpus:
-    """Wanted and available numbers of free CPUs or, with `cores`, of free threads that share cores."""
+    """A failed pinning: the requested and available numbers of free CPUs.
+
+    cores: the numbers count free threads that share cores, as the thread policy `require` needs.
+    """
 
     wanted: int
     available: int
@@ -39,7 +42,7 @@ class TooFewCpus:
 
 
 def pin(cell: HostCell, count: int, emulator: int, policy: ThreadPolicy | None) -> Pinned | TooFewCpus:
-    """Choose CPUs for `count` guest CPUs, and `emulator` more for emulator threads, whatever the policy."""
+    """Choose host CPUs for `count` guest CPUs by the thread policy, plus `emulator` CPUs for emulator threads."""
     free = cell.free_pcpus
     if free.bit_count() < count + emulator:
         return TooFewCpus(count + emulator, free.bit_count())
@@ -71,7 +74,7 @@ def _used_first(core: int) -> tuple[int, int]:
 
 
 def _split(cores: list[list[int]], count: int, emulator: int, free: int) -> Pinned:
-    """Take the guest's CPUs from these cores in order, and the emulator's from the rest of them, then of `free`."""
+    """Take the guest's CPUs from `cores` in order, then the emulator's from the remaining threads or from `free`."""
     order = [number for core in cores for number in core]
     chosen = order[:count]
     rest = [*order[count:], *members(free & ~of(order))] if emulator else []

@@ -69,7 +69,7 @@ class HostTopology(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def threads(self) -> bool:
-        """Whether some core has more than one thread."""
+        """Whether any core has more than one hardware thread (SMT)."""
         return any(core.bit_count() > 1 for cell in self.cells for core in cell.siblings)
 
 
@@ -101,12 +101,12 @@ class GuestTopology(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def pinned(self) -> bool:
-        """Whether some of its CPUs are pinned."""
+        """Whether any of the guest's CPUs are pinned."""
         return any(cell.pcpuset for cell in self.cells)
 
     @property
     def dedicated_cpus(self) -> int:
-        """Number of dedicated host CPUs that it needs, including one for isolated emulator threads."""
+        """Number of dedicated host CPUs that the guest needs, including one for isolated emulator threads."""
         return sum(cell.pcpuset.bit_count() for cell in self.cells) + int(self.emulator_threads == "isolate")
 
 

@@ -1,4 +1,7 @@
-"""NUMA topologies as JSON, for tables, reports and messages. CPU sets are like `0-3,8`; empty values are omitted."""
+"""JSON serialization of NUMA topologies, for tables, reports and messages.
+
+CPU sets are written like `0-3,8`; empty values are omitted.
+"""
 
 from __future__ import annotations
 
@@ -11,13 +14,13 @@ from kilonova.core.numa.topology import GuestCell, GuestTopology, HostCell, Host
 
 
 def host_text(host: HostTopology) -> str:
-    """Return a host's topology as JSON; equal topologies have equal texts."""
+    """Serialize a host's NUMA topology to JSON. Equal topologies give equal strings."""
     return json.dump_str({"cells": [_host_cell(cell) for cell in host.cells]})
 
 
 @lru_cache(maxsize=4096)
 def read_host(data: str) -> HostTopology:
-    """Parse the JSON of `host_text`. Cached, because hosts with equal hardware and usage have equal texts."""
+    """Parse a host's NUMA topology from JSON. Cached, because hosts with equal hardware and usage have equal JSON."""
     return HostTopology(
         tuple(
             HostCell(
@@ -46,7 +49,7 @@ def _cores(texts: tuple[str, ...]) -> tuple[int, ...]:
 
 
 def guest_text(guest: GuestTopology) -> str:
-    """Return a guest's topology as JSON, fitted to a host or not."""
+    """Serialize a guest's NUMA topology to JSON, whether or not it is fitted to a host."""
     return json.dump_str(
         _without_empty(
             {
@@ -60,7 +63,7 @@ def guest_text(guest: GuestTopology) -> str:
 
 
 def read_guest(data: str) -> GuestTopology:
-    """Parse the JSON of `guest_text`."""
+    """Parse a guest's NUMA topology from JSON."""
     document = json.loads(data)
     return GuestTopology(
         tuple(_read_guest_cell(row) for row in document["cells"]),
@@ -120,7 +123,7 @@ def _read_guest_cell(row: dict[str, Any]) -> GuestCell:
 
 
 def _mask(row: dict[str, Any], key: str) -> int:
-    """Return the mask at a key; an omitted one is empty."""
+    """Parse the CPU set at `key` into a mask; 0 if the key is missing."""
     return parse(row[key]) if key in row else 0
 
 

@@ -41,7 +41,7 @@ class PciDevice(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
 
 @dataclass(frozen=True, slots=True)
 class DeviceSpec:
-    """A condition on devices that guests may get, and tags for them.
+    """One entry of `[pci] device_spec`: selects devices that may be assigned to guests, and tags them.
 
     address: patterns for domain, bus, slot and function; empty for any address. regex: whether these are regular
     expressions rather than shell patterns.
@@ -67,39 +67,42 @@ class DeviceSpec:
             return True
         parts = _parts(address)
         if self.regex:
-            return all(re.fullmatch(wanted, part) for wanted, part in zip(self.address, parts, strict=True))
-        return all(fnmatchcase(part, wanted) for wanted, part in zip(self.address, parts, strict=True))
+            return all(re.fullmatch(pattern, part) for pattern, part in zip(self.address, parts, strict=True))
+        return all(fnmatchcase(part, pattern) for pattern, part in zip(self.address, parts, strict=True))
 
 
 @dataclass(frozen=True, slots=True)
 class Offered:
-    """A device that guests may get, with the tags of its spec."""
+    """A PCI device that may be assigned to guests, with the tags of its device spec."""
 
     device: PciDevice
     tags: Mapping[str, str] = field(default_factory=dict)
 
 
 def offered(devices: Iterable[PciDevice], specs: Sequence[DeviceSpec]) -> tuple[Offered, ...]:
-    """Return the devices that match a spec, by address. Tags come from the first spec that matches."""
-    found = []
+    """Return the devices that match a device spec, sorted by address, with the tags of the first matching spec."""
+    assignable = []
     for device in sorted(devices, key=lambda device: device.address):
         spec = next((spec for spec in specs if spec.matches(device)), None)
         if spec is not None:
-            found.append(Offered(device, spec.tags))
-    return tuple(found)
+            assignable.append(Offered(device, spec.tags))
+    return tuple(assignable)
 
 
 def parse_specs(texts: Iterable[str]) -> tuple[DeviceSpec, ...]:
-    """Parse the option's values, each a JSON map or a list of maps. DeviceSpecInvalid."""
+    """Parse the values of `[pci] device_spec`, each a JSON object or list of objects.
+
+    Raises DeviceSpecInvalid if a value is malformed.
+    """
     return tuple(_spec(row, text) for text in texts for row in _rows(text))
 
 
 def _rows(text: str) -> list[Any]:
     try:
-        found = json.loads(text)
+        parsed = json.loads(text)
     except ValueError:
         raise DeviceSpecInvalid(text=text, why="it is not JSON") from None
-    return found if isinstance(found, list) else [found]
+    return parsed if isinstance(parsed, list) else [parsed]
 
 
 def _spec(row: Any, text: str) -> DeviceSpec:

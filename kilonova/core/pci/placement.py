@@ -28,12 +28,12 @@ class AliasAmbiguous(Invalid):
 
 
 def provider_uuid(root: str, address: str) -> str:
-    """The uuid of a card's resource provider, derived from the host's root provider and the card's PCI address."""
+    """Return the UUID of a card's resource provider, derived from the host's root provider and the PCI address."""
     return ids.derived_uuid(_NAMESPACE, f"{root} {address}")
 
 
 def resource_class(settings: Mapping[str, str], vendor_id: str, product_id: str) -> str:
-    """Return the resource class that an alias or device spec sets, else one made of vendor and product id."""
+    """Return the resource class set by an alias or device spec; by default CUSTOM_PCI_<vendor>_<product>."""
     chosen = settings.get("resource_class")
     if not chosen:
         return f"CUSTOM_PCI_{vendor_id}_{product_id}".upper()
@@ -52,43 +52,43 @@ def _normal(name: str) -> str:
 
 
 def groups(requests: Sequence[PciRequest]) -> tuple[ResourceGroup, ...]:
-    """Return a request group for each device requested by an alias.
+    """Build a Placement request group for each device requested through a PCI alias.
 
-    Devices of ports are not in Placement. AliasAmbiguous.
+    Devices for ports are not tracked in Placement. Raises AliasAmbiguous if an alias has several alternatives.
     """
-    found = []
+    request_groups = []
     for request in requests:
         if request.requester is not None:
             continue
         if len(request.specs) > 1:
             raise AliasAmbiguous(alias=request.alias)
         (spec,) = request.specs
-        wanted = resource_class(spec, spec.get("vendor_id", ""), spec.get("product_id", ""))
-        found += [
-            ResourceGroup(f"{request.id}-{number}", {wanted: 1}, tuple(sorted(traits(spec))))
+        class_name = resource_class(spec, spec.get("vendor_id", ""), spec.get("product_id", ""))
+        request_groups += [
+            ResourceGroup(f"{request.id}-{number}", {class_name: 1}, tuple(sorted(traits(spec))))
             for number in range(request.count)
         ]
-    return tuple(found)
+    return tuple(request_groups)
 
 
 def providers_of(requests: Sequence[PciRequest], mappings: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
-    """PCI request id to the providers of its devices, for requests with request groups.
+    """Map each PCI request id to the resource providers of its devices; requests without groups are omitted.
 
-    mappings: of an allocation candidate: request group suffix to providers.
+    mappings: an allocation candidate's mapping of request group suffixes to providers.
     """
-    found: dict[str, list[str]] = {}
+    by_request: dict[str, list[str]] = {}
     for request in requests:
         suffixes = (f"{request.id}-{number}" for number in range(request.count))
         providers = [mappings[suffix][0] for suffix in suffixes if mappings.get(suffix)]
         if providers:
-            found[request.id] = providers
-    return found
+            by_request[request.id] = providers
+    return by_request
 
 
 def addresses_of(root: str, providers: Mapping[str, Sequence[str]], pools: Pools) -> dict[str, list[str]]:
-    """Replace the providers' uuids in the result of `providers_of` by PCI addresses on the host.
+    """Replace the provider UUIDs in the result of `get_providers` by the PCI addresses of the host's cards.
 
-    root: the host's root provider. The uuid of a card that is in no pool stays.
+    root: UUID of the host's root provider. The UUID of a card that is in no pool is left unchanged.
     """
     cards = {provider_uuid(root, pool.provider): pool.provider for pool in pools if pool.provider}
     return {request: [cards.get(uuid, uuid) for uuid in uuids] for request, uuids in providers.items()}

@@ -43,7 +43,7 @@ class Pool(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
 
     @property
     def kind(self) -> Pool:
-        """The pool with a count of 0, as a key for its kind of device."""
+        """A copy of the pool with a count of 0, used as a key for its kind of device."""
         return replace(self, count=0)
 
 
@@ -60,7 +60,7 @@ class NumaLocality:
 
 @dataclass(frozen=True, slots=True)
 class NoDevice:
-    """The reason why a request gets no devices: a sentence with `{}` for each number."""
+    """The reason why a PCI request cannot be satisfied. reason: a format string with `{}` for each of `numbers`."""
 
     reason: str
     numbers: tuple[object, ...]
@@ -70,7 +70,10 @@ class NoDevice:
 
 
 def kind_of(offered: Offered, families: frozenset[str], *, providers: bool = False) -> Pool:
-    """Return the kind of a device, as a pool with a count of 0. families: from `families_of`."""
+    """Return the key of the pool to which a device belongs: a Pool with a count of 0.
+
+    families: the result of `find_families`.
+    """
     device = offered.device
     card = device.parent or device.address
     return Pool(
@@ -86,16 +89,16 @@ def kind_of(offered: Offered, families: frozenset[str], *, providers: bool = Fal
 
 
 def families_of(devices: Iterable[Offered]) -> frozenset[str]:
-    """Addresses of the physical functions that are offered as well as some of their virtual functions."""
+    """Return the addresses of the assignable physical functions that also have assignable virtual functions."""
     rows = list(devices)
     physical = {row.device.address for row in rows if row.device.dev_type == "type-PF"}
     return frozenset(row.device.parent for row in rows if row.device.parent in physical)
 
 
 def pools_of(devices: Sequence[Offered], taken: Iterable[str] = (), *, providers: bool = False) -> Pools:
-    """Return the pools of the free devices, in a fixed order.
+    """Group the free devices into pools, in a deterministic order.
 
-    taken: addresses in use. providers: whether cards matter.
+    taken: addresses of the devices in use. providers: separate the pools by card, for PCI in Placement.
     """
     families = families_of(devices)
     count = Counter(kind_of(row, families, providers=providers) for row in free(devices, taken))
@@ -103,7 +106,7 @@ def pools_of(devices: Sequence[Offered], taken: Iterable[str] = (), *, providers
 
 
 def free(devices: Sequence[Offered], taken: Iterable[str]) -> list[Offered]:
-    """The devices that are neither taken nor blocked, because their physical or one of their virtual functions is."""
+    """Return the devices that are free: not in use, and not blocked by a parent PF or child VF that is in use."""
     used = frozenset(taken)
     used_parents = {row.device.parent for row in devices if row.device.address in used and row.device.parent}
     return [
@@ -119,18 +122,19 @@ def take(
     near: NumaLocality | None = None,
     providers: Mapping[str, Sequence[str]] | None = None,
 ) -> tuple[Pools, list[list[tuple[Pool, int]]]] | NoDevice:
-    """Allocate devices for all requests: (remaining pools, per request its kinds of device with their numbers).
+    """Allocate devices from the pools for all PCI requests; return NoDevice if a request cannot be satisfied.
 
-    NoDevice when one request cannot be satisfied. near: the guest's NUMA cells; None for a guest without a topology.
-    providers: PCI request id to the providers from which its devices must come, one for each device.
+    Otherwise returns the remaining pools and, per request, the allocated (pool key, count) pairs. near: the guest's
+    NUMA cells; None for a guest without a topology. providers: maps a PCI request id to the providers from which its
+    devices must come, one per device.
     """
     allocated = []
     for request in requests:
         from_providers = None if providers is None else providers.get(request.id)
-        found = _take_one(pools, request, near, from_providers)
-        if isinstance(found, NoDevice):
-            return found
-        pools, picked = found
+        result = _take_one(pools, request, near, from_providers)
+        if isinstance(result, NoDevice):
+            return result
+        pools, picked = result
         allocated.append(picked)
     return pools, allocated
 
@@ -141,26 +145,28 @@ def _take_one(
     policy = request.numa_policy or "legacy"
     remaining = None if providers is None else Counter(providers)
     picked: Counter[Pool] = Counter()
-    left = pools
+    free_pools = pools
     for _ in range(request.count):
         usable = [
             pool
-            for pool in left
+            for pool in free_pools
             if _matches(pool, request)
             and _is_near(pool, near, policy)
             and (remaining is None or remaining[pool.provider or ""] > 0)
         ]
         if not usable:
             return _no_device(pools, request, near, policy, picked.total())
-        pool = min(usable, key=lambda pool: _preference(pool, near, left))
-        left = _remove_one(left, pool)
+        pool = min(usable, key=lambda pool: _preference(pool, near, free_pools))
+        free_pools = _remove_one(free_pools, pool)
         picked[pool.kind] += 1
         if remaining is not None:
             remaining[pool.provider or ""] -= 1
-    return left, list(picked.items())
+    return free_pools, list(picked.items())
 
 
-def _no_device(pools: Pools, request: PciRequest, near: NumaLocality | None, policy: NumaPolicy, has: int) -> NoDevice:
+def _no_device(
+    pools: Pools, request: PciRequest, near: NumaLocality | None, policy: NumaPolicy, available: int
+) -> NoDevice:
     name = request.alias or f"port {request.requester}"
     matching = [pool for pool in pools if _matches(pool, request)]
     anywhere = sum(pool.count for pool in matching)
@@ -170,7 +176,7 @@ def _no_device(pools: Pools, request: PciRequest, near: NumaLocality | None, pol
             "{} of its {} free devices of {} are where policy {} wants them, wanted {}",
             (local, anywhere, name, policy, request.count),
         )
-    return NoDevice("it has {} free devices of {}, wanted {}", (has, name, request.count))
+    return NoDevice("it has {} free devices of {}, wanted {}", (available, name, request.count))
 
 
 def _matches(pool: Pool, request: PciRequest) -> bool:
@@ -180,11 +186,11 @@ def _matches(pool: Pool, request: PciRequest) -> bool:
 def _matches_spec(pool: Pool, spec: Mapping[str, str]) -> bool:
     if pool.dev_type in _ONLY_BY_TYPE and spec.get("dev_type") != pool.dev_type:
         return False
-    own = dict.fromkeys(("live_migratable", "remote_managed", "trusted"), "false") | dict(pool.tags)
-    if own["remote_managed"] == "true" and spec.get("remote_managed") != "true":
+    properties = dict.fromkeys(("live_migratable", "remote_managed", "trusted"), "false") | dict(pool.tags)
+    if properties["remote_managed"] == "true" and spec.get("remote_managed") != "true":
         return False
-    own |= {"vendor_id": pool.vendor_id, "product_id": pool.product_id, "dev_type": pool.dev_type}
-    return all(own.get(key) == value for key, value in spec.items() if key not in _CHECKED_BY_PLACEMENT)
+    properties |= {"vendor_id": pool.vendor_id, "product_id": pool.product_id, "dev_type": pool.dev_type}
+    return all(properties.get(key) == value for key, value in spec.items() if key not in _CHECKED_BY_PLACEMENT)
 
 
 def _is_near(pool: Pool, near: NumaLocality | None, policy: NumaPolicy) -> bool:
@@ -196,7 +202,7 @@ def _is_near(pool: Pool, near: NumaLocality | None, policy: NumaPolicy) -> bool:
 
 
 def _preference(pool: Pool, near: NumaLocality | None, pools: Pools) -> tuple[bool, bool, int, bytes]:
-    """Sort key, lowest first: near pools, pools that block no free physical function, pools with few tags."""
+    """Return a sort key that prefers NUMA-local pools, then pools that block no free PF, then pools with few tags."""
     is_far = near is not None and pool.numa_node not in near.cells
     blocks_physical = pool.family is not None and any(
         other.family == pool.family and other.dev_type == "type-PF" for other in pools
@@ -205,23 +211,23 @@ def _preference(pool: Pool, near: NumaLocality | None, pools: Pools) -> tuple[bo
 
 
 def _remove_one(pools: Pools, taken: Pool) -> Pools:
-    """Return the pools without one device of `taken`, and without the pools of its family that are blocked by it."""
-    found = []
+    """Remove one device from the pool `taken`, and drop the PF or VF pools that this device blocks."""
+    remaining = []
     for pool in pools:
         if pool == taken:
             pool = replace(pool, count=pool.count - 1)
         elif taken.family is not None and pool.family == taken.family and "type-PF" in (pool.dev_type, taken.dev_type):
             continue
         if pool.count:
-            found.append(pool)
-    return tuple(found)
+            remaining.append(pool)
+    return tuple(remaining)
 
 
 # -- text
 
 
 def to_text(pools: Pools) -> str:
-    """Return the pools as JSON; equal pools have equal texts."""
+    """Serialize PCI pools to JSON. Equal pools give equal strings."""
     return msgspec.json.encode(pools).decode()
 
 
@@ -230,5 +236,5 @@ _decode = msgspec.json.Decoder(Pools).decode
 
 @lru_cache(maxsize=4096)
 def from_text(data: str) -> Pools:
-    """Parse the JSON of `to_text`. Cached, because hosts with equal hardware and usage have equal texts."""
+    """Parse PCI pools from JSON. Cached, because hosts with equal hardware and usage have equal JSON."""
     return _decode(data)

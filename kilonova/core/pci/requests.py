@@ -63,18 +63,21 @@ class PciRequest(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def parse_aliases(texts: Iterable[str]) -> dict[str, Alias]:
-    """Parse the option's values, each a JSON map. Values with the same name are alternatives. AliasInvalid."""
-    found: dict[str, Alias] = {}
+    """Parse the values of `[pci] alias`, each a JSON object. Values with the same name are alternatives.
+
+    Raises AliasInvalid if a value is malformed or alternatives conflict.
+    """
+    aliases: dict[str, Alias] = {}
     for text in texts:
         name, spec, policy = _alias(text)
-        known = found.get(name)
-        if known is None:
-            found[name] = Alias(name, (spec,), policy)
+        existing = aliases.get(name)
+        if existing is None:
+            aliases[name] = Alias(name, (spec,), policy)
             continue
-        if known.numa_policy != policy or known.specs[0].get("dev_type") != spec.get("dev_type"):
+        if existing.numa_policy != policy or existing.specs[0].get("dev_type") != spec.get("dev_type"):
             raise AliasInvalid(text=text, why=f"another alias {name} has another device_type or numa_policy")
-        found[name] = Alias(name, (*known.specs, spec), policy)
-    return found
+        aliases[name] = Alias(name, (*existing.specs, spec), policy)
+    return aliases
 
 
 def _alias(text: str) -> tuple[str, dict[str, str], NumaPolicy | None]:
@@ -115,15 +118,15 @@ def _match(row: Mapping[str, Any], kind: str | None, text: str) -> dict[str, str
 def of_flavor(
     extra_specs: Mapping[str, str], properties: Mapping[str, Any], aliases: Mapping[str, Alias]
 ) -> tuple[PciRequest, ...]:
-    """Return the requests from a flavor's `pci_passthrough:alias`, in their order.
+    """Build the PCI requests from a flavor's `pci_passthrough:alias`, in the order given there.
 
-    AliasUnknown, AliasRequestInvalid.
+    Raises AliasUnknown if an alias is not configured, and AliasRequestInvalid if the extra spec is malformed.
     """
     text = extra_specs.get("pci_passthrough:alias")
     override = affinity_policy(extra_specs, properties)
     if not text:
         return ()
-    made = []
+    requests = []
     for part in text.split(","):
         match = _ALIAS_AND_COUNT.fullmatch(part)
         if match is None:
@@ -134,30 +137,33 @@ def of_flavor(
         if count:
             alias = aliases[name]
             specs = tuple(dict(spec) for spec in alias.specs)
-            made.append(PciRequest(ids.new_uuid(), count, specs, name, override or alias.numa_policy))
-    return tuple(made)
+            requests.append(PciRequest(ids.new_uuid(), count, specs, name, override or alias.numa_policy))
+    return tuple(requests)
 
 
 def affinity_policy(extra_specs: Mapping[str, str], properties: Mapping[str, Any]) -> NumaPolicy | None:
-    """Return the NUMA affinity policy of flavor or image. AliasRequestInvalid when it is unknown or they differ."""
+    """Return the PCI NUMA affinity policy set by the flavor or image.
+
+    Raises AliasRequestInvalid if the policy is unknown, or if flavor and image disagree.
+    """
     by_flavor, by_image = extra_specs.get("hw:pci_numa_affinity_policy"), properties.get("hw_pci_numa_affinity_policy")
     if by_flavor is not None and by_image is not None and by_flavor != by_image:
         raise AliasRequestInvalid(
             why="The flavor's hw:pci_numa_affinity_policy and the image's hw_pci_numa_affinity_policy must be equal."
         )
-    found = by_flavor if by_flavor is not None else by_image
+    requested = by_flavor if by_flavor is not None else by_image
     for policy in NUMA_POLICIES:
-        if found == policy:
+        if requested == policy:
             return policy
-    if found is not None:
+    if requested is not None:
         raise AliasRequestInvalid(
-            why=f"hw:pci_numa_affinity_policy is {found!r}; it must be one of {', '.join(NUMA_POLICIES)}."
+            why=f"hw:pci_numa_affinity_policy is {requested!r}; it must be one of {', '.join(NUMA_POLICIES)}."
         )
     return None
 
 
 def to_text(requests: Sequence[PciRequest]) -> str:
-    """Return the requests as JSON."""
+    """Serialize PCI requests to JSON."""
     return msgspec.json.encode(requests).decode()
 
 
@@ -165,5 +171,5 @@ _decode = msgspec.json.Decoder(tuple[PciRequest, ...]).decode
 
 
 def from_text(data: str) -> tuple[PciRequest, ...]:
-    """Parse the JSON of `to_text`."""
+    """Parse PCI requests from JSON."""
     return _decode(data)

@@ -1,4 +1,4 @@
-"""Remaining capacity for servers of one kind: in total, by zone and by aggregate, with the limiting resources."""
+"""The result of a capacity query: how many more servers of one kind fit, in total, by zone and by aggregate."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ class Limit(msgspec.Struct, frozen=True):
 
 
 class Capacity(msgspec.Struct, frozen=True):
-    """The capacity of all hosts. explanation: a short reason when no server fits. answer: a sentence for people."""
+    """The number of servers of one kind that still fit on all hosts.
+
+    explanation: a short reason when no server fits. answer: a human-readable summary.
+    """
 
     fits: int
     hosts: int

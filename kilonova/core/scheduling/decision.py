@@ -39,21 +39,21 @@ SECONDARY: Final = frozenset((Outcome.OUTDATED.value, Outcome.NO_ALTERNATE.value
 
 
 class Reason(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Number of hosts that were refused for one reason. text: the reason, with the range of the hosts' values."""
+    """The number of hosts rejected for one reason. text: the reason, with the range of the hosts' values."""
 
     hosts: int
     text: str
 
 
 class Refusal(msgspec.Struct, frozen=True):
-    """One refused host, with the reason and its own values."""
+    """One rejected host. text: the reason, with this host's values."""
 
     host: str
     text: str
 
 
 class Filtered(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The result of one filter. before, after: numbers of hosts. first: the first refused hosts."""
+    """The result of one scheduler filter. before, after: numbers of hosts. first: the first few rejected hosts."""
 
     name: str
     before: int
@@ -75,7 +75,7 @@ class Round(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Score(msgspec.Struct, frozen=True):
-    """The weight of a host. shares: the part of each weigher in it."""
+    """The weight of a host. shares: each weigher's contribution to the total."""
 
     host: str
     total: float
@@ -83,7 +83,7 @@ class Score(msgspec.Struct, frozen=True):
 
 
 class Try(msgspec.Struct, frozen=True):
-    """One try to claim a host in Placement. taken: whether it succeeded."""
+    """One attempt to claim a host's resources in Placement. taken: whether the claim succeeded."""
 
     server: str
     host: str
@@ -98,7 +98,7 @@ class Added(msgspec.Struct, frozen=True):
 
 
 class Decision(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One decision.
+    """The record of one scheduling decision.
 
     known_hosts: number of hosts that entered the filters. hosts: their names, fewer if the record was cut. candidates:
     number of Placement's allocation candidates. rounds: filter results for the first server, and for the last one if it
@@ -146,10 +146,7 @@ _decode = msgspec.msgpack.Decoder(Decision).decode
 
 
 def packed(decision: Decision) -> bytes:
-    """Return the decision as compressed bytes.
-
-    Long parts are cut, one after the other, until it has at most `MOST_BYTES`.
-    """
+    """Serialize and compress a decision, truncating its long parts until it fits into `MAX_BYTES`."""
     for cut in (_whole, _fewer_names, _few_servers, _no_hosts, _bare):
         decision = cut(decision)
         data = zlib.compress(_encode(decision), 3)
@@ -162,7 +159,7 @@ def packed(decision: Decision) -> bytes:
 
 
 def unpacked(data: bytes) -> Decision:
-    """Return the decision from the bytes of `packed`."""
+    """Decompress and parse a decision stored by `pack`."""
     return _decode(zlib.decompress(data))
 
 
@@ -171,7 +168,7 @@ def _whole(decision: Decision) -> Decision:
 
 
 def _fewer_names(decision: Decision) -> Decision:
-    """Keep five refused hosts per filter. If that is not enough, `packed` also halves the number of hosts."""
+    """Keep five rejected hosts per filter. If that is not enough, `pack` also halves the number of hosts."""
     return _with_rounds(decision, lambda row: msgspec.structs.replace(row, first=row.first[:5]))
 
 
@@ -181,9 +178,9 @@ def _first_hosts(decision: Decision, count: int) -> Decision:
 
 
 def _few_servers(decision: Decision) -> Decision:
-    kept = decision.servers[:100]
-    winners = {server: host for server, host in decision.winners.items() if server in kept}
-    return msgspec.structs.replace(decision, servers=kept, winners=winners)
+    servers = decision.servers[:100]
+    winners = {server: host for server, host in decision.winners.items() if server in servers}
+    return msgspec.structs.replace(decision, servers=servers, winners=winners)
 
 
 def _no_hosts(decision: Decision) -> Decision:
@@ -191,9 +188,9 @@ def _no_hosts(decision: Decision) -> Decision:
 
 
 def _bare(decision: Decision) -> Decision:
-    """Return the minimal record, which always fits."""
-    few = msgspec.structs.replace(decision, scores=(), weighers=(), additions=(), alternates=(), shortage=None)
-    return _with_rounds(few, lambda row: msgspec.structs.replace(row, first=(), reasons=row.reasons[:1]))
+    """Strip a decision to a minimal record, which always fits into `MAX_BYTES`."""
+    stripped = msgspec.structs.replace(decision, scores=(), weighers=(), additions=(), alternates=(), shortage=None)
+    return _with_rounds(stripped, lambda row: msgspec.structs.replace(row, first=(), reasons=row.reasons[:1]))
 
 
 def _with_rounds(decision: Decision, change: Callable[[Filtered], Filtered]) -> Decision:

@@ -1,4 +1,4 @@
-"""The board "who may land where": which hosts of each aggregate accept a flavor, an image or a project."""
+"""The eligibility matrix: which hosts of each aggregate accept a flavor, an image or a project."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from kilonova.core.scheduling.request_spec import RequestSpec
 
 MOST_COLUMNS: Final = 50
 MOST_ROWS: Final = 30
-"""Of each kind: flavors, images and projects."""
+"""Maximum number of rows of each kind: flavors, images and projects."""
 
 
 class FilterSwitch(msgspec.Struct, frozen=True):
@@ -22,7 +22,11 @@ class FilterSwitch(msgspec.Struct, frozen=True):
 
 
 class Subject(msgspec.Struct, frozen=True):
-    """The request of one row. kind: flavor, image or project. refusal: why the API rejects it; then it has no spec."""
+    """A flavor, image or project to evaluate as one row of the eligibility matrix.
+
+    kind: flavor, image or project. spec: the scheduling request for it. refusal: why the API would reject that request;
+    then `spec` is None.
+    """
 
     kind: str
     id: str
@@ -32,7 +36,7 @@ class Subject(msgspec.Struct, frozen=True):
 
 
 class Column(msgspec.Struct, frozen=True):
-    """An aggregate with its number of hosts; None stands for the hosts that are in no aggregate."""
+    """A column of the eligibility matrix: an aggregate and its number of hosts. None means hosts in no aggregate."""
 
     aggregate: str | None
     hosts: int
@@ -48,7 +52,10 @@ class Rejection(msgspec.Struct, frozen=True):
 
 
 class Cell(msgspec.Struct, frozen=True):
-    """verdict: allowed, partly, full (no filter objects, but there is no room), blocked, or empty (no hosts)."""
+    """One entry of the eligibility matrix: how many hosts of an aggregate accept a flavor, image or project.
+
+    verdict: allowed, partly, full (all filters pass, but there is no capacity), blocked, or empty (no hosts).
+    """
 
     verdict: str
     passing: int
@@ -57,7 +64,7 @@ class Cell(msgspec.Struct, frozen=True):
 
 
 class Row(msgspec.Struct, frozen=True):
-    """A flavor, image or project, with a cell for each column."""
+    """A row of the eligibility matrix: a flavor, image or project, with a cell for each column."""
 
     kind: str
     id: str
@@ -66,14 +73,14 @@ class Row(msgspec.Struct, frozen=True):
 
 
 class Omitted(msgspec.Struct, frozen=True):
-    """The numbers of rows and columns that are missing because of the limits on size and time."""
+    """The numbers of rows and columns left out of the eligibility matrix because of size and time limits."""
 
     rows: int
     columns: int
 
 
 class Board(msgspec.Struct, frozen=True):
-    """The whole board, and the filters with which it was computed."""
+    """The eligibility matrix, and the filters with which it was computed."""
 
     columns: tuple[Column, ...]
     rows: tuple[Row, ...]

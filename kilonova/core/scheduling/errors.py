@@ -1,4 +1,4 @@
-"""Errors of the scheduler, which its caller, the conductor, gets over the bus and records as the server's fault."""
+"""Scheduler errors. The conductor receives them over the bus and records them as the server's fault."""
 
 from __future__ import annotations
 
@@ -40,12 +40,15 @@ class UnsupportedPolicy(NoValidHost):
 
 
 class UnknownAggregate(Invalid):
-    """A column of the board names an aggregate that does not exist."""
+    """An eligibility request names an aggregate that does not exist."""
 
     code, message = "unknown_aggregate", "Aggregate {name} could not be found."
 
 
 class BoardBusy(TryAgain):
-    """A scheduler computes one board at a time, so that boards cannot crowd out real requests."""
+    """The scheduler is already computing an eligibility matrix.
+
+    It computes one at a time, so that these dry runs cannot crowd out real requests.
+    """
 
     code, message = "board_busy", "The scheduler is computing another board; try again in a moment."

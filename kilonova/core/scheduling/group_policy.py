@@ -22,9 +22,9 @@ class HostRefused(Conflict):
 
 
 def objection(policy: str, most: int, others: Sequence[str], host: str) -> str:
-    """The reason why the policy forbids placing a member on a host, as text for operators; empty if it allows that.
+    """Return why a server group's policy forbids placing a member on a host; an empty string if it is allowed.
 
-    most: maximum number of members per host for anti-affinity. others: the hosts of the other members, one item each.
+    most: maximum number of members per host for anti-affinity. others: the host of each other member.
     """
     if policy == ANTI_AFFINITY and others.count(host) >= most:
         return FULL.format(others.count(host), most)
